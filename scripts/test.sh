@@ -252,15 +252,15 @@ run_part() {
             BARGEE_TEST_ENGINE=$1 BARGEE_STORM_SEED=$SEED run_marked "$1" 6 smoke "$1"
             ;;
         real-time)
-            # The crash matrix would take half an hour; `engines::crashing` covers it in real time.
+            # The crash matrix would take half an hour; `soak::agent_crash` covers it in real time.
             step real-time "$CARGO" test --locked --test it -- --include-ignored \
-                scripted:: crash:: --skip crash::matrix --skip scripted::floods
+                agent:: crash:: --skip crash::matrix --skip agent::overload
             run_marked floods 1 real-time
             ;;
         soak) BARGEE_IDLE_MINUTES=${BARGEE_IDLE_MINUTES:-10} start_marked soak 1 soak ;;
         seeds)
             BARGEE_SIM_SEED=$SEED BARGEE_SIM_STEPS=${BARGEE_SIM_STEPS:-2000000} \
-                PROPTEST_RNG_SEED=$SEED step seeds "${CARGO_TEST[@]}" -- --skip scripted:: --skip crash::
+                PROPTEST_RNG_SEED=$SEED step seeds "${CARGO_TEST[@]}" -- --skip agent:: --skip crash::
             ;;
         fuzz)
             step "clippy fuzz" "$CARGO" clippy --locked --example fuzz --features fuzzing -- -D warnings

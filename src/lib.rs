@@ -4,29 +4,18 @@
 //! after it each handle one kind of input or output, and `agent` and `cli` put them together. See
 //! `docs/architecture.md`.
 
-pub mod limits;
-
-pub mod domain;
-
-pub mod yaml;
-
-pub mod manifest;
-
-pub mod engine;
-
-pub mod store;
-
-pub mod api;
-
-pub mod os;
-
-pub mod reports;
-
-pub mod config;
-
 pub mod agent;
-
+pub mod api;
 pub mod cli;
+pub mod config;
+pub mod domain;
+pub mod engine;
+pub mod limits;
+pub mod manifest;
+pub mod os;
+pub mod store;
+pub mod telemetry;
+pub mod yaml;
 
 #[cfg(feature = "testkit")]
 pub mod testkit;

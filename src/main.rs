@@ -14,15 +14,15 @@ use bargee::cli::console::{Console, SystemTime};
 use bargee::cli::failure::{Exit, Failure};
 use bargee::cli::{self, Outcome, table};
 use bargee::config::{self, Config, Flags};
-use bargee::os::log_file::LogFile;
-use bargee::os::log_thread::{self, Log, Sink, Stderr};
-use bargee::os::raw;
-use bargee::reports::{self, ErrorReporter};
+use bargee::os::ffi;
+use bargee::telemetry::log::file::LogFile;
+use bargee::telemetry::log::writer::{self, Log, Sink, Stderr};
+use bargee::telemetry::sentry::{self, ErrorReporter};
 use log::{LevelFilter, Metadata, Record};
 
 fn main() -> ExitCode {
-    raw::use_one_arena();
-    raw::use_small_stacks();
+    ffi::use_one_arena();
+    ffi::use_small_stacks();
     let exit = match run_command() {
         Outcome::Ended(exit) => exit,
         Outcome::Agent(flags) => run_agent(&flags),
@@ -90,7 +90,7 @@ fn run_agent(flags: &AgentFlags) -> Exit {
             return fail(vec![format!("failed to restart the agent: {}", re_exec(exit_reason))]);
         }
         Err(error) => {
-            log::error!(target: reports::FATAL, "{error}");
+            log::error!(target: sentry::FATAL, "{error}");
             // Also print the error to standard error, because a user who started the agent by hand
             // looks there and not in the log file.
             if config.log_file.value.is_some() {
@@ -151,7 +151,7 @@ fn start_log(config: &Config) -> io::Result<LogOutputs> {
             Box::new(Stderr)
         }
     };
-    let log = log_thread::start(sink, fallback, time)?;
+    let log = writer::start(sink, fallback, time)?;
     let filter = env_logger::Builder::new()
         // Let everything through here. The `log` crate's global maximum filters by level, because a
         // reload can change it.
@@ -166,7 +166,7 @@ fn start_log(config: &Config) -> io::Result<LogOutputs> {
     // Log panics, because users look for bugs in the log file or in Sentry and not on standard
     // error.
     if config.log_file.value.is_some() || reports.is_some() {
-        reports::log_panics();
+        sentry::log_panics();
     }
     let outputs = LogOutputs { log, reports };
     log::set_max_level(config.log_level.value);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use bargee::os::unix_http;
+use bargee::os::http::unix;
 use serde_json::Value;
 use tempfile::TempDir;
 use ureq::Body;
@@ -66,7 +66,7 @@ impl AgentLauncher {
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()?;
-        let agent = Agent { process, http: unix_http::agent(&socket, TIMEOUT) };
+        let agent = Agent { process, http: unix::agent(&socket, TIMEOUT) };
         let started = now();
         while agent.get("/health/ready").is_err() {
             if started.elapsed() > TIMEOUT {
@@ -111,7 +111,7 @@ impl Agent {
 
     /// Requests the removal of a workload without waiting for it to finish.
     pub fn remove(&self, key: &str) -> Result<Value> {
-        let key = bargee::api::url::encode(key);
+        let key = bargee::api::http::query::encode(key);
         parse_response(self.http.delete(format!("http://agent/v1/ms/{key}")).call()?)
     }
 

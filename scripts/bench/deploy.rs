@@ -6,12 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::scope;
 
-use bargee::domain::declared::{
+use bargee::domain::ids::{ContainerId, ContainerName, DnsLabel, WorkloadKey};
+use bargee::domain::protocol::operation::{AppNetwork, NewContainer};
+use bargee::domain::runtime::error::EngineError;
+use bargee::domain::spec::workload::{
     PullPolicy, RestartPolicy, RestartSpec, Spec, StopSpec, WorkloadManifest,
 };
-use bargee::domain::effect::{AppNetwork, NewContainer};
-use bargee::domain::fault::EngineError;
-use bargee::domain::names::{ContainerId, ContainerName, DnsLabel, WorkloadKey};
 use bargee::domain::time::Millis;
 use bargee::engine::Engine;
 use bargee::limits;

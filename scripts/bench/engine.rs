@@ -5,16 +5,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bargee::domain::names::{ContainerId, EngineKind};
+use bargee::domain::ids::{ContainerId, EngineKind};
 use bargee::engine::{Engine, Timeouts};
 use bargee::limits;
 
-use crate::Result;
 use crate::agent::{Agent, AgentLauncher, manifests, string_field};
-use crate::process;
 use crate::proxy::{HTTP2_CALL, Proxy};
 use crate::report::{Report, median};
 use crate::stopwatch::{now, pause};
+use crate::{Result, process};
 
 const WORKLOADS: usize = 100;
 const EVENTS: usize = 20;

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::Builder;
 use std::time::Instant;
 
-use bargee::domain::names::EngineKind;
+use bargee::domain::ids::EngineKind;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 

@@ -4,15 +4,14 @@
 use std::path::Path;
 use std::time::Duration;
 
-use bargee::domain::names::EngineKind;
+use bargee::domain::ids::EngineKind;
 
-use crate::Result;
 use crate::agent::{Agent, AgentLauncher, manifests, string_field};
 use crate::engine::TargetEngine;
-use crate::process;
 use crate::report::{Report, median};
 use crate::scripted::ScriptedEngine;
 use crate::stopwatch::{now, pause, seconds_since};
+use crate::{Result, process};
 
 const WORKLOADS: usize = 1_000;
 const EVENTS: usize = 50;

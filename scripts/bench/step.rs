@@ -4,23 +4,27 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use bargee::domain::declared::{RestartPolicy, Spec, WorkloadManifest};
-use bargee::domain::dependencies::{Condition, Dependency};
-use bargee::domain::directory::ManifestDirPath;
-use bargee::domain::effect::{CommitId, Effect, ListId, OperationId, OperationKind};
-use bargee::domain::event::{ContainerAction, ContainerEvent, Event, OperationResult};
-use bargee::domain::given::AppliedResources;
-use bargee::domain::intent::Seq;
-use bargee::domain::machine::capacity::Capacity;
-use bargee::domain::machine::{InitialState, Reconciler};
-use bargee::domain::names::{
-    BootId, ContainerId, ContainerName, DnsLabel, Source, SpecHash, StoreId, Uid, WorkloadKey,
+use bargee::domain::ids::{
+    BootId, CommitId, ContainerId, ContainerName, DnsLabel, ListId, OperationId, Source, SpecHash,
+    StoreId, Uid, WorkloadKey,
 };
-use bargee::domain::observed::{
-    ContainerDetails, ContainerState, ContainerSummary, EngineInfo, OwnerLabels,
+use bargee::domain::protocol::effect::Effect;
+use bargee::domain::protocol::event::{ContainerAction, ContainerEvent, Event};
+use bargee::domain::protocol::operation::{OperationKind, OperationResult};
+use bargee::domain::protocol::scan::ManifestDirPath;
+use bargee::domain::reconciler::capacity::Capacity;
+use bargee::domain::reconciler::{InitialState, Reconciler};
+use bargee::domain::record::container::{ContainerRecord, Run};
+use bargee::domain::record::journal_entry::Seq;
+use bargee::domain::record::resources::AppliedResources;
+use bargee::domain::record::{BootScopedInstant, WorkloadRecord};
+use bargee::domain::runtime::capabilities::EngineInfo;
+use bargee::domain::runtime::container::{
+    ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
 };
-use bargee::domain::record::{BootScopedInstant, ContainerRecord, Run, WorkloadRecord};
-use bargee::domain::spec_hash::spec_hash;
+use bargee::domain::spec::dependency::{Condition, Dependency};
+use bargee::domain::spec::hash::spec_hash;
+use bargee::domain::spec::workload::{RestartPolicy, Spec, WorkloadManifest};
 use bargee::domain::time::{BootInstant, Millis, Now};
 use bargee::domain::timing::Timing;
 
@@ -172,8 +176,11 @@ impl Harness {
     }
 
     fn from_records(records: Vec<WorkloadRecord>) -> Result<Self> {
-        let listed =
-            records.iter().filter(|record| record.current.is_some()).map(containers).collect();
+        let listed = records
+            .iter()
+            .filter(|record| record.current.is_some())
+            .map(container_summary)
+            .collect();
         let start = InitialState {
             timing: Timing::DEFAULT,
             capacity: Capacity { cpus: (0..4).collect(), memory_bytes: 1 << 30 },

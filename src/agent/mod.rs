@@ -4,105 +4,63 @@
 //! `run` starts the agent's components in order and stops them in order. By default, workloads keep
 //! running when the agent exits.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::{fs, io};
 
 use crossbeam_channel::{Receiver, Sender, bounded, never};
+use engine::{events, previous};
+use server::listeners;
+use shutdown::{signals, threads};
+use sources::directory;
+use stats::{statsd, usage};
+use workers::{operation, prober, puller, store_writer};
 
-use crate::api;
 use crate::config::Config;
-use crate::domain::cores;
-use crate::domain::declared::ValidationError;
-use crate::domain::effect::Effect;
-use crate::domain::machine::capacity::Capacity;
-use crate::domain::machine::{InitialState, Reconciler};
-use crate::domain::names::{BootId, EngineKind, StoreId};
+use crate::domain::ids::{BootId, EngineKind, StoreId};
+use crate::domain::protocol::effect::Effect;
+use crate::domain::reconciler::capacity::Capacity;
+use crate::domain::reconciler::{InitialState, Reconciler};
 use crate::domain::record::WorkloadRecord;
+use crate::domain::resources::cpuset;
+use crate::domain::spec::workload::ValidationError;
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Timing;
-use crate::limits;
 use crate::manifest::{self, Documents};
+use crate::os::liveness::LivenessSocket;
 use crate::os::lock_file::LockFile;
-use crate::os::presence::LivenessSocket;
 use crate::os::{self, boot, cgroup, clock, descriptors, random, signal};
 use crate::store::{self, OpenedStore, Store};
+use crate::{api, limits};
 
-use backend::AgentBackend;
-use changeover::{PendingMigration, commit_migration};
-use ending::ShutdownSignals;
-use engine::{EngineDetector, EngineHandle, configured_engine};
-use inbox::Message;
-use left::PreviousEngine;
-use logins::RegistryCredentials;
-use published::StatusCache;
+use credentials::registry_auth::RegistryCredentials;
+use credentials::secret_files::Secrets;
+use engine::detect::{EngineDetector, EngineHandle, configured_engine};
+use engine::migration::{PendingMigration, commit_migration};
+use engine::previous::PreviousEngine;
+use monitor::message::Message;
 use reload::{ConfigLoader, Reload};
-use secrets::Secrets;
-use stop::Threads;
-use tokens::Tokens;
+use server::backend::AgentBackend;
+use server::tokens::Tokens;
+use shutdown::signals::ShutdownSignals;
+use shutdown::threads::Threads;
+use status_cache::StatusCache;
 
-pub use changeover::{MIGRATION_FAILURES_VAR, migration_failures};
-pub use ending::ExitReason;
+pub use engine::migration::{MIGRATION_FAILURES_VAR, migration_failures};
+pub use shutdown::signals::ExitReason;
 
-mod backend;
-
-mod census;
-
-mod changeover;
-mod ending;
-
+mod credentials;
 mod engine;
-
-mod host;
-
-mod inbox;
-
-mod jobs;
-
-mod last_output;
-
-mod left;
-
-mod listening;
-
-mod logins;
-
-mod manifests;
-
 mod monitor;
-
-mod prober;
-
-mod published;
-
-mod puller;
-
-mod reconcile_log;
-
 mod reload;
-
-mod secrets;
-
+mod server;
+mod shutdown;
+mod sources;
 mod stats;
-
-mod statsd;
-
-mod stock;
-
-mod stop;
-
-mod tokens;
-
-mod trusted;
-
-mod watcher;
-
-mod worker;
-
-mod writer;
+mod status_cache;
+mod workers;
 
 /// An error that prevents the agent from starting or makes it exit.
 #[derive(Debug, thiserror::Error)]
@@ -147,11 +105,11 @@ pub fn run(config: &Config, load_config: ConfigLoader) -> Result<ExitReason, Age
     let known_kind = opened.engine_kind;
     let (active_engine, to) =
         opened.migration.select_engines(configured_engine(config), known_kind, has_workloads);
-    let previous_engines = left::stop_previous_engines(config, &opened);
+    let previous_engines = previous::stop_previous_engines(config, &opened);
     let migration_pair = active_engine.zip(to);
     let migration =
         migration_pair.map(|migration_pair| PendingMigration::new(config, &opened, migration_pair));
-    let (setup, tokens) = listening::listen(config)?;
+    let (setup, tokens) = listeners::listen(config)?;
     let inputs =
         ExternalInputs { setup, tokens, signals: &signals, reloads: &reloads, load_config };
     let outcome = run_components(
@@ -169,7 +127,7 @@ pub fn run(config: &Config, load_config: ConfigLoader) -> Result<ExitReason, Age
         log::error!("failed to switch container engines: {error}");
         exit_reason = ExitReason::MigrationFailed;
     }
-    Ok(ending::override_if_signaled(exit_reason, &signals))
+    Ok(signals::override_if_signaled(exit_reason, &signals))
 }
 
 /// The container engine that the agent uses, and the work pending on other engines.
@@ -258,7 +216,7 @@ fn run_components(
         MonitorInit { reconciler, initial_effects, messages, drained, exit_guard, reconcile_every };
     let mut threads =
         start_threads(&context, config, (opened.store, checks), monitor_init, detector)?;
-    let (reader, mut manifests) = manifests::start(&context, config)?;
+    let (reader, mut manifests) = directory::start(&context, config)?;
     threads.manifests = Some(reader);
     let engine_switch = start_migration_threads(&context, plan)?;
     let ExternalInputs { setup, tokens, signals, reloads, load_config } = inputs;
@@ -286,7 +244,7 @@ fn run_components(
     status_cache.wake_readers();
     server.stop();
     drop(manifests);
-    let written = stop::stop(threads, &engine, &inbox, deadline_ms);
+    let written = threads::stop(threads, &engine, &inbox, deadline_ms);
     // Do not switch engines unless all writes have finished, because the outstanding writes
     // describe the old engine.
     outcome.map(|exit_reason| {
@@ -321,7 +279,7 @@ fn identity(config: &Config, opened: &OpenedStore) -> api::backend::Identity {
 /// returned channel receives a value when it is time to switch engines: true if the running
 /// workloads must be stopped first.
 fn start_migration_threads(context: &AgentContext, plan: EnginePlan) -> io::Result<Receiver<bool>> {
-    left::start(context, plan.previous)?;
+    previous::start(context, plan.previous)?;
     let Some(migration) = plan.migration else { return Ok(never()) };
     let (switch_sender, switch_receiver) = bounded(1);
     migration.start(context, switch_sender)?;
@@ -337,7 +295,7 @@ struct AgentContext {
     store: StoreId,
     secrets: Arc<Secrets>,
     credentials: Arc<RegistryCredentials>,
-    row_checks: Sender<writer::RowCheck>,
+    row_checks: Sender<store_writer::RowCheck>,
     timing: Timing,
 }
 
@@ -361,7 +319,7 @@ fn announce_store_in_use(store: &StoreId) -> Option<LivenessSocket> {
              copy of this data directory, stop it, because both would manage the same containers"
         );
     };
-    LivenessSocket::bind(&worker::liveness_socket_name(store)).map_err(log_failure).ok()
+    LivenessSocket::bind(&operation::liveness_socket_name(store)).map_err(log_failure).ok()
 }
 
 /// The state that is moved into the monitor thread when it starts.
@@ -418,7 +376,7 @@ fn create_reconciler(
         seed: random::number()?,
         records: std::mem::take(&mut opened.records),
         notices: std::mem::take(&mut opened.notices),
-        manifests: manifests::configured_path(config),
+        manifests: directory::configured_path(config),
         quiesce: opened.quiesce.take(),
         registries: opened.registries.clone(),
         pulled: std::mem::take(&mut opened.managed_images),
@@ -432,7 +390,7 @@ fn create_reconciler(
 /// Returns the resources available to workloads: all online CPUs, and the configured amount of
 /// memory or else 80% of the device's memory.
 fn capacity(config: &Config) -> Capacity {
-    let cpus = os::capacity::cpus_online().map(|online| cores::parse(&online));
+    let cpus = os::capacity::cpus_online().map(|online| cpuset::parse(&online));
     let memory = os::capacity::memory_bytes().map(|bytes| bytes / 100 * limits::MEMORY_PERCENT);
     Capacity {
         cpus: cpus.filter(|cpus| !cpus.is_empty()).unwrap_or_else(|| vec![0]),
@@ -443,21 +401,25 @@ fn capacity(config: &Config) -> Capacity {
 fn start_threads(
     context: &AgentContext,
     config: &Config,
-    (store, checks): (Store, Receiver<writer::RowCheck>),
+    (store, checks): (Store, Receiver<store_writer::RowCheck>),
     monitor_init: MonitorInit,
     detector: EngineDetector,
 ) -> Result<Threads, AgentError> {
     let mut threads = Threads::default();
     let workers = config.workers.value;
     let (batches, batches_in) = bounded(1);
-    threads.writer = Some(writer::start(store, batches_in, checks, context)?);
+    threads.writer = Some(store_writer::start(store, batches_in, checks, context)?);
     let (jobs, jobs_in) = bounded(workers);
     for number in 1..=workers {
-        threads.workers.push(worker::start(&format!("worker-{number}"), context, jobs_in.clone())?);
+        threads.workers.push(operation::start(
+            &format!("worker-{number}"),
+            context,
+            jobs_in.clone(),
+        )?);
     }
     let (starts, starts_in) = bounded(limits::MAX_CONCURRENT_STARTS);
     for number in 1..=limits::MAX_CONCURRENT_STARTS {
-        threads.workers.push(worker::start(
+        threads.workers.push(operation::start(
             &format!("start-{number}"),
             context,
             starts_in.clone(),
@@ -472,8 +434,8 @@ fn start_threads(
     let senders = monitor::EffectSenders { batches, jobs, workers, starts, pulls, probes };
     threads.monitor = Some(monitor::start(monitor_init, senders, context)?);
     let (stop, stopped) = bounded(0);
-    threads.watcher = Some(watcher::start(context, detector, stopped.clone())?);
-    threads.stats = Some(stats::start(context, threads.usage.clone(), stopped)?);
+    threads.watcher = Some(events::start(context, detector, stopped.clone())?);
+    threads.stats = Some(usage::start(context, threads.usage.clone(), stopped)?);
     threads.stop = Some(stop);
     Ok(threads)
 }

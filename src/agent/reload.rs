@@ -3,8 +3,8 @@
 
 use parking_lot::Mutex;
 
-use super::manifests::Watcher;
-use super::tokens::Tokens;
+use super::server::tokens::Tokens;
+use super::sources::directory::Watcher;
 use crate::config::{Config, Origin};
 
 /// A function that loads the configuration. Returns it with any warnings, or returns all errors.

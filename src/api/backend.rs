@@ -6,20 +6,23 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::access::Role;
+use super::auth::Role;
 use super::metrics::Counters;
-use crate::domain::declared::ValidationError;
-use crate::domain::effect::{Applied, AppliedRegistry, Rejection};
-use crate::domain::errand::OneOffRun;
-use crate::domain::event::{Request, WorkloadAction};
-use crate::domain::fault::EngineError;
-use crate::domain::intent::Entry;
-use crate::domain::machine::capacity::Capacity;
-use crate::domain::names::{ContainerId, Uid};
-use crate::domain::output::{Attach, Input, LogItem, Output};
-use crate::domain::stock::{StoredImage, StoredVolume};
+use crate::domain::ids::{ContainerId, TaskId, Uid};
+use crate::domain::protocol::request::{Request, WorkloadAction};
+use crate::domain::protocol::response::{Applied, AppliedRegistry, Rejection};
+use crate::domain::reconciler::capacity::Capacity;
+use crate::domain::record::journal_entry::Entry;
+use crate::domain::record::one_off::OneOffRun;
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::inventory::{StoredImage, StoredVolume};
+use crate::domain::runtime::streams::{Attach, Input, LogItem, Output};
+use crate::domain::spec::workload::ValidationError;
+use crate::domain::status::node::NodeStatus;
+use crate::domain::status::task::Task;
+use crate::domain::status::transition::Transition;
+use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::time::Now;
-use crate::domain::view::{NodeStatus, Task, TaskId, Transition, WorkloadStatus};
 use crate::os::cancel::Cancel;
 
 /// Reads the output of a command running in a container. Each call returns the next output, or

@@ -6,59 +6,19 @@
 //! the front end's thread, because tiny_http can neither detect a client disconnect nor read while
 //! it writes.
 
+pub mod auth;
 pub mod backend;
-
-pub mod wire;
-
-pub mod settings;
-
-pub mod registry;
-
-pub mod reply;
-
-pub mod url;
-
-pub mod route;
-
-pub mod access;
-
-pub mod select;
-
-pub mod dependencies;
-
-pub mod workload;
-
-pub mod journal;
-
-pub mod set;
-
-pub mod node;
-
+pub mod context;
+pub mod convert;
+pub mod dispatch;
+pub mod handlers;
+pub mod http;
 pub mod metrics;
-
-pub mod debug;
-
-pub mod body;
-
-pub mod places;
-
-pub mod stream;
-
-pub mod events;
-
-pub mod logs;
-
-pub mod exec;
-
-pub mod output;
-
-pub mod stock;
-
-pub mod handle;
-
-mod inner;
-
-pub mod guard;
+pub mod quota;
+pub mod route;
+pub mod select;
+pub mod server;
+pub mod wire;
 
 use std::io;
 use std::net::TcpListener;
@@ -68,13 +28,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender};
+use server::tiny_http;
 
-use self::access::AccessControl;
+use self::auth::AccessControl;
 use self::backend::Backend;
-use self::exec::Sessions;
-use self::guard::lobby::{self, AcceptorHandle};
-use self::inner::TinyHttpServer;
-use self::places::Quotas;
+use self::handlers::exec::Sessions;
+use self::quota::Quotas;
+use self::server::acceptor::{self, AcceptorHandle};
+use self::server::tiny_http::TinyHttpServer;
 use crate::limits;
 use crate::os::{clock, thread};
 
@@ -101,7 +62,7 @@ pub struct Server {
 }
 
 /// State shared by all API threads.
-struct ApiState {
+pub(crate) struct ApiState {
     backend: Arc<dyn Backend>,
     access: Arc<AccessControl>,
     debug: bool,
@@ -115,7 +76,7 @@ struct ApiState {
 /// matters: the shared state is released before the exit is signaled, so the [`Server`] holds the
 /// last reference once all threads have exited.
 #[derive(Clone)]
-struct ThreadGuard {
+pub(crate) struct ThreadGuard {
     shared: Arc<ApiState>,
     _alive: Sender<()>,
 }
@@ -139,9 +100,9 @@ pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Se
     let server = Server { shared, front_end_exited, workers_exited };
     let started = (1..=limits::API_THREADS).try_for_each(move |number| {
         let held = worker_guard.clone();
-        thread::spawn(&format!("api-{number}"), move || inner::run_worker(&held)).map(drop)
+        thread::spawn(&format!("api-{number}"), move || tiny_http::run_worker(&held)).map(drop)
     });
-    match started.and_then(|()| lobby::start(local, network, front_end_guard)) {
+    match started.and_then(|()| acceptor::start(local, network, front_end_guard)) {
         Ok(()) => Ok(server),
         Err(error) => {
             server.stop();

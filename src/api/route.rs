@@ -3,15 +3,15 @@
 use nix::sys::signal::Signal;
 
 use super::backend::ApplyOptions;
-use super::reply::{ApiError, Code};
-use super::stock::InventoryRequest;
-use super::url::{self, Query};
-use crate::domain::errand::OneOffRun;
-use crate::domain::event::WorkloadAction;
-use crate::domain::intent::Seq;
-use crate::domain::names::DnsLabel;
+use super::handlers::inventory::InventoryRequest;
+use super::http::query::{self, Query};
+use super::http::response::{ApiError, Code};
+use crate::domain::ids::{DnsLabel, TaskId};
+use crate::domain::protocol::request::WorkloadAction;
+use crate::domain::record::journal_entry::Seq;
+use crate::domain::record::one_off::OneOffRun;
+use crate::domain::status::state::State;
 use crate::domain::time::Millis;
-use crate::domain::view::{State, TaskId};
 use crate::limits;
 
 /// The operation that an API request asks for. Variants that name a workload accept its name,
@@ -180,7 +180,7 @@ const SOURCES: [&str; 4] = ["managed", "local", "directory", "controlplane"];
 /// Returns the action for an HTTP method and URL. Fails if the route does not exist, does not
 /// support the method, or has invalid parameters.
 pub fn route(method: &str, url: &str) -> Result<Action, ApiError> {
-    let (segments, mut query) = url::split(url)?;
+    let (segments, mut query) = query::split(url)?;
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
     let action = match segments.as_slice() {
         ["health", "live"] => get(method, Action::Live),

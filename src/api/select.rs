@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::reply::{ApiError, Code};
+use super::http::response::{ApiError, Code};
 use super::wire;
 use crate::domain::record::Desired;
-use crate::domain::view::WorkloadStatus;
+use crate::domain::status::workload::WorkloadStatus;
 
 /// Minimum number of hex digits in a UID prefix that selects a workload.
 const MIN_PREFIX_DIGITS: usize = 4;

@@ -15,8 +15,8 @@ use super::failure::{Exit, Failure};
 use super::patience::Patience;
 use crate::api::wire::{ErrorBody, ErrorDetail, Match, Recovering};
 use crate::limits;
-use crate::os::unix_http;
-use crate::os::upload::{self, UploadError, UploadTimeouts};
+use crate::os::http::unix;
+use crate::os::http::upload::{self, UploadError, UploadTimeouts};
 
 /// How to start the agent, as a hint.
 const START: &str = "start it with `systemctl start bargee` or `bargee agent`";
@@ -51,7 +51,7 @@ impl Client {
     pub fn new(socket: &Path) -> Self {
         let connect = Duration::from_millis(limits::CLI_CONNECT_MS);
         Self {
-            agent: unix_http::agent(socket, connect),
+            agent: unix::agent(socket, connect),
             socket: socket.to_owned(),
             patience: Patience::default(),
             answer: Duration::from_millis(limits::CLI_ANSWER_MS),
@@ -186,9 +186,8 @@ impl Client {
     ) -> Result<(Vec<u8>, UnixStream), CallError> {
         self.patiently(console, || {
             let no_answer = |error: Error| self.no_answer(&error);
-            let answer =
-                unix_http::upgrade(&self.socket, path, body, self.answer).map_err(no_answer)?;
-            if answer.status != unix_http::SWITCHING_PROTOCOLS {
+            let answer = unix::upgrade(&self.socket, path, body, self.answer).map_err(no_answer)?;
+            if answer.status != unix::SWITCHING_PROTOCOLS {
                 return Err(self.refusal(answer.status, &answer.initial_bytes));
             }
             let stream = answer.stream;

@@ -11,7 +11,7 @@ use super::console::{Console, Format};
 use super::failure::Failure;
 use super::table;
 use super::words::{Stop, Word, Words, misuse, unknown};
-use crate::api::url::encode;
+use crate::api::http::query::encode;
 use crate::api::wire::{Stack, Stacks};
 
 /// Functions that a profile names.

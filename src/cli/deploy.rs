@@ -10,7 +10,7 @@ use super::progress::Progress;
 use super::quiesce::held;
 use super::reach::{Goal, REMOVED, Verdict};
 use super::{files, reach, table};
-use crate::api::url::encode;
+use crate::api::http::query::encode;
 use crate::api::wire::{Applied, AppliedRegistry, ErrorDetail, List, Problem, Status, Workload};
 use crate::limits;
 

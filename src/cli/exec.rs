@@ -11,10 +11,10 @@ use super::failure::{Exit, Failure};
 use super::follow::broke_off;
 use super::table;
 use super::words::{Stop, Word, Words, misuse, text, unknown};
-use crate::api::url::encode;
+use crate::api::http::query::encode;
 use crate::api::wire::{Done, ExecBody, ExecControl, ExecEnd, List, Session};
 use crate::limits;
-use crate::os::frames::{self, Frames};
+use crate::os::http::stdcopy::{self, Frames};
 use crate::os::signal::{self, SIGHUP, SIGINT, SIGTERM, SIGWINCH};
 use crate::os::terminal::{self, RawMode};
 use crate::os::thread;
@@ -137,14 +137,14 @@ fn hand_on(stream: &UnixStream, stdin: bool, tty: bool) -> io::Result<()> {
     let stream = Arc::new(Mutex::new(stream.try_clone()?));
     let send = move |kind, bytes: &[u8]| {
         let mut stream = stream.lock().unwrap_or_else(PoisonError::into_inner);
-        stream.write_all(&frames::frame(kind, bytes))
+        stream.write_all(&stdcopy::frame(kind, bytes))
     };
     let control = |control: ExecControl| serde_json::to_vec(&control).unwrap_or_default();
     if tty {
         let send = send.clone();
         signal::on(&[SIGWINCH], move |_| {
             let (cols, rows) = terminal::size().unwrap_or_default();
-            let _ = send(frames::SERVER, &control(ExecControl { cols, rows, eof: false }));
+            let _ = send(stdcopy::SERVER, &control(ExecControl { cols, rows, eof: false }));
         })?;
     }
     // Not the console's input: a read of a terminal cannot be ended, so it ends with the program.
@@ -152,11 +152,11 @@ fn hand_on(stream: &UnixStream, stdin: bool, tty: bool) -> io::Result<()> {
         let mut piece = vec![0; limits::LOG_CHUNK_BYTES];
         loop {
             match io::stdin().read(&mut piece) {
-                Ok(length @ 1..) => send(frames::IN, &piece[..length])?,
+                Ok(length @ 1..) => send(stdcopy::IN, &piece[..length])?,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 _ => {
                     return send(
-                        frames::SERVER,
+                        stdcopy::SERVER,
                         &control(ExecControl { cols: 0, rows: 0, eof: true }),
                     );
                 }
@@ -175,13 +175,13 @@ fn show(output: impl Read, console: &mut Console) -> Result<(), Failure> {
     let lost = |error: &io::Error| broke_off("output of the command", error);
     loop {
         match output.next(&mut piece) {
-            Ok(Some((frames::SERVER, length))) => {
+            Ok(Some((stdcopy::SERVER, length))) => {
                 let end = output.read_text(&piece[..length], limits::LOG_CHUNK_BYTES);
                 let end = end.and_then(|end| Ok(serde_json::from_str(&end)?));
                 return ended(end.map_err(|error| lost(&error))?);
             }
             Ok(Some((stream, length))) => {
-                let to = if stream == frames::ERR { &mut *console.err } else { &mut *console.out };
+                let to = if stream == stdcopy::ERR { &mut *console.err } else { &mut *console.out };
                 to.write_all(&piece[..length])?;
                 to.flush()?;
             }

@@ -8,7 +8,7 @@ use super::failure::Failure;
 use super::table;
 use super::tree::Tree;
 use super::words::{Stop, Word, Words, misuse, text, unknown};
-use crate::api::url::encode;
+use crate::api::http::query::encode;
 use crate::api::wire::Transition;
 use crate::domain::time::{Millis, rfc3339};
 use crate::limits;

@@ -12,7 +12,7 @@ use super::quiesce::held;
 use super::reach::progress;
 use super::stock::{names, short};
 use super::table;
-use crate::api::url::encode;
+use crate::api::http::query::encode;
 use crate::api::wire::{Accepted, Done, Image, List, Pruned, Task};
 use crate::limits;
 

@@ -6,7 +6,7 @@ use super::console::{Console, Format};
 use super::failure::{Exit, Failure};
 use super::journal_args::Journal;
 use super::table;
-use crate::api::url::encode;
+use crate::api::http::query::encode;
 use crate::api::wire::{Done, Entry, List};
 
 /// Shows the journal, or handles an entry of it.

@@ -3,68 +3,38 @@
 //! Standard output carries data only; errors, notes and progress go to standard error. Nothing here
 //! prints by itself or ends the process: `main` hands in the writers and takes the exit code.
 
-pub mod failure;
-
-pub mod console;
-
-pub mod words;
-
 pub mod args;
-
-pub mod help;
-
-pub mod journal_args;
-
-pub mod patience;
-
 pub mod client;
-
-pub mod tree;
-
-mod pretty;
-
-pub mod table;
-
-pub mod files;
-
-pub mod reach;
-
-pub mod progress;
-
-pub mod deploy;
-
-pub mod show;
-
-pub mod graph;
-
-pub mod verbs;
-
-pub mod set;
-
-pub mod node;
-
-pub mod journal;
-
-pub mod quiesce;
-
-pub mod stock_args;
-
-pub mod registry;
-pub mod stock;
-
-pub mod images;
-
-pub mod follow;
-
-pub mod exec;
-
-pub mod run;
-
-pub mod token;
-
-pub mod debug;
-
 pub mod config_cmd;
+pub mod console;
+pub mod debug;
+pub mod deploy;
+pub mod exec;
+pub mod failure;
+pub mod files;
+pub mod follow;
+pub mod graph;
+pub mod help;
+pub mod images;
+pub mod journal;
+pub mod journal_args;
+pub mod node;
+pub mod patience;
+mod pretty;
+pub mod progress;
+pub mod quiesce;
+pub mod reach;
+pub mod registry;
+pub mod run;
+pub mod set;
+pub mod show;
+pub mod stock;
+pub mod stock_args;
+pub mod table;
+pub mod token;
+pub mod tree;
+pub mod verbs;
+pub mod words;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

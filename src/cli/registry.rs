@@ -6,7 +6,7 @@ use super::failure::{Exit, Failure};
 use super::journal::tell;
 use super::table;
 use super::words::{Stop, Words, misuse};
-use crate::api::url::encode;
+use crate::api::http::query::encode;
 use crate::api::wire::{List, Registry};
 
 /// What to do with registries.

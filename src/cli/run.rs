@@ -16,7 +16,7 @@ use super::{deploy, files};
 use crate::api::wire::{Applied, ApplyFile, OutputEvent};
 use crate::domain::time::Millis;
 use crate::limits;
-use crate::os::frames::{self, Frames};
+use crate::os::http::stdcopy::{self, Frames};
 use crate::os::{random, signal, thread};
 
 /// The exit code when `bargee run` itself fails, as `docker run` has it.
@@ -302,7 +302,7 @@ impl Output {
         let mut piece = vec![0; limits::LOG_CHUNK_BYTES];
         loop {
             match output.next(&mut piece) {
-                Ok(Some((frames::SERVER, length))) => {
+                Ok(Some((stdcopy::SERVER, length))) => {
                     let Some(news) = read(&mut output, &piece[..length]) else { return Ok(None) };
                     if news.exit_code.is_some() || !news.error.is_empty() {
                         return Ok((!self.starts_over(console)).then_some(news));
@@ -339,7 +339,7 @@ impl Output {
     }
 
     fn write(&mut self, stream: u8, bytes: &[u8], console: &mut Console) -> io::Result<()> {
-        let at = usize::from(stream == frames::ERR);
+        let at = usize::from(stream == stdcopy::ERR);
         self.compare(at, bytes, console);
         let to: &mut dyn io::Write = if at == 1 { &mut *console.err } else { &mut *console.out };
         let known = usize::try_from(self.again[at]).unwrap_or(usize::MAX).min(bytes.len());

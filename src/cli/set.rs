@@ -10,7 +10,7 @@ use super::console::{Console, Format};
 use super::failure::{Exit, Failure};
 use super::verbs::rests;
 use super::words::{Stop, Word, Words, misuse, text, unknown};
-use crate::api::url::encode;
+use crate::api::http::query::encode;
 use crate::api::wire::{Applied, AppliedItem, Problem, Workload};
 use crate::domain::time::Millis;
 use crate::limits;

@@ -5,9 +5,8 @@ use serde::Serialize;
 use super::client::{CallError, Client};
 use super::console::{Console, Format};
 use super::failure::{Exit, Failure};
-use super::reach;
-use super::table;
-use crate::api::url::encode;
+use super::{reach, table};
+use crate::api::http::query::encode;
 use crate::api::wire::{List, Manifests, Status, Version, Workload};
 
 /// Lists workloads; without `all` those that are stopped or have succeeded are left out.

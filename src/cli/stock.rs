@@ -7,7 +7,7 @@ use super::console::{Console, Format};
 use super::failure::{Exit, Failure};
 use super::stock_args::{Kind, Stock};
 use super::{images, table};
-use crate::api::url::encode;
+use crate::api::http::query::encode;
 use crate::api::wire::{Done, Image, List, Volume};
 
 /// Lists or changes images or volumes.

@@ -12,7 +12,7 @@ use super::console::{Console, Format};
 use super::failure::{Exit, Failure};
 use super::quiesce::held;
 use super::table;
-use crate::api::url::encode;
+use crate::api::http::query::encode;
 use crate::api::wire::{Accepted, List, Status, Task, Workload};
 use crate::domain::time::Millis;
 use crate::limits;

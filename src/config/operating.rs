@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::keys::*;
 use super::{ConfigBuilder, Origin, Setting, values};
-use crate::reports::dsn::Dsn;
+use crate::telemetry::sentry::dsn::Dsn;
 use crate::yaml::quoted;
 
 /// The value that stands for an unset optional key.

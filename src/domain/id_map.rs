@@ -46,7 +46,7 @@ mod tests {
     use std::hash::Hash;
 
     use super::*;
-    use crate::domain::names::Uid;
+    use crate::domain::ids::Uid;
 
     fn hash(value: impl Hash) -> u64 {
         let mut hasher = IdHasher::default();

@@ -10,11 +10,11 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::names::ContainerId;
-use crate::domain::output::{Input, Output};
+use crate::domain::ids::ContainerId;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::streams::{Input, Output};
 use crate::limits::LOG_CHUNK_BYTES;
-use crate::os::{cgroup, clock, session};
+use crate::os::{cgroup, clock, process_tree};
 
 /// The operation name that appears in exec error messages.
 pub(super) const CALL: &str = "run a command in";
@@ -110,7 +110,7 @@ pub(super) fn kill_session(container: &ContainerId, pid: u32) -> Result<(), Engi
     if !cgroup::is_in_container(Path::new("/proc"), pid, container.as_str()) {
         return Ok(());
     }
-    session::kill_session(pid).map_err(|error| {
+    process_tree::kill_session(pid).map_err(|error| {
         let hint = match error.kind() {
             io::ErrorKind::PermissionDenied => ": run the agent as root",
             _ => "",

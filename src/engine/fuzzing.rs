@@ -3,8 +3,8 @@
 
 use std::io::Cursor;
 
-use super::log_entries::LogEntries;
-use super::log_lines::{self, LineSplitter};
+use super::logs::cri_format::{self, LineSplitter};
+use super::logs::entries::LogEntries;
 
 /// Parses `bytes` as each kind of Docker API response.
 pub fn docker_reply(bytes: &[u8]) {
@@ -22,7 +22,7 @@ pub fn cri_log(bytes: &[u8], step: usize) {
         for chunk in bytes.chunks(step.max(1)) {
             lines.push(chunk);
             while let Some(line) = lines.next_line(64) {
-                let entry = log_lines::parse_entry(line);
+                let entry = cri_format::parse_entry(line);
                 assert!(line.ends_with(entry.text) && line.starts_with(entry.time));
                 texts.push(entry.text.to_vec());
             }

@@ -7,57 +7,42 @@
 use std::io::Read;
 use std::path::Path;
 
-use crate::domain::declared::Image;
-use crate::domain::effect::NewContainer;
-use crate::domain::environment::Environment;
-use crate::domain::event::ContainerEvent;
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::given::ResourceUpdate;
-use crate::domain::names::{ContainerId, EngineId, EngineKind};
-use crate::domain::observed::{ContainerDetails, ContainerSummary, EngineInfo};
-use crate::domain::output::Attach;
-use crate::domain::registry::Secret;
-use crate::domain::stock::{ResourceUser, StoredImage, StoredVolume};
-use crate::domain::view::PullProgress;
-use crate::os::frames;
+use crate::domain::ids::{ContainerId, EngineId, EngineKind};
+use crate::domain::protocol::event::ContainerEvent;
+use crate::domain::protocol::operation::NewContainer;
+use crate::domain::record::resources::ResourceUpdate;
+use crate::domain::runtime::capabilities::EngineInfo;
+use crate::domain::runtime::container::{ContainerDetails, ContainerSummary};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::inventory::{ResourceUser, StoredImage, StoredVolume};
+use crate::domain::runtime::redact::Environment;
+use crate::domain::runtime::streams::Attach;
+use crate::domain::spec::registry::Secret;
+use crate::domain::spec::workload::Image;
+use crate::domain::status::workload::PullProgress;
+use crate::os::http::stdcopy;
 
 use crate::os::cancel::Cancel;
 use containerd::Containerd;
 use docker::{Docker, Flavor};
 use exec::Exec;
-pub use log_entries::LogEntries;
+pub use logs::entries::LogEntries;
 pub use timeouts::Timeouts;
 use trust::{Trust, TrustFile};
 
 mod archive;
-
+mod cancel_set;
 pub mod containerd;
-
 pub mod docker;
-
 pub mod exec;
-
-mod ends;
-
-mod host_paths;
+pub mod host;
+mod logs;
+mod pull_errors;
 
 #[cfg(feature = "testkit")]
 pub mod fuzzing;
-
-mod log_entries;
-
-mod log_files;
-
-mod log_lines;
-
-mod pull_words;
-
-pub mod host_ports;
-
 mod socket_url;
-
 mod timeouts;
-
 pub mod trust;
 
 /// A client for a container engine. It is an enum so that, when an engine is added, the compiler
@@ -328,7 +313,7 @@ impl Engine {
                 containerd.pull(image.into(), cancel, on_progress)
             }
         };
-        pulled.map_err(pull_words::classify)
+        pulled.map_err(pull_errors::classify)
     }
 
     /// Returns the configuration file that makes the engine trust the registry `host`. Returns
@@ -459,7 +444,7 @@ impl Engine {
         id: &ContainerId,
         options: LogOptions,
     ) -> Result<Box<dyn Read + Send>, EngineError> {
-        Ok(Box::new(frames::MergedOutput::new(self.framed_logs(
+        Ok(Box::new(stdcopy::MergedOutput::new(self.framed_logs(
             id,
             options,
             &Cancel::default(),

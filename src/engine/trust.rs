@@ -6,8 +6,8 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::domain::fault::{EngineError, EngineErrorKind, PullErrorReason};
-use crate::domain::registry::DOCKER_HUB;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
+use crate::domain::spec::image_ref::DOCKER_HUB;
 use crate::limits::REGISTRY_PROBE_TIMEOUT_MS;
 
 /// How the engine verifies the identity of a registry.
@@ -173,9 +173,8 @@ fn registry_dir(roots: &[PathBuf], names: &[&str]) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
     use std::net::TcpListener;
-    use std::thread;
+    use std::{fs, thread};
 
     use super::*;
 

@@ -3,51 +3,23 @@
 //! All errors in all files are reported, each with file, line and field. No field is silently
 //! ignored. `docs/manifest.md` documents the fields.
 
-use crate::domain::declared::{ValidationError, WorkloadManifest};
-use crate::domain::names::EngineKind;
-use crate::domain::registry::Registry;
+use crate::domain::ids::EngineKind;
+use crate::domain::spec::registry::Registry;
+use crate::domain::spec::workload::{ValidationError, WorkloadManifest};
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_NODES, STORED_MANIFEST_BYTES};
 use crate::yaml::{self, Bounds, Diagnostic, Diagnostics};
 
-mod across;
-
-mod choice;
-
-mod decode;
-
-mod depends;
-
-mod devices;
-
-mod env;
-
-mod health;
-
-mod hosts;
-
-mod isolation;
-
-mod kernel;
-
-mod ports;
-
+mod enums;
 mod quantity;
-
 mod registry;
-
-mod render;
-
-mod rights;
-
-mod shape;
-
+mod schema;
 mod signal;
+mod strings;
+mod validate_set;
+mod workload;
 
-mod volumes;
-
-mod words;
-
-use decode::Document;
+use workload::decode;
+use workload::decode::Document;
 
 #[cfg(test)]
 mod tests;
@@ -81,7 +53,7 @@ pub fn parse(
     files: &[(String, String)],
     engine: Option<EngineKind>,
 ) -> Result<Documents, Vec<ValidationError>> {
-    let mut context = across::ParseContext::new(engine);
+    let mut context = validate_set::ParseContext::new(engine);
     let mut errors = ErrorList::default();
     let mut all = Documents::default();
     for (name, text) in files {
@@ -109,7 +81,7 @@ pub fn parse(
 /// Parses a manifest that the agent stored as [`WorkloadManifest::json`]. Fails with a one-sentence
 /// message if the text is not a valid stored manifest.
 pub fn parse_stored(text: &str) -> Result<WorkloadManifest, String> {
-    let mut context = across::ParseContext::default();
+    let mut context = validate_set::ParseContext::default();
     let documents = yaml::read(text, STORED, &mut context.diagnostics);
     let manifest = match documents.as_slice() {
         [node] => decode::document(node, &mut context),

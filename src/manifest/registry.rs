@@ -1,10 +1,11 @@
 //! Decodes manifest documents of kind `Registry`. Error messages never include the password.
 
-use super::across::ParseContext;
-use super::decode::label;
-use super::{shape, words};
-use crate::domain::names::{EngineKind, Source};
-use crate::domain::registry::{DOCKER_HUB, Login, Password, Registry, Secret};
+use super::validate_set::ParseContext;
+use super::workload::decode::label;
+use super::{schema, strings};
+use crate::domain::ids::{EngineKind, Source};
+use crate::domain::spec::image_ref::DOCKER_HUB;
+use crate::domain::spec::registry::{Login, Password, Registry, Secret};
 use crate::limits::MAX_REGISTRY_CREDENTIAL_BYTES;
 use crate::yaml::field::{Field, Members};
 use crate::yaml::{Diagnostics, Value, quoted};
@@ -14,13 +15,13 @@ pub fn registry(document: &Members<'_>, context: &mut ParseContext<'_>) -> Optio
     let engine = context.engine;
     let diagnostics = &mut context.diagnostics;
     let name = document.required("metadata", diagnostics, |field, diagnostics| {
-        field.members(&shape::REGISTRY_METADATA, diagnostics)?.required("name", diagnostics, label)
+        field.members(&schema::REGISTRY_METADATA, diagnostics)?.required("name", diagnostics, label)
     });
     let spec = document.required("spec", diagnostics, |field, diagnostics| {
-        let members = field.members(&shape::REGISTRY, diagnostics)?;
+        let members = field.members(&schema::REGISTRY, diagnostics)?;
         let host = members.required("url", diagnostics, host);
         let login = login(&members, diagnostics);
-        let ca = members.optional("ca", diagnostics, words::absolute);
+        let ca = members.optional("ca", diagnostics, strings::absolute);
         let insecure = members
             .or("insecure", false, diagnostics, |f, diagnostics| insecure(f, engine, diagnostics));
         if let (Some(field), Some(true)) = (members.get("ca"), insecure) {
@@ -95,8 +96,8 @@ fn login(members: &Members<'_>, diagnostics: &mut Diagnostics) -> Option<Option<
 /// Parses a registry password: either inline text or `{file: /path}`.
 fn password(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Password> {
     if matches!(field.node.value, Value::Mapping(_)) {
-        let members = field.members(&shape::PASSWORD, diagnostics)?;
-        return members.required("file", diagnostics, words::absolute).map(Password::File);
+        let members = field.members(&schema::PASSWORD, diagnostics)?;
+        return members.required("file", diagnostics, strings::absolute).map(Password::File);
     }
     let expected = "a string, or {file: /path}";
     field.parse(expected, diagnostics, credential).map(|text| Password::Text(Secret::new(text)))

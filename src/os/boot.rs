@@ -1,8 +1,7 @@
 //! Reads the kernel's boot ID, which lets the agent detect that the host has rebooted.
 
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 

@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 use crate::limits::STATS_KEPT_OPEN;
 
 mod layout;
-
 pub mod limited;
 
 use layout::{Mount, UsageFiles};

@@ -5,13 +5,13 @@ use std::os::fd::AsFd;
 
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 
-use super::raw;
+use super::ffi;
 
 /// Returns the terminal's size as columns and rows, or `None` if there is no terminal or its size
 /// is unknown.
 pub fn size() -> Option<(u16, u16)> {
-    let size = raw::terminal_size(io::stdout().as_fd());
-    let size = size.or_else(|| raw::terminal_size(io::stdin().as_fd()));
+    let size = ffi::terminal_size(io::stdout().as_fd());
+    let size = size.or_else(|| ffi::terminal_size(io::stdin().as_fd()));
     size.filter(|(columns, rows)| *columns > 0 && *rows > 0)
 }
 

@@ -7,21 +7,21 @@ use std::time::Duration;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags, OptionalExtension, Row, Statement, ffi, params};
 
-use crate::domain::effect::Write;
-use crate::domain::intent::Seq;
-use crate::domain::names::Uid;
-use crate::domain::quiesce::Quiesce;
+use crate::domain::ids::Uid;
+use crate::domain::protocol::commit::Write;
 use crate::domain::record::WorkloadRecord;
+use crate::domain::record::journal_entry::Seq;
+use crate::domain::record::quiesce::Quiesce;
 use crate::limits::{
     DAMAGED_ROWS_KEPT, STORE_BUSY_MS, STORE_CACHE_KIB, STORE_CHECKPOINT_PAGES, STORE_LOG_BYTES,
 };
 
 use super::checksum::Checksum;
-use super::doubt::UncertainWrites;
 use super::error::EntryProblem;
 use super::journal::Journal;
-use super::registries;
-use super::rows::{self, EncodedRow};
+use super::rows::registry;
+use super::rows::workload::{self, EncodedRow};
+use super::uncertain::UncertainWrites;
 
 /// A key in the store's `meta` table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -294,7 +294,7 @@ impl<'c> Writer<'c> {
                 Ok(put_meta(self.connection, Meta::EngineKind, name.as_str())?)
             }
             Write::Registries(all) => {
-                Ok(put_meta(self.connection, Meta::Registries, &registries::encode(all))?)
+                Ok(put_meta(self.connection, Meta::Registries, &registry::encode(all))?)
             }
             Write::PulledImages(all) => {
                 Ok(put_meta(self.connection, Meta::ManagedImages, &all.to_text())?)
@@ -353,7 +353,7 @@ impl<'c> Writer<'c> {
 }
 
 fn encode(record: &WorkloadRecord) -> Result<EncodedRow, WriteError> {
-    rows::encode(record).map_err(|message| WriteError::Row(record.uid.clone(), message))
+    workload::encode(record).map_err(|message| WriteError::Row(record.uid.clone(), message))
 }
 
 fn prepared<'a, 'c>(

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use rusqlite::ErrorCode;
 use rusqlite::ffi::{SQLITE_IOERR_CORRUPTFS, SQLITE_IOERR_SHMSIZE, SQLITE_IOERR_SHORT_READ};
 
-use crate::domain::intent::Seq;
-use crate::domain::names::Uid;
+use crate::domain::ids::Uid;
+use crate::domain::record::journal_entry::Seq;
 
 /// A failure to open the store or to commit to it. Corruption is not reported here, because the
 /// store repairs it.

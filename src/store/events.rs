@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 use super::Store;
 use super::checksum::Checksum;
 use super::database::{Meta, meta, put_meta, to_string_lossy};
-use crate::domain::cause::TransitionReason;
-use crate::domain::health_check::Health;
-use crate::domain::names::{BootId, ContainerId, Uid};
+use crate::domain::ids::{BootId, ContainerId, Uid};
+use crate::domain::runtime::health::Health;
+use crate::domain::status::state::State;
+use crate::domain::status::transition::{Transition, TransitionReason};
 use crate::domain::time::BootInstant;
-use crate::domain::view::{State, Transition};
 use crate::limits::{TRANSITION_BLOCK, TRANSITIONS_KEPT, TRANSITIONS_SPARE};
 
 /// A state transition with its sequence number.

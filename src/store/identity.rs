@@ -1,7 +1,7 @@
 //! The store's identity: a random ID generated with the database, and kept both in it and in a
 //! separate file.
 
-use crate::domain::names::StoreId;
+use crate::domain::ids::StoreId;
 
 use super::checksum::{Checksum, DIGITS, hex};
 

@@ -10,9 +10,9 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OptionalExtension, Row, params};
 use serde::{Deserialize, Serialize};
 
-use crate::domain::effect::{Commit, Write};
-use crate::domain::intent::{Entry, Intent, Seq};
-use crate::domain::names::{ContainerId, ContainerName, Uid};
+use crate::domain::ids::{ContainerId, ContainerName, Uid};
+use crate::domain::protocol::commit::{Commit, Write};
+use crate::domain::record::journal_entry::{Entry, Intent, Seq};
 use crate::limits::ENTRY_TEXT_BYTES;
 
 use super::checksum::Checksum;

@@ -9,63 +9,42 @@ use std::path::Path;
 use std::slice;
 use std::sync::Arc;
 
+use rows::workload;
 use rusqlite::{Connection, ErrorCode, TransactionBehavior};
 
-use crate::domain::changeover::EngineMigration;
-use crate::domain::declared::WorkloadManifest;
-use crate::domain::effect::Commit;
-use crate::domain::intent::{Entry, Seq};
-use crate::domain::names::{EngineId, EngineKind, StoreId, Uid};
-use crate::domain::pulled::ManagedImages;
-use crate::domain::quiesce::Quiesce;
+use crate::domain::engine::migration::EngineMigration;
+use crate::domain::ids::{EngineId, EngineKind, StoreId, Uid};
+use crate::domain::protocol::commit::Commit;
 use crate::domain::record::WorkloadRecord;
-use crate::domain::registry::Registries;
+use crate::domain::record::journal_entry::{Entry, Seq};
+use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::record::quiesce::Quiesce;
+use crate::domain::spec::registry::Registries;
+use crate::domain::spec::workload::WorkloadManifest;
 
 mod checksum;
-
 mod database;
-
-mod doubt;
-
 pub mod error;
-
 pub mod events;
-
-mod files;
-
-mod given;
-
 mod identity;
-
 mod journal;
-
 mod migrate;
-
-mod mirror;
-
 mod open;
-
-mod readback;
-
-mod recover;
-
-mod registries;
-
 mod reserve;
-
 mod rows;
-
-mod words;
+mod snapshot;
+mod uncertain;
+mod verify_commit;
 
 use database::{Meta, WriteError, Writer, put_meta};
-use doubt::UncertainWrites;
 use error::StoreError;
 use events::EventBuffer;
-use files::Files;
 use journal::Journal;
-use mirror::Snapshot;
-use readback::ExpectedState;
+use open::files::Files;
 use reserve::ReserveFile;
+use snapshot::Snapshot;
+use uncertain::UncertainWrites;
+use verify_commit::ExpectedState;
 
 /// Parses a stored manifest. Returns an error message if the manifest no longer passes validation.
 pub type StoredManifestParser<'a> = &'a dyn Fn(&str) -> Result<WorkloadManifest, String>;
@@ -193,7 +172,7 @@ impl Store {
         let Some(connection) = &self.connection else { return Ok(Vec::new()) };
         let mut damaged: BTreeSet<Uid> = self.snapshot.entries.keys().cloned().collect();
         let mut check_row = |row: database::RawRow| {
-            if rows::has_valid_checksum(&row) {
+            if workload::has_valid_checksum(&row) {
                 damaged.remove(&Uid::new(row.uid));
             }
         };

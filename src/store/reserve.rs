@@ -1,12 +1,11 @@
 //! Reserves disk space in a file that is deleted when the disk fills up, so that in-flight
 //! operations can still be journaled.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use crate::limits::{STORE_RESERVE_BYTES, STORE_RESERVE_POLL_INTERVAL_MS};
-use crate::os::{atomic_file, space};
+use crate::os::{atomic_file, disk};
 
 /// A file that reserves disk space for the journal.
 #[derive(Debug)]
@@ -47,7 +46,7 @@ impl ReserveFile {
         let directory = self.file.parent().unwrap_or(Path::new("."));
         // Require twice the file's size, so that creating it cannot make other programs run out of
         // disk space.
-        if space::free_bytes(directory)? < 2 * STORE_RESERVE_BYTES {
+        if disk::free_bytes(directory)? < 2 * STORE_RESERVE_BYTES {
             return Err(io::ErrorKind::StorageFull.into());
         }
         atomic_file::replace(&self.file, 0o600, &mut fill)?;

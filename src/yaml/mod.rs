@@ -9,14 +9,10 @@ use std::rc::Rc;
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_INDICATORS, MANIFEST_NODES};
 
 pub mod field;
-
-pub mod nearest;
-
-pub mod size;
-
 mod json;
-
+pub mod nearest;
 mod read;
+pub mod size;
 
 #[cfg(test)]
 mod tests;

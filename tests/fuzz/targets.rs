@@ -7,9 +7,9 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::path::Path;
 
-use bargee::api::access::{AccessControl, Listener};
-use bargee::api::guard::head::{self, BodyLength};
-use bargee::api::guard::incoming::BodyReader;
+use bargee::api::auth::{AccessControl, Listener};
+use bargee::api::http::body::BodyReader;
+use bargee::api::http::head::{self, BodyLength};
 use bargee::engine::fuzzing;
 use bargee::{config, manifest};
 

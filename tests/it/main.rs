@@ -2,14 +2,14 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![allow(clippy::print_stderr, clippy::print_stdout, reason = "failing tests print diagnostics")]
 
+mod agent;
+mod api;
+mod architecture;
 mod cli;
 mod conformance;
-mod containerd;
 mod crash;
-mod engines;
+mod e2e;
 mod formats;
 mod fuzz_corpus;
-mod health;
-mod registries;
-mod scripted;
+mod soak;
 mod support;

@@ -6,24 +6,27 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::sync::Arc;
 
-use bargee::domain::directory::ManifestDirPath;
-use bargee::domain::effect::{
-    Commit, CommitId, Effect, ListId, Operation, OperationId, OperationKind, PullId,
-};
-use bargee::domain::event::{Event, Request, RequestId};
-use bargee::domain::intent::{Entry, Seq};
-use bargee::domain::machine::capacity::Capacity;
-use bargee::domain::machine::{InitialState, Reconciler};
-use bargee::domain::names::{StoreId, Uid};
-use bargee::domain::probes::ProbeTarget;
-use bargee::domain::pulled::ManagedImages;
+use bargee::domain::ids::{CommitId, ListId, OperationId, PullId, RequestId, StoreId, TaskId, Uid};
+use bargee::domain::protocol::commit::Commit;
+use bargee::domain::protocol::effect::Effect;
+use bargee::domain::protocol::event::Event;
+use bargee::domain::protocol::operation::{Operation, OperationKind};
+use bargee::domain::protocol::request::Request;
+use bargee::domain::protocol::scan::ManifestDirPath;
+use bargee::domain::reconciler::capacity::Capacity;
+use bargee::domain::reconciler::{InitialState, Reconciler};
+use bargee::domain::record::journal_entry::{Entry, Seq};
+use bargee::domain::record::managed_images::ManagedImages;
+use bargee::domain::runtime::probe::ProbeTarget;
+use bargee::domain::status::node::NodeStatus;
+use bargee::domain::status::task::Task;
+use bargee::domain::status::workload::WorkloadStatus;
 use bargee::domain::timing::Timing;
-use bargee::domain::view::{NodeStatus, Task, TaskId, WorkloadStatus};
 use bargee::limits;
 
-use super::acts::Side;
 use super::digest;
 use super::world::{SimEvent, World};
+use crate::script::Side;
 
 /// The ID of the simulated store.
 pub const STORE_ID: &str = "0123456789abcdef";

@@ -9,14 +9,17 @@
 
 use std::path::Path;
 
-use bargee::domain::effect::{OperationKind, Write};
-use bargee::domain::intent::{Entry, Intent};
-use bargee::domain::record::{ContainerRecord, Desired, WorkloadRecord};
+use bargee::domain::protocol::commit::Write;
+use bargee::domain::protocol::operation::OperationKind;
+use bargee::domain::record::container::ContainerRecord;
+use bargee::domain::record::journal_entry::{Entry, Intent};
+use bargee::domain::record::{Desired, WorkloadRecord};
 use sha2::{Digest, Sha256};
 
-use super::acts::EngineProfile;
 use super::mutation::{Mutation, PlantedBug};
-use super::{draw, run};
+use super::run;
+use crate::generate;
+use crate::script::EngineProfile;
 
 const SEEDS: std::ops::Range<u64> = 0..20;
 const DIGEST_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sim/digests.txt");
@@ -117,7 +120,7 @@ fn encode_entry(entry: &Entry) -> String {
 
 /// Runs a seed and returns its line of the digest file: seed, engine, log length and digest.
 fn digest_line(seed: u64, mutation: Option<Mutation>) -> String {
-    let script = draw::script(seed);
+    let script = generate::script(seed);
     let log_dir = std::env::var_os("BARGEE_SIM_LOG_DIR").filter(|_| mutation.is_none());
     let log = run::operation_log(&script, mutation);
     if let Some(directory) = log_dir {

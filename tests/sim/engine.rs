@@ -3,22 +3,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bargee::domain::declared::{RestartPolicy, WorkloadManifest};
-use bargee::domain::effect::{NewContainer, Operation, OperationKind};
-use bargee::domain::event::{Event, OperationResult};
-use bargee::domain::fault::{EngineError, EngineErrorKind};
-use bargee::domain::names::{ContainerId, Uid};
-use bargee::domain::observed::ContainerDetails;
+use bargee::domain::ids::{ContainerId, Uid};
+use bargee::domain::protocol::event::Event;
+use bargee::domain::protocol::operation::{
+    NewContainer, Operation, OperationKind, OperationResult,
+};
 use bargee::domain::record::WorkloadRecord;
+use bargee::domain::runtime::container::ContainerDetails;
+use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
+use bargee::domain::spec::workload::{RestartPolicy, WorkloadManifest};
 use bargee::limits;
 use bargee::testkit::{EngineBehavior, FakeContainer, FakeEngine, StartOutcome};
 
-use super::acts::{CallFault, CallKind};
-use super::checkers::containers::is_ours;
 use super::faults::{call_kind_of, without_resource_update};
 use super::mutation::Mutation;
-use super::wishes;
 use super::world::{Call, ExitCause, SimEvent, World};
+use crate::invariants::containers::is_ours;
+use crate::script::{CallFault, CallKind};
+use crate::workloads;
 
 /// How long an engine that reports a `stopping` state waits before it kills the container, in
 /// milliseconds.
@@ -123,7 +125,7 @@ impl Run {
 impl Engine {
     pub fn new(behavior: EngineBehavior) -> Self {
         let mut model = FakeEngine::new(behavior);
-        model.images.extend(wishes::initial_images());
+        model.images.extend(workloads::initial_images());
         Self {
             model,
             other_data_root: None,
@@ -366,7 +368,7 @@ impl World {
     fn create(&mut self, new: &NewContainer) -> Result<OperationResult, EngineError> {
         self.check_paths(&new.manifest)?;
         let image = new.manifest.spec.image.as_str();
-        if wishes::is_create_rejected(image) {
+        if workloads::is_create_rejected(image) {
             return Err(EngineError::new(
                 EngineErrorKind::InvalidSpec,
                 "create container",
@@ -410,7 +412,7 @@ impl World {
     /// its image.
     pub fn start_run(&mut self, id: &ContainerId, awaited: bool) -> Result<(), EngineError> {
         let image = self.engine.model.find(id.as_str()).map(|container| container.image.clone());
-        if image.as_deref().is_some_and(wishes::is_unstartable) {
+        if image.as_deref().is_some_and(workloads::is_unstartable) {
             self.engine.model.fail_start(id.as_str());
             return Err(EngineError::new(
                 EngineErrorKind::InvalidSpec,
@@ -459,11 +461,11 @@ impl World {
         }
         self.check_no_duplicate(id);
         if has_health_check {
-            let health = wishes::first_health_result(&image, self.faults.ended);
+            let health = workloads::first_health_result(&image, self.faults.ended);
             self.schedule_after(FIRST_PROBE_MS, SimEvent::HealthResult(id.clone(), number, health));
         }
         let policy = self.restart_policy_of(id);
-        match wishes::scheduled_exit(&image, self.faults.ended, policy) {
+        match workloads::scheduled_exit(&image, self.faults.ended, policy) {
             // The process exits immediately, before the agent can inspect the container.
             Some((0, code)) => self.end_run(id, number, code, ExitCause::Spontaneous),
             Some((ms, code)) => {
@@ -552,7 +554,7 @@ impl World {
         };
         let image = self.engine.model.find(id.as_str()).map(|container| container.image.clone());
         self.engine.model.begin_stop(id.as_str());
-        let exit_delay_ms = wishes::exit_delay_ms(image.as_deref().unwrap_or(""), signal);
+        let exit_delay_ms = workloads::exit_delay_ms(image.as_deref().unwrap_or(""), signal);
         // An engine that reports a `stopping` state also kills the container if it does not exit in
         // time.
         let forced_stop_ms = self.engine.model.behavior.reports_stopping.then_some(FORCED_STOP_MS);

@@ -1,9 +1,9 @@
 //! The faults that are currently injected into the simulated engine and agent.
 
-use bargee::domain::effect::OperationKind;
-use bargee::domain::names::ContainerId;
+use bargee::domain::ids::ContainerId;
+use bargee::domain::protocol::operation::OperationKind;
 
-use super::acts::{CallFault, CallKind, Side};
+use crate::script::{CallFault, CallKind, Side};
 
 /// The injected faults that are active or waiting to trigger.
 #[derive(Debug, Default)]

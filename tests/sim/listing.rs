@@ -1,13 +1,12 @@
 //! Container listings, with their latency and injected faults.
 
-use bargee::domain::effect::ListId;
-use bargee::domain::event::Event;
-use bargee::domain::fault::{EngineError, EngineErrorKind};
-use bargee::domain::names::EngineId;
+use bargee::domain::ids::{EngineId, ListId};
+use bargee::domain::protocol::event::Event;
+use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
 use bargee::limits;
 
-use super::acts::{CallFault, CallKind};
 use super::world::{SimEvent, World};
+use crate::script::{CallFault, CallKind};
 
 impl World {
     pub fn send_list(&mut self, agent_id: u64, id: ListId) {

@@ -4,31 +4,31 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![allow(clippy::print_stderr, clippy::print_stdout, reason = "a failing test prints its trace")]
 
-mod acts;
 mod agent;
-mod checkers;
+mod apply_order;
 mod digest;
-mod draw;
+mod driver;
 mod engine;
 mod faults;
-mod found;
-mod hands;
+mod generate;
+mod generate_dependencies;
 mod health;
+mod invariants;
 mod listing;
 mod mutation;
-mod needs;
-mod orders;
 mod pulls;
 mod random;
+mod regressions;
 mod report;
 mod run;
+mod script;
 mod shrink;
 mod store;
 mod stream;
-mod wishes;
+mod workloads;
 mod world;
 
-use acts::{EngineProfile, Script};
+use crate::script::{EngineProfile, Script};
 
 /// The number of reconciler steps to simulate when `BARGEE_SIM_STEPS` is not set.
 const DEFAULT_STEPS: u64 = 200_000;
@@ -52,7 +52,7 @@ fn failure_report(seed: u64, script: &Script, checker: &'static str) -> String {
 
 /// Generates the script for `seed`, and overrides its engine if `BARGEE_SIM_ENGINE` is set.
 fn script_of(seed: u64) -> Script {
-    let mut script = draw::script(seed);
+    let mut script = generate::script(seed);
     match std::env::var("BARGEE_SIM_ENGINE").as_deref() {
         Err(_) => {}
         Ok("docker") => script.engine = EngineProfile::Docker,
@@ -124,7 +124,7 @@ fn first_seeds_converge() {
 #[test]
 fn same_seed_produces_the_same_trace() {
     for seed in [3, 71, 254] {
-        let script = draw::script(seed);
+        let script = generate::script(seed);
         let (first, second) = (run::run(&script, None, true), run::run(&script, None, true));
         assert!(first.trace.len() > 10, "{:?}", first.trace);
         assert_eq!((first.steps, first.trace), (second.steps, second.trace), "seed {seed}");

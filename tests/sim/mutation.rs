@@ -3,20 +3,22 @@
 
 use std::sync::Arc;
 
-use bargee::domain::effect::{
-    Commit, CommitId, Effect, Level, Operation, OperationId, OperationKind, Response, Write,
-};
-use bargee::domain::health_check::Health;
-use bargee::domain::names::{ContainerId, Source};
+use bargee::domain::ids::{CommitId, ContainerId, OperationId, Source};
+use bargee::domain::protocol::commit::{Commit, Write};
+use bargee::domain::protocol::effect::{Effect, Level};
+use bargee::domain::protocol::operation::{Operation, OperationKind};
+use bargee::domain::protocol::response::Response;
 use bargee::domain::record::WorkloadRecord;
-use bargee::domain::view::{State, TaskState, WorkloadStatus};
+use bargee::domain::runtime::health::Health;
+use bargee::domain::status::state::State;
+use bargee::domain::status::task::TaskState;
+use bargee::domain::status::workload::WorkloadStatus;
 use bargee::testkit::FakeEngine;
 
-use super::acts::Script;
-use super::checkers::containers::is_ours;
-use super::draw;
-use super::run;
-use super::shrink;
+use super::{run, shrink};
+use crate::generate;
+use crate::invariants::containers::is_ours;
+use crate::script::Script;
 
 /// A planted bug and the state needed to simulate it.
 #[derive(Clone, Debug)]
@@ -322,7 +324,7 @@ const SEEDS: u64 = 300;
 /// passes without the bug.
 fn find_detecting_script(bug: PlantedBug, checker: &str) -> (Script, &'static str) {
     for seed in 0..SEEDS {
-        let script = draw::script(seed);
+        let script = generate::script(seed);
         let outcome = run::run(&script, Some(Mutation::new(bug)), false);
         let Some(violation) = outcome.violation.filter(|found| found.checker == checker) else {
             continue;

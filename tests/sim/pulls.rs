@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use bargee::domain::effect::PullId;
-use bargee::domain::event::Event;
-use bargee::domain::fault::{EngineError, EngineErrorKind};
-use bargee::domain::view::PullProgress;
+use bargee::domain::ids::PullId;
+use bargee::domain::protocol::event::Event;
+use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
+use bargee::domain::status::workload::PullProgress;
 use bargee::limits;
 
-use super::acts::{CallFault, CallKind};
-use super::wishes;
 use super::world::{SimEvent, World};
+use crate::script::{CallFault, CallKind};
+use crate::workloads;
 
 impl World {
     pub fn send_pull(&mut self, id: PullId, image: Arc<str>) {
@@ -20,7 +20,7 @@ impl World {
         let call_fault = self.faults.take_call_fault(CallKind::Pull);
         let (ms, fault) = match call_fault {
             _ if !self.engine.up => (1, Some(EngineErrorKind::Unreachable)),
-            None if wishes::is_unpullable(&image) && !self.faults.ended => {
+            None if workloads::is_unpullable(&image) && !self.faults.ended => {
                 (duration_ms, Some(EngineErrorKind::Transient))
             }
             None | Some(CallFault::ExecutedLate(..)) => (duration_ms, None),

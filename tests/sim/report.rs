@@ -1,10 +1,12 @@
 //! Formats scripts, events and effects for the simulation trace.
 
-use bargee::domain::effect::{Effect, OperationKind, Write};
-use bargee::domain::event::{Event, OperationResult};
-use bargee::domain::fault::EngineError;
+use bargee::domain::protocol::commit::Write;
+use bargee::domain::protocol::effect::Effect;
+use bargee::domain::protocol::event::Event;
+use bargee::domain::protocol::operation::{OperationKind, OperationResult};
+use bargee::domain::runtime::error::EngineError;
 
-use super::acts::Script;
+use crate::script::Script;
 
 /// Formats a script as Rust code that can be pasted into a regression test.
 pub fn script(script: &Script) -> String {
@@ -72,8 +74,9 @@ pub fn effect(effect: &Effect) -> String {
 fn write(write: &Write) -> String {
     match write {
         Write::Insert(record) | Write::Update(record) => {
-            let name =
-                |instance: &bargee::domain::record::ContainerRecord| instance.name.to_string();
+            let name = |instance: &bargee::domain::record::container::ContainerRecord| {
+                instance.name.to_string()
+            };
             format!(
                 "record {} g{} {:?} current {:?} next {:?} retired {:?}",
                 record.uid,

@@ -3,19 +3,19 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use bargee::domain::declared::RestartPolicy;
-use bargee::domain::event::{Request, WorkloadAction};
-use bargee::domain::fault::EngineErrorKind;
-use bargee::domain::names::{ContainerId, Source, Uid};
+use bargee::domain::ids::{ContainerId, Source, Uid};
+use bargee::domain::protocol::request::{Request, WorkloadAction};
 use bargee::domain::record::Desired;
+use bargee::domain::runtime::error::EngineErrorKind;
+use bargee::domain::spec::workload::RestartPolicy;
 
-use super::acts::{Action, CallFault, DEFAULTS, ManifestFile, Script, TestWorkload};
 use super::agent::Agent;
-use super::checkers::{Violation, order};
-use super::draw::API_KEYS;
 use super::mutation::Mutation;
-use super::wishes;
 use super::world::{ExitCause, World};
+use crate::generate::API_KEYS;
+use crate::invariants::{Violation, dependency_order};
+use crate::script::{Action, CallFault, DEFAULTS, ManifestFile, Script, TestWorkload};
+use crate::workloads;
 
 /// The time after the last fault within which all workloads must converge. The longest waits are
 /// one hour before a failed update is retried, 300 s of restart backoff, and 10 minutes in the
@@ -88,7 +88,7 @@ fn simulate(world: &mut World, script: &Script) {
     world.advance(70_000);
     // Finish with a valid manifests directory, whatever state the script left it in.
     let files = final_manifest_files(world, script);
-    world.set_directory(wishes::directory(&files));
+    world.set_directory(workloads::directory(&files));
     world.advance(5_000);
     world.confirm_conditions();
     world.advance(CONVERGENCE_MS);
@@ -138,14 +138,14 @@ fn final_manifest_files(world: &World, script: &Script) -> Vec<(u8, ManifestFile
 /// Returns true if these workloads would form a dependency cycle with the existing ones, so that
 /// the agent would reject them.
 fn creates_cycle(world: &World, workloads: &[TestWorkload]) -> bool {
-    let files: Vec<_> = workloads.iter().map(wishes::build_manifest).collect();
+    let files: Vec<_> = workloads.iter().map(workloads::build_manifest).collect();
     let statuses = world.agent.iter().flat_map(|agent| agent.statuses.values());
     let others = statuses
         .filter(|status| status.source != Source::Directory && status.desired != Desired::Deleted);
     let all = others.map(|status| &status.manifest).chain(&files);
     let dependencies =
         all.map(|declared| (&declared.key, declared.spec.depends_on.keys().collect()));
-    !order::keys_blocked_by_cycles(dependencies.collect()).is_empty()
+    !dependency_order::keys_blocked_by_cycles(dependencies.collect()).is_empty()
 }
 
 fn check_convergence(world: &mut World) {
@@ -237,7 +237,8 @@ fn running_workloads(world: &World) -> Vec<(Uid, ContainerId, u64, RestartPolicy
     let live = |id: &ContainerId| world.engine.model.find(id.as_str()).is_some_and(|m| m.is_live());
     // Skip workloads whose update is pending or has failed: if their old container exits, it may be
     // impossible to recreate or may be replaced.
-    let up_to_date = agent.statuses.values().filter(|status| order::is_up_to_date(status));
+    let up_to_date =
+        agent.statuses.values().filter(|status| dependency_order::is_up_to_date(status));
     let running = up_to_date.filter_map(|status| {
         let id = status.container.clone().filter(live)?;
         let policy = status.manifest.spec.restart.policy;
@@ -249,7 +250,7 @@ fn running_workloads(world: &World) -> Vec<(Uid, ContainerId, u64, RestartPolicy
 /// Removes all workloads, and checks that no records, containers or networks are left.
 fn check_remove_all(world: &mut World) {
     world.trace_line(|| "=== removing all workloads".to_owned());
-    world.set_directory(wishes::directory(&[]));
+    world.set_directory(workloads::directory(&[]));
     world.advance(5_000);
     let Some(agent) = &world.agent else { return };
     let remaining = agent.statuses.values().filter(|status| status.desired != Desired::Deleted);

@@ -1,9 +1,9 @@
 //! Shrinks a failing script by delta debugging: removes actions and shortens delays for as long as
 //! the same checker still reports a violation.
 
-use super::acts::{Action, DEFAULTS, Image, Script, TestWorkload};
 use super::mutation::Mutation;
 use super::run;
+use crate::script::{Action, DEFAULTS, Image, Script, TestWorkload};
 
 /// The maximum number of simulation runs spent on shrinking one script.
 const MAX_RUNS: usize = 1_000;

@@ -4,16 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bargee::domain::changeover::EngineMigration;
-use bargee::domain::effect::{Commit, Write};
-use bargee::domain::intent::{Entry, Intent, Seq};
-use bargee::domain::names::{ContainerName, EngineId, EngineKind, Uid};
-use bargee::domain::pulled::ManagedImages;
-use bargee::domain::quiesce::Quiesce;
+use bargee::domain::engine::migration::EngineMigration;
+use bargee::domain::ids::{ContainerName, EngineId, EngineKind, Uid};
+use bargee::domain::protocol::commit::{Commit, Write};
 use bargee::domain::record::WorkloadRecord;
-use bargee::domain::registry::Registries;
+use bargee::domain::record::journal_entry::{Entry, Intent, Seq};
+use bargee::domain::record::managed_images::ManagedImages;
+use bargee::domain::record::quiesce::Quiesce;
+use bargee::domain::spec::registry::Registries;
 
-use super::acts::{CommitFault, FailingWrites};
+use crate::script::{CommitFault, FailingWrites};
 
 /// The contents of the simulated store, which survive crashes and power cuts.
 #[derive(Clone, Debug, Default, PartialEq)]

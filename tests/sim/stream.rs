@@ -1,9 +1,9 @@
 //! Simulates the engine's event stream and the agent thread that reads it.
 
-use bargee::domain::event::{ContainerAction, ContainerEvent, Event};
-use bargee::domain::fault::{EngineError, EngineErrorKind};
-use bargee::domain::names::{ContainerId, Uid};
-use bargee::domain::observed::EngineInfo;
+use bargee::domain::ids::{ContainerId, Uid};
+use bargee::domain::protocol::event::{ContainerAction, ContainerEvent, Event};
+use bargee::domain::runtime::capabilities::EngineInfo;
+use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
 use bargee::limits;
 
 use super::engine::Stream;

@@ -5,23 +5,23 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use bargee::domain::declared::WorkloadManifest;
-use bargee::domain::effect::{ListId, OperationId, OperationKind, PullId};
-use bargee::domain::event::{ContainerEvent, Event};
-use bargee::domain::fault::EngineErrorKind;
-use bargee::domain::health_check::Health;
-use bargee::domain::names::{BootId, ContainerId, Uid};
+use bargee::domain::ids::{BootId, ContainerId, ListId, OperationId, PullId, Uid};
+use bargee::domain::protocol::event::{ContainerEvent, Event};
+use bargee::domain::protocol::operation::OperationKind;
+use bargee::domain::runtime::error::EngineErrorKind;
+use bargee::domain::runtime::health::Health;
+use bargee::domain::spec::workload::WorkloadManifest;
 use bargee::domain::time::{BootInstant, Now};
 use bargee::testkit::EngineBehavior;
 
-use super::acts::{Action, EngineProfile, Script};
 use super::agent::Agent;
-use super::checkers::{Checkers, Violation};
 use super::engine::Engine;
 use super::faults::Faults;
 use super::mutation::Mutation;
 use super::random::Random;
 use super::store::Store;
+use crate::invariants::{Checkers, Violation};
+use crate::script::{Action, EngineProfile, Script};
 
 /// The wall-clock time at the start of a simulation, in Unix milliseconds.
 const INITIAL_WALL_MS: u64 = 1_800_000_000_000;
@@ -108,7 +108,7 @@ pub struct World {
     pub agents_started: u64,
     pub faults: Faults,
     /// The current contents of the manifests directory.
-    pub directory: bargee::domain::directory::ScanResult,
+    pub directory: bargee::domain::protocol::scan::ScanResult,
     /// The manifest that was last applied through the API for each workload key.
     pub last_applied: BTreeMap<u8, Arc<WorkloadManifest>>,
     /// A counter for generating unique workload UIDs and container names.
@@ -148,7 +148,7 @@ impl World {
             agent: None,
             agents_started: 0,
             faults: Faults::default(),
-            directory: super::wishes::directory(&[]),
+            directory: crate::workloads::directory(&[]),
             last_applied: BTreeMap::new(),
             id_counter: 0,
             injects_rejection: false,

@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 pub use self::formats::{PROMETHEUS_CONTENT_TYPE, prometheus, statsd};
 use super::backend::Backend;
-use super::{node, workload};
-use crate::domain::health_check::Health;
+use super::convert::workload;
+use super::handlers::node;
+use crate::domain::runtime::health::Health;
+use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::time::BootInstant;
-use crate::domain::view::WorkloadStatus;
 use crate::limits::BUCKETS_US;
 use crate::os::process;
 

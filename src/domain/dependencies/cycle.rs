@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::Dependency;
-use crate::domain::names::WorkloadKey;
+use crate::domain::ids::WorkloadKey;
+use crate::domain::spec::dependency::Dependency;
 
 /// The dependencies of one workload, or `None` if that workload does not exist.
 pub type DependsOn<'a> = Option<&'a BTreeMap<WorkloadKey, Dependency>>;
@@ -58,8 +58,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::domain::dependencies::{Condition, OnUpdate};
-    use crate::domain::names::DnsLabel;
+    use crate::domain::ids::DnsLabel;
+    use crate::domain::spec::dependency::{Condition, OnUpdate};
 
     type Graph = BTreeMap<WorkloadKey, BTreeMap<WorkloadKey, Dependency>>;
 

@@ -5,17 +5,17 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::OwnerCache;
-use super::calls::Client;
+use super::client::Client;
 use super::grpc::SharedSocket;
 use super::grpc::connection::{Stream, TransportError};
 use super::transport::{Rpc, decode};
-use super::wire::{cri, own};
-use crate::domain::event::{ContainerAction, ContainerEvent};
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::names::{ContainerId, Uid};
-use crate::domain::observed::label;
+use super::wire::{containerd, cri};
+use crate::domain::ids::{ContainerId, Uid};
+use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
+use crate::domain::runtime::container::label;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::engine::EventStream;
-use crate::engine::ends::Cancelable;
+use crate::engine::cancel_set::Cancelable;
 use crate::limits::{
     ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, MAX_EXIT_EVENT_REPEATS,
 };
@@ -67,7 +67,7 @@ pub(super) struct Events {
     stream: Stream,
     /// Events that arrived while the reader was waiting for something else, and have not been
     /// processed yet.
-    buffered: VecDeque<own::Envelope>,
+    buffered: VecDeque<containerd::Envelope>,
     /// Exit events that the CRI's container status did not reflect in time. Each is delivered
     /// again, and is stored with its remaining number of repeats.
     unconfirmed_exits: VecDeque<(ContainerEvent, u32)>,
@@ -87,7 +87,7 @@ pub(super) fn open(
     if !register(EventSlot::Open(connection.shared_socket())) {
         return Err(rpc.error(EngineErrorKind::Unreachable, "the agent is stopping"));
     }
-    let request = own::SubscribeRequest { filters: FILTERS.map(str::to_owned).to_vec() };
+    let request = containerd::SubscribeRequest { filters: FILTERS.map(str::to_owned).to_vec() };
     let stream = client.transport.stream(connection, &rpc, &request)?;
     let (client, owners) = (client.clone(), Arc::clone(owners));
     let mut events = Events {
@@ -107,10 +107,10 @@ impl Events {
     fn confirm_subscription(&mut self, rpc: &Rpc) -> Result<(), EngineError> {
         let deadline_ms = clock::boot_ms_after(self.client.transport.timeouts.read);
         let publish = Rpc { call: "publish test event", method: PUBLISH, ..*rpc };
-        let event = own::Any { type_url: "bargee.Hello".into(), value: bytes::Bytes::new() };
-        let request = own::PublishRequest { topic: HELLO_TOPIC.into(), event: Some(event) };
+        let event = containerd::Any { type_url: "bargee.Hello".into(), value: bytes::Bytes::new() };
+        let request = containerd::PublishRequest { topic: HELLO_TOPIC.into(), event: Some(event) };
         while clock::boot_ms() < deadline_ms {
-            let published = self.client.transport.call::<own::Empty>(&publish, &request)?;
+            let published = self.client.transport.call::<containerd::Empty>(&publish, &request)?;
             published.map_err(|status| publish.status_error(EngineErrorKind::Transient, status))?;
             let step_deadline_ms = clock::boot_ms() + ENGINE_STATE_LAG_POLL_INTERVAL_MS;
             while let Some(envelope) = self.receive(rpc, Some(step_deadline_ms))? {
@@ -132,7 +132,7 @@ impl Events {
         &mut self,
         rpc: &Rpc,
         deadline_ms: Option<u64>,
-    ) -> Result<Option<own::Envelope>, EngineError> {
+    ) -> Result<Option<containerd::Envelope>, EngineError> {
         loop {
             let timeout = self.client.transport.timeouts.read;
             match self.stream.next(deadline_ms) {
@@ -239,17 +239,17 @@ impl EventStream for Events {
 
 /// Extracts the container ID and the action from a containerd event. Returns `None` for irrelevant
 /// or malformed events.
-fn parse_event(envelope: &own::Envelope) -> Option<(String, ContainerAction)> {
+fn parse_event(envelope: &containerd::Envelope) -> Option<(String, ContainerAction)> {
     use prost::Message;
     let value = envelope.event.as_ref()?.value.clone();
     if envelope.topic == "/containers/delete" {
-        let id = own::ContainerDelete::decode(value).ok()?.id;
+        let id = containerd::ContainerDelete::decode(value).ok()?.id;
         return Some((id, ContainerAction::Removed));
     }
     let action = match envelope.topic.as_str() {
         "/tasks/start" => ContainerAction::Started,
         "/tasks/exit" => {
-            let exit = own::TaskExit::decode(value).ok()?;
+            let exit = containerd::TaskExit::decode(value).ok()?;
             // The exit of an exec process has a process ID that differs from the container ID.
             let is_main_process = exit.id == exit.container_id;
             return is_main_process.then_some((exit.container_id, ContainerAction::Died));
@@ -258,7 +258,7 @@ fn parse_event(envelope: &own::Envelope) -> Option<(String, ContainerAction)> {
         "/tasks/paused" | "/tasks/resumed" => ContainerAction::Changed,
         _ => return None,
     };
-    Some((own::TaskEvent::decode(value).ok()?.container_id, action))
+    Some((containerd::TaskEvent::decode(value).ok()?.container_id, action))
 }
 
 #[cfg(test)]
@@ -267,13 +267,19 @@ mod tests {
 
     use super::*;
 
-    fn envelope(topic: &str, message: impl Message) -> own::Envelope {
+    fn envelope(topic: &str, message: impl Message) -> containerd::Envelope {
         let value = message.encode_to_vec().into();
-        own::Envelope { topic: topic.into(), event: Some(own::Any { type_url: "t".into(), value }) }
+        containerd::Envelope {
+            topic: topic.into(),
+            event: Some(containerd::Any { type_url: "t".into(), value }),
+        }
     }
 
-    fn exit(container_id: &str, id: &str) -> own::Envelope {
-        envelope("/tasks/exit", own::TaskExit { container_id: container_id.into(), id: id.into() })
+    fn exit(container_id: &str, id: &str) -> containerd::Envelope {
+        envelope(
+            "/tasks/exit",
+            containerd::TaskExit { container_id: container_id.into(), id: id.into() },
+        )
     }
 
     #[test]
@@ -284,23 +290,31 @@ mod tests {
             ("/tasks/paused", ContainerAction::Changed),
             ("/tasks/resumed", ContainerAction::Changed),
         ] {
-            let event = envelope(topic, own::TaskEvent { container_id: "c".into() });
+            let event = envelope(topic, containerd::TaskEvent { container_id: "c".into() });
             assert_eq!(parse_event(&event), Some(("c".into(), action)));
         }
         assert_eq!(parse_event(&exit("c", "c")), Some(("c".into(), ContainerAction::Died)));
-        let deleted = envelope("/containers/delete", own::ContainerDelete { id: "c".into() });
+        let deleted =
+            envelope("/containers/delete", containerd::ContainerDelete { id: "c".into() });
         assert_eq!(parse_event(&deleted), Some(("c".into(), ContainerAction::Removed)));
     }
 
     #[test]
     fn skips_exec_exits_and_malformed_events() {
         assert_eq!(parse_event(&exit("c", "probe-1")), None);
-        assert_eq!(parse_event(&envelope(HELLO_TOPIC, own::Empty {})), None);
-        let invalid = own::Any { type_url: String::new(), value: vec![0xff; 9].into() };
+        assert_eq!(parse_event(&envelope(HELLO_TOPIC, containerd::Empty {})), None);
+        let invalid = containerd::Any { type_url: String::new(), value: vec![0xff; 9].into() };
         for topic in ["/tasks/exit", "/tasks/start", "/containers/delete", "/x"] {
             let event = Some(invalid.clone());
-            assert_eq!(parse_event(&own::Envelope { topic: topic.into(), event }), None, "{topic}");
-            assert_eq!(parse_event(&own::Envelope { topic: topic.into(), event: None }), None);
+            assert_eq!(
+                parse_event(&containerd::Envelope { topic: topic.into(), event }),
+                None,
+                "{topic}"
+            );
+            assert_eq!(
+                parse_event(&containerd::Envelope { topic: topic.into(), event: None }),
+                None
+            );
         }
     }
 }

@@ -13,14 +13,14 @@ use std::time::Duration;
 use nix::sys::stat::Mode;
 use serde_json::{Value, json};
 
-use super::calls::Client;
+use super::client::Client;
 use super::grpc::{Code, Status};
 use super::runtime_spec;
 use super::transport::Rpc;
-use super::wire::own;
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::names::ContainerId;
-use crate::domain::output::{Attach, Input, Output, Size};
+use super::wire::containerd;
+use crate::domain::ids::ContainerId;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::streams::{Attach, Input, Output, Size};
 use crate::engine::exec::{self, CALL, ExecInput, OutputPipes};
 use crate::os::{cgroup, clock, random};
 
@@ -78,7 +78,7 @@ pub(super) fn start(
     let (stderr, err) = create_fifo("err", !terminal).map_err(io_error)?;
     let stdin_writer = stdin_reader.as_ref().map(|_| OpenOptions::new().write(true).open(&stdin));
     let stdin_writer = stdin_writer.transpose().map_err(io_error)?;
-    let request = own::ExecProcessRequest {
+    let request = containerd::ExecProcessRequest {
         container_id: container.to_string(),
         stdin,
         stdout,
@@ -90,7 +90,7 @@ pub(super) fn start(
     let rpc = Rpc::write(CALL, container.as_str(), EXEC);
     let timeout = client.transport.timeouts.read;
     if let Err(status) =
-        client.transport.call_with_timeout::<own::Empty>(&rpc, &request, timeout)?
+        client.transport.call_with_timeout::<containerd::Empty>(&rpc, &request, timeout)?
     {
         return Err(rpc.status_error(error_kind(&status), status));
     }
@@ -108,7 +108,7 @@ pub(super) fn start(
         exit_code: None,
         is_finished: false,
     };
-    match exec.call::<own::StartResponse>(START, None)? {
+    match exec.call::<containerd::StartResponse>(START, None)? {
         Ok(started) => exec.pid = started.pid,
         Err(status) if status.code == Code::Unknown => exec.record_start_error(status),
         Err(status) => {
@@ -135,13 +135,13 @@ fn input_writer(
             }
             Input::End => {
                 stdin_writer = None;
-                let request = own::CloseIoRequest { container_id, exec_id, stdin: true };
-                transport.call::<own::Empty>(&rpc_for(CLOSE), &request)
+                let request = containerd::CloseIoRequest { container_id, exec_id, stdin: true };
+                transport.call::<containerd::Empty>(&rpc_for(CLOSE), &request)
             }
             Input::Resized(Size { columns, rows }) => {
                 let (width, height) = (columns.into(), rows.into());
-                let request = own::ResizePtyRequest { container_id, exec_id, width, height };
-                transport.call::<own::Empty>(&rpc_for(RESIZE), &request)
+                let request = containerd::ResizePtyRequest { container_id, exec_id, width, height };
+                transport.call::<containerd::Empty>(&rpc_for(RESIZE), &request)
             }
         };
         // Ignore an error status: containerd only rejects these requests if the command has already
@@ -157,7 +157,7 @@ fn process_spec(
     container: &ContainerId,
     command: &[String],
     terminal: Option<Size>,
-) -> Result<own::Any, EngineError> {
+) -> Result<containerd::Any, EngineError> {
     let rpc = Rpc::read(CALL, container.as_str(), EXEC);
     let invalid_response = || {
         rpc.error(
@@ -179,7 +179,7 @@ fn process_spec(
         }
     }
     let value = serde_json::to_vec(process).map_err(|_| invalid_response())?;
-    Ok(own::Any { type_url: PROCESS_TYPE_URL.to_owned(), value: value.into() })
+    Ok(containerd::Any { type_url: PROCESS_TYPE_URL.to_owned(), value: value.into() })
 }
 
 fn error_kind(status: &Status) -> EngineErrorKind {
@@ -233,7 +233,7 @@ impl Exec {
     ) -> Result<Result<R, Status>, EngineError> {
         let rpc = Rpc::write(CALL, self.container.as_str(), method);
         let (container_id, exec_id) = (self.container.to_string(), self.id.clone());
-        let request = own::ExecProcess { container_id, exec_id };
+        let request = containerd::ExecProcess { container_id, exec_id };
         let transport = &self.client.transport;
         transport.call_with_timeout(&rpc, &request, wait.unwrap_or(transport.timeouts.read))
     }
@@ -251,7 +251,7 @@ impl Exec {
 
     /// Waits for the command to exit and returns its exit code, or `None` on timeout.
     fn wait(&self, wait: Duration) -> Result<Option<i32>, EngineError> {
-        match self.call::<own::WaitResponse>(WAIT, Some(wait)) {
+        match self.call::<containerd::WaitResponse>(WAIT, Some(wait)) {
             Ok(Ok(exit)) => Ok(Some(i32::try_from(exit.exit_status).unwrap_or(i32::MAX))),
             Ok(Err(status)) if status.code == Code::DeadlineExceeded => Ok(None),
             Ok(Err(status)) => {
@@ -267,7 +267,7 @@ impl Exec {
     fn delete(&mut self) -> Result<(), EngineError> {
         self.is_finished = true;
         // Ignore an error status, because the exec process may have been deleted already.
-        self.call::<own::Empty>(DELETE, None).map(drop)
+        self.call::<containerd::Empty>(DELETE, None).map(drop)
     }
 }
 

@@ -13,14 +13,14 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::calls::Client;
-use super::folders::StateDirs;
+use super::client::Client;
 use super::grpc::Code;
 use super::grpc::connection::TransportError;
 use super::reference;
+use super::state_dirs::StateDirs;
 use super::transport::{Rpc, decode};
-use super::wire::own::{self, WriteContentRequest};
-use crate::domain::fault::{EngineError, EngineErrorKind};
+use super::wire::containerd::{self, WriteContentRequest};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::engine::archive::{Archive, Entry, Kind};
 use crate::limits::{
     ARCHIVE_FILES, ENGINE_LOADED_MS, ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS,
@@ -90,8 +90,8 @@ impl Lease {
         let lease = Self(name);
         lease.delete(client);
         let rpc = Rpc::write("load images", "", "/containerd.services.leases.v1.Leases/Create");
-        let request = own::Lease { id: lease.0.clone(), sync: false };
-        let response = client.transport.call::<own::Empty>(&rpc, &request)?;
+        let request = containerd::Lease { id: lease.0.clone(), sync: false };
+        let response = client.transport.call::<containerd::Empty>(&rpc, &request)?;
         response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
         Ok(lease)
     }
@@ -100,8 +100,8 @@ impl Lease {
         let rpc = Rpc::write("load images", "", "/containerd.services.leases.v1.Leases/Delete");
         // Ignore errors: the lease may not exist, and one that remains is deleted on the next
         // reconnect or image load.
-        let request = own::Lease { id: self.0.clone(), sync: true };
-        let _ = client.transport.call::<own::Empty>(&rpc, &request);
+        let request = containerd::Lease { id: self.0.clone(), sync: true };
+        let _ = client.transport.call::<containerd::Empty>(&rpc, &request);
     }
 }
 
@@ -204,19 +204,19 @@ impl ArchiveLoader<'_> {
     /// Gives an image manifest a name in containerd, then waits until the CRI reports the image.
     /// The CRI learns of new images asynchronously, through an event.
     fn tag_image(&self, name: &str, manifest: &Blob, id: &str) -> Result<(), EngineError> {
-        let target = own::Descriptor {
+        let target = containerd::Descriptor {
             media_type: MANIFEST_MEDIA_TYPE.to_owned(),
             digest: manifest.digest.clone(),
             size: i64::try_from(manifest.size).unwrap_or(i64::MAX),
         };
-        let image = own::NamedImage { name: name.to_owned(), target: Some(target) };
-        let request = own::NameImageRequest { image: Some(image) };
+        let image = containerd::NamedImage { name: name.to_owned(), target: Some(target) };
+        let request = containerd::NameImageRequest { image: Some(image) };
         let create = Rpc::write("tag image", name, "/containerd.services.images.v1.Images/Create");
         let update = Rpc::write("tag image", name, "/containerd.services.images.v1.Images/Update");
-        let response = self.client.transport.call::<own::Empty>(&create, &request)?;
+        let response = self.client.transport.call::<containerd::Empty>(&create, &request)?;
         let response = match response {
             Err(status) if status.code == Code::AlreadyExists => {
-                self.client.transport.call::<own::Empty>(&update, &request)?
+                self.client.transport.call::<containerd::Empty>(&update, &request)?
             }
             response => response,
         };
@@ -245,7 +245,7 @@ impl ArchiveLoader<'_> {
         let reference = format!("{}-{}", self.lease, self.blob_count);
         let total = i64::try_from(size).unwrap_or(i64::MAX);
         let mut request = WriteContentRequest {
-            action: own::WRITE,
+            action: containerd::WRITE,
             reference,
             total,
             ..WriteContentRequest::default()
@@ -261,13 +261,13 @@ impl ArchiveLoader<'_> {
             let length = content.read(&mut chunk).map_err(|error| self.read_error(&error))?;
             request.data = chunk[..length].to_vec();
             if length == 0 {
-                request.action = own::COMMIT;
+                request.action = containerd::COMMIT;
                 request.labels = labels.clone();
             }
             let deadline_ms = clock::boot_ms_after(timeout);
             match stream.round_trip(&request, deadline_ms).map_err(|failure| failed(&failure))? {
                 Ok(response) => {
-                    let response: own::WriteContentResponse = decode(&self.rpc, response)?;
+                    let response: containerd::WriteContentResponse = decode(&self.rpc, response)?;
                     request.offset = response.offset;
                     blob.digest = response.digest;
                 }

@@ -3,13 +3,13 @@
 use std::io;
 use std::path::PathBuf;
 
-use super::calls::Client;
-use super::rotate;
+use super::client::Client;
+use super::log_rotation;
 use super::wire::cri;
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::names::ContainerId;
+use crate::domain::ids::ContainerId;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::engine::LogRequest;
-use crate::engine::log_files::{Follower, Log};
+use crate::engine::logs::files::{Follower, Log};
 
 /// Opens the log files of a containerd container. See [`Engine::logs`](crate::engine::Engine::logs)
 /// for the errors.
@@ -35,7 +35,7 @@ pub(super) fn open(
     let follow = follow.transpose().map_err(|error| {
         log_error(EngineErrorKind::Transient, format!("failed to follow the log: {error}"))
     })?;
-    Ok(Log::new(dir, rotate::open_files, follow, request))
+    Ok(Log::new(dir, log_rotation::open_files, follow, request))
 }
 
 fn has_exited(client: &Client, id: &ContainerId) -> io::Result<bool> {

@@ -5,29 +5,29 @@
 //! carry bargee's labels. bargee uses the container's ID, or the sandbox's ID if the sandbox has no
 //! container.
 
-mod calls;
+mod annotations;
+mod client;
+mod config;
+mod convert;
 mod create;
 mod events;
 mod exec;
-mod folders;
 mod grpc;
-mod isolation;
-mod limits;
+mod inventory;
 mod load;
+mod log_rotation;
 mod logs;
-mod make;
-mod map;
-mod notes;
 mod ports;
-mod progress;
 mod pull;
+mod pull_progress;
 mod reference;
-mod rotate;
+mod remove;
+mod resources;
 mod runtime_spec;
+mod security;
 mod signals;
-mod stock;
+mod state_dirs;
 mod transport;
-mod unmake;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -37,24 +37,25 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use self::calls::Client;
+use self::client::Client;
 use self::events::EventSlot;
-use self::folders::StateDirs;
 use self::ports::PortReservations;
+use self::state_dirs::StateDirs;
 use self::transport::Transport;
 use super::exec::Exec;
 use super::timeouts::Timeouts;
 use super::trust::{Trust, TrustFile};
 use super::{EventStream, LogRequest, PullRequest, socket_url, trust};
-use crate::domain::effect::NewContainer;
-use crate::domain::environment::Environment;
-use crate::domain::fault::EngineError;
-use crate::domain::given::ResourceUpdate;
-use crate::domain::names::{ContainerId, EngineId, Uid};
-use crate::domain::observed::{Capabilities, ContainerDetails, ContainerSummary, EngineInfo};
-use crate::domain::output::Attach;
-use crate::domain::stock::{ResourceUser, StoredImage, StoredVolume};
-use crate::domain::view::PullProgress;
+use crate::domain::ids::{ContainerId, EngineId, Uid};
+use crate::domain::protocol::operation::NewContainer;
+use crate::domain::record::resources::ResourceUpdate;
+use crate::domain::runtime::capabilities::{Capabilities, EngineInfo};
+use crate::domain::runtime::container::{ContainerDetails, ContainerSummary};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::inventory::{ResourceUser, StoredImage, StoredVolume};
+use crate::domain::runtime::redact::Environment;
+use crate::domain::runtime::streams::Attach;
+use crate::domain::status::workload::PullProgress;
 use crate::os::cancel::Cancel;
 
 /// A client for containerd. Its methods are documented on [`Engine`](super::Engine).
@@ -116,9 +117,9 @@ impl Containerd {
         // the two calls is not mistaken for an empty sandbox.
         let sandboxes = self.client.list_sandboxes(None)?;
         let containers = self.client.list_containers(None)?;
-        rotate::rotate(&self.client, &self.dirs, &containers);
-        self.dirs.remove_orphaned_logs(&map::names(&sandboxes, &containers));
-        let listed = map::list(sandboxes, containers);
+        log_rotation::rotate(&self.client, &self.dirs, &containers);
+        self.dirs.remove_orphaned_logs(&convert::names(&sandboxes, &containers));
+        let listed = convert::list(sandboxes, containers);
         self.owners.replace_all(&listed);
         Ok(listed)
     }
@@ -139,15 +140,15 @@ impl Containerd {
     }
 
     pub(super) fn create(&self, new: &NewContainer) -> Result<ContainerId, EngineError> {
-        let id = make::create(&self.client, &self.dirs, new)?;
-        if let Some(uid) = new.labels.get(crate::domain::observed::label::UID) {
+        let id = create::create(&self.client, &self.dirs, new)?;
+        if let Some(uid) = new.labels.get(crate::domain::runtime::container::label::UID) {
             self.owners.insert(&id, &Uid::new(uid.as_str()));
         }
         Ok(id)
     }
 
     pub(super) fn start(&self, id: &ContainerId) -> Result<(), EngineError> {
-        make::start(&self.client, &self.port_reservations, id)
+        create::start(&self.client, &self.port_reservations, id)
     }
 
     pub(super) fn update_resources(
@@ -155,15 +156,15 @@ impl Containerd {
         id: &ContainerId,
         limits: &ResourceUpdate,
     ) -> Result<(), EngineError> {
-        limits::update_resources(&self.client, id, limits)
+        resources::update_resources(&self.client, id, limits)
     }
 
     pub(super) fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
-        unmake::signal(&self.client, id, signal)
+        remove::signal(&self.client, id, signal)
     }
 
     pub(super) fn remove(&self, name_or_id: &str) -> Result<(), EngineError> {
-        unmake::remove(&self.client, &self.dirs, name_or_id)
+        remove::remove(&self.client, &self.dirs, name_or_id)
     }
 
     /// Does nothing. On containerd bargee creates no networks, because pods use the device's CNI
@@ -199,11 +200,11 @@ impl Containerd {
     }
 
     pub(super) fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
-        stock::images(&self.client)
+        inventory::images(&self.client)
     }
 
     pub(super) fn remove_image(&self, id: &str) -> Result<(), EngineError> {
-        stock::remove_image(&self.client, id)
+        inventory::remove_image(&self.client, id)
     }
 
     pub(super) fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
@@ -219,7 +220,7 @@ impl Containerd {
     }
 
     pub(super) fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
-        stock::resource_users(&self.client, &self.dirs)
+        inventory::resource_users(&self.client, &self.dirs)
     }
 
     pub(super) fn sync_images(&self) -> Result<(), EngineError> {

@@ -8,15 +8,15 @@ use std::io;
 
 use parking_lot::Mutex;
 
-use super::calls::Client;
-use super::notes::{self, Annotations};
+use super::annotations::{self, Annotations};
+use super::client::Client;
+use super::remove;
 use super::transport::Rpc;
-use super::unmake;
 use super::wire::cri::{sandbox_state, state};
-use crate::domain::declared::Port;
-use crate::domain::fault::{EngineError, EngineErrorKind};
 use crate::domain::gather::Gather;
-use crate::engine::host_ports;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::workload::Port;
+use crate::engine::host::ports;
 
 /// The host ports that are reserved by container starts in progress.
 #[derive(Debug, Default)]
@@ -35,8 +35,9 @@ pub(super) struct PortReservation<'a> {
 pub(super) fn assign_host_ports(ports: &[Port]) -> io::Result<Vec<Port>> {
     let assign = |port: &Port| match port.host_port {
         Some(_) => Ok(port.clone()),
-        None => host_ports::find_free(port)
-            .map(|number| Port { host_port: Some(number), ..port.clone() }),
+        None => {
+            ports::find_free(port).map(|number| Port { host_port: Some(number), ..port.clone() })
+        }
     };
     ports.iter().map(assign).collect()
 }
@@ -67,7 +68,7 @@ impl PortReservations {
             reserved.extend(ports.iter().cloned());
             reservation.ports = ports.to_vec();
         }
-        host_ports::check(ports)?;
+        ports::check(ports)?;
         resolve_conflicts(client, rpc, ports)?;
         Ok(reservation)
     }
@@ -105,7 +106,7 @@ fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> Result<(), E
             // The first container to start gets the port. A created container that loses its
             // sandbox here finds that out when it is started.
             None | Some(state::CREATED | state::EXITED) => {
-                unmake::stop_sandbox(client, &sandbox.id)?;
+                remove::stop_sandbox(client, &sandbox.id)?;
             }
             _ => {
                 let name = sandbox.metadata.map(|metadata| metadata.name).unwrap_or_default();
@@ -126,6 +127,6 @@ fn overlap(first: &Port, second: &Port) -> bool {
 fn port_in_use(rpc: &Rpc, port: &Port, owner: &str) -> EngineError {
     rpc.error(
         EngineErrorKind::Transient,
-        format!("port {} is already in use by {owner}", notes::format_port(port)),
+        format!("port {} is already in use by {owner}", annotations::format_port(port)),
     )
 }

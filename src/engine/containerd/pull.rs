@@ -3,18 +3,18 @@
 use std::fs::File;
 use std::path::Path;
 
-use super::calls::Client;
+use super::client::Client;
 use super::grpc::connection::TransportError;
-use super::progress::ProgressTracker;
+use super::pull_progress::ProgressTracker;
 use super::reference;
 use super::transport::{Rpc, decode};
 use super::wire::cri;
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::registry::{Secret, host_of};
-use crate::domain::view::PullProgress;
-use crate::engine::PullRequest;
-use crate::engine::ends::Cancelable;
-use crate::engine::trust;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::image_ref::host_of;
+use crate::domain::spec::registry::Secret;
+use crate::domain::status::workload::PullProgress;
+use crate::engine::cancel_set::Cancelable;
+use crate::engine::{PullRequest, trust};
 use crate::limits::PULL_PROGRESS_MS;
 use crate::os::cancel::Cancel;
 use crate::os::{clock, sync};

@@ -7,16 +7,16 @@
 
 use serde_json::{Map, Value, json};
 
-use super::calls::Client;
+use super::client::Client;
 use super::grpc::{Code, Status};
 use super::transport::Rpc;
-use super::wire::own;
-use crate::domain::declared::{Network, Spec};
-use crate::domain::environment::Environment;
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::isolation::Tmpfs;
-use crate::domain::names::ContainerId;
-use crate::domain::observed::label;
+use super::wire::containerd;
+use crate::domain::ids::ContainerId;
+use crate::domain::runtime::container::label;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::redact::Environment;
+use crate::domain::spec::security::Tmpfs;
+use crate::domain::spec::workload::{Network, Spec};
 
 const GET: &str = "/containerd.services.containers.v1.Containers/Get";
 const UPDATE: &str = "/containerd.services.containers.v1.Containers/Update";
@@ -83,10 +83,13 @@ fn tmpfs(tmpfs: &Tmpfs) -> Value {
 /// `rpc.object`.
 ///
 /// Fails with `ContainerNotFound`, or with `InvalidResponse` if the spec is missing or not JSON.
-pub(super) fn read(client: &Client, rpc: &Rpc) -> Result<(own::Container, Value), EngineError> {
+pub(super) fn read(
+    client: &Client,
+    rpc: &Rpc,
+) -> Result<(containerd::Container, Value), EngineError> {
     let get = Rpc { method: GET, ..*rpc };
-    let request = own::GetContainerRequest { id: rpc.object.to_owned() };
-    let response = client.transport.call::<own::GetContainerResponse>(&get, &request)?;
+    let request = containerd::GetContainerRequest { id: rpc.object.to_owned() };
+    let response = client.transport.call::<containerd::GetContainerResponse>(&get, &request)?;
     let container =
         response.map_err(|status| to_engine_error(rpc, status))?.container.unwrap_or_default();
     let spec = container.spec.as_ref().and_then(|spec| serde_json::from_slice(&spec.value).ok());
@@ -131,9 +134,9 @@ pub(super) fn apply_patch(client: &Client, rpc: &Rpc, patch: &str) -> Result<(),
     })?;
     container.spec.get_or_insert_default().value = full_spec.to_string().into();
     let update = Rpc { method: UPDATE, ..*rpc };
-    let update_mask = Some(own::FieldMask { paths: vec!["spec".into()] });
-    let request = own::UpdateContainerRequest { container: Some(container), update_mask };
-    let response = client.transport.call::<own::Empty>(&update, &request)?;
+    let update_mask = Some(containerd::FieldMask { paths: vec!["spec".into()] });
+    let request = containerd::UpdateContainerRequest { container: Some(container), update_mask };
+    let response = client.transport.call::<containerd::Empty>(&update, &request)?;
     response.map(drop).map_err(|status| to_engine_error(rpc, status))
 }
 
@@ -180,7 +183,7 @@ fn merge_key(item: &Value) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::isolation::Ulimit;
+    use crate::domain::spec::security::Ulimit;
 
     #[test]
     fn no_patch_if_cri_covers_all_settings() {

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 
 use super::grpc::connection::{BidiStream, Connection, Stream, TransportError};
 use super::grpc::{Code, Status};
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::engine::ends::CancelSet;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::engine::cancel_set::CancelSet;
 use crate::engine::timeouts::Timeouts;
 use crate::limits::ENGINE_IDLE_CONNECTIONS;
 use crate::os::clock;

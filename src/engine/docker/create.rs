@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::health::Healthcheck;
-use super::isolation::SecurityFields;
-use super::limits::Limits;
+use super::resources::Limits;
+use super::security::SecurityFields;
 use super::wire::HostPort;
-use crate::domain::declared::{LogSpec, Mount, MountSource, Network, Port, Spec};
-use crate::domain::effect::{AppNetwork, NewContainer};
 use crate::domain::gather::Gather;
-use crate::domain::health_check::HealthCheck;
-use crate::domain::observed::label;
+use crate::domain::protocol::operation::{AppNetwork, NewContainer};
+use crate::domain::runtime::container::label;
+use crate::domain::spec::health_check::HealthCheck;
+use crate::domain::spec::workload::{LogSpec, Mount, MountSource, Network, Port, Spec};
 
 /// Body of `POST /containers/create`.
 #[derive(Serialize, Debug)]

@@ -4,9 +4,9 @@ use ureq::BodyReader;
 
 use super::lines::Lines;
 use super::wire::EventLine;
-use crate::domain::event::{ContainerAction, ContainerEvent};
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::names::{ContainerId, Uid};
+use crate::domain::ids::{ContainerId, Uid};
+use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::engine::EventStream;
 
 /// The Docker event filter that selects containers with bargee's labels. It lists the actions

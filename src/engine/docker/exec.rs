@@ -12,15 +12,15 @@ use serde::{Deserialize, Serialize};
 
 use super::transport::{ApiRequest, TimeoutClass, Transport};
 use super::{Flavor, url};
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::names::ContainerId;
-use crate::domain::output::{Attach, Input, Output, Size};
+use crate::domain::ids::ContainerId;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::streams::{Attach, Input, Output, Size};
 use crate::engine::exec::{self, CALL, ExecInput};
 use crate::limits::{
     ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, EXEC_START_MS, LOG_CHUNK_BYTES,
 };
 use crate::os::clock;
-use crate::os::frames::{self, Frames};
+use crate::os::http::stdcopy::{self, Frames};
 
 /// A detach key sequence that no user will type. Docker and Podman end an exec session when its
 /// input contains the detach keys (Ctrl-P Ctrl-Q by default), and this cannot be disabled.
@@ -202,7 +202,7 @@ impl Exec {
             None => self.output.next(buffer),
             Some(_) => {
                 let count = self.output.source().read(buffer);
-                count.map(|count| (count > 0).then_some((frames::OUT, count)))
+                count.map(|count| (count > 0).then_some((stdcopy::OUT, count)))
             }
         };
         match read {
@@ -275,7 +275,7 @@ impl Exec {
             }
         }
         let failed_to_start = matches!(self.phase, ExecPhase::FailedToStart(_));
-        Ok(if stream == frames::OUT && !failed_to_start {
+        Ok(if stream == stdcopy::OUT && !failed_to_start {
             Output::Out(bytes)
         } else {
             Output::Err(bytes)

@@ -4,7 +4,9 @@
 use serde::Serialize;
 
 use super::wire;
-use crate::domain::health_check::{self, Health, HealthCheck, HealthResult};
+use crate::domain::runtime::health;
+use crate::domain::runtime::health::{Health, HealthResult};
+use crate::domain::spec::health_check::HealthCheck;
 use crate::domain::time::Millis;
 
 /// The `Healthcheck` field of Docker's container create request. Durations are in nanoseconds.
@@ -53,7 +55,7 @@ pub(super) fn health_result(reported: &wire::Health) -> Option<HealthResult> {
             // For a probe that timed out, Docker reports exit code -1 and its own message as the
             // output.
             let describe =
-                |probe: &wire::Probe| health_check::failure_message(probe.exit_code, &probe.output);
+                |probe: &wire::Probe| health::failure_message(probe.exit_code, &probe.output);
             failed().map_or_else(|| "health check failed".to_owned(), describe)
         }
     };
@@ -70,7 +72,7 @@ pub(super) fn from_status_text(status: &str) -> Option<Health> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::health_check::{Check, Test};
+    use crate::domain::spec::health_check::{Check, Test};
     use crate::limits::MAX_HEALTH_MESSAGE_BYTES;
 
     fn parse(json: &str) -> Option<HealthResult> {

@@ -11,9 +11,9 @@ use serde::Deserialize;
 
 use super::wire;
 use crate::engine::LogRequest;
-use crate::engine::ends::CancelSet;
-use crate::engine::log_files::{ExitCheck, Follower, Log};
-use crate::os::frames;
+use crate::engine::cancel_set::CancelSet;
+use crate::engine::logs::files::{ExitCheck, Follower, Log};
+use crate::os::http::stdcopy;
 
 /// Follows a container's whole log from its `json-file` files. Returns `None` if Docker's logs API
 /// must be used instead: the request has a tail, the files are not readable (for example from
@@ -71,9 +71,9 @@ fn encode_line(line: &[u8], with_timestamps: bool, out: &mut VecDeque<u8>) {
         time: &'a str,
     }
     let Ok(Line { log, stream, time }) = serde_json::from_slice(line) else { return };
-    let stream = if stream == "stderr" { frames::ERR } else { frames::OUT };
+    let stream = if stream == "stderr" { stdcopy::ERR } else { stdcopy::OUT };
     let text = if with_timestamps { format!("{time} {log}") } else { log };
-    out.extend(frames::frame(stream, text.as_bytes()));
+    out.extend(stdcopy::frame(stream, text.as_bytes()));
 }
 
 #[cfg(test)]
@@ -103,7 +103,7 @@ mod tests {
         encode_line(br#"{"log":"a\u003c\n","stream":"stderr","time":"x"}"#, false, &mut out);
         encode_line(br#"{"log":"torn"#, false, &mut out);
         encode_line(br#"{"log":"b","stream":"stdout","time":"x"}"#, true, &mut out);
-        let both = [frames::frame(frames::ERR, b"a<\n"), frames::frame(frames::OUT, b"x b")];
+        let both = [stdcopy::frame(stdcopy::ERR, b"a<\n"), stdcopy::frame(stdcopy::OUT, b"x b")];
         assert_eq!(out, both.concat());
     }
 }

@@ -7,9 +7,9 @@ use ureq::{Agent, BodyReader};
 
 use super::transport::{self, ApiRequest, TimeoutClass, Transport};
 use super::url;
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::names::ContainerId;
-use crate::engine::ends::{CancelSet, Cancelable};
+use crate::domain::ids::ContainerId;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::engine::cancel_set::{CancelSet, Cancelable};
 use crate::engine::{LogOptions, LogRequest};
 
 /// A container log read from the Docker API. A followed log is requested on the first read, because

@@ -1,21 +1,20 @@
 //! The client for Docker 20.10 and later, and for Podman's Docker-compatible API, over a Unix
 //! socket. Podman's differences are collected in the `podman` module.
 
-mod conmon;
+mod convert;
 mod create;
 mod events;
 mod exec;
 mod health;
-mod isolation;
+mod inventory;
 mod json_file;
-mod limits;
 mod lines;
 mod logs;
-mod map;
 mod networks;
 mod podman;
 mod pull;
-mod stock;
+mod resources;
+mod security;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -29,6 +28,7 @@ use std::thread;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use podman::conmon;
 use ureq::Agent;
 
 pub use podman::Flavor;
@@ -38,20 +38,22 @@ use self::events::Events;
 use self::logs::Log;
 use self::networks::Networks;
 use self::transport::{ApiRequest, Reply, TimeoutClass, Transport};
-use super::ends::CancelSet;
+use super::cancel_set::CancelSet;
 use super::exec::Exec;
+use super::host::paths;
 pub use super::timeouts::Timeouts;
-use super::{EventStream, LogRequest, PullRequest, host_paths, socket_url};
-use crate::domain::effect::{AppNetwork, NewContainer};
-use crate::domain::environment::Environment;
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::names::{ContainerId, EngineId, EngineKind};
-use crate::domain::observed::{
-    ContainerDetails, ContainerState, ContainerSummary, EngineInfo, label,
+use super::{EventStream, LogRequest, PullRequest, socket_url};
+use crate::domain::ids::{ContainerId, EngineId, EngineKind};
+use crate::domain::protocol::operation::{AppNetwork, NewContainer};
+use crate::domain::runtime::capabilities::EngineInfo;
+use crate::domain::runtime::container::{
+    ContainerDetails, ContainerState, ContainerSummary, label,
 };
-use crate::domain::output::Attach;
-use crate::domain::stock::{ResourceUser, StoredImage, StoredVolume};
-use crate::domain::view::PullProgress;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::inventory::{ResourceUser, StoredImage, StoredVolume};
+use crate::domain::runtime::redact::Environment;
+use crate::domain::runtime::streams::Attach;
+use crate::domain::status::workload::PullProgress;
 use crate::limits::{ENGINE_STATE_LAG_POLL_INTERVAL_MS, PODMAN_CLEANUP_MS};
 use crate::os::cancel::Cancel;
 use crate::os::clock;
@@ -135,7 +137,7 @@ impl Docker {
         let request = ApiRequest::get("list containers", "", target);
         let reply = self.transport.call(&request)?;
         match reply.status {
-            200 => Ok(map::list(reply.json(&request)?)),
+            200 => Ok(convert::list(reply.json(&request)?)),
             _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
         }
     }
@@ -155,7 +157,7 @@ impl Docker {
                 message,
             )
         };
-        let details = map::container_details(container).map_err(invalid_response)?;
+        let details = convert::container_details(container).map_err(invalid_response)?;
         // Check that the exit was not caused by Docker shutting down. Podman needs no check,
         // because its containers keep running when it stops.
         if details.state == ContainerState::Exited && self.transport.flavor() == Flavor::Docker {
@@ -217,7 +219,7 @@ impl Docker {
         ensure_network()?;
         let is_podman = self.transport.flavor() == Flavor::Podman;
         if is_podman {
-            host_paths::check(&new.manifest.spec)?;
+            paths::check(&new.manifest.spec)?;
         }
         let name = new.name.as_str();
         let mut target = format!("/containers/create?name={}", url::escape(name));
@@ -360,27 +362,27 @@ impl Docker {
     }
 
     pub(super) fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
-        stock::images(&self.transport)
+        inventory::images(&self.transport)
     }
 
     pub(super) fn remove_image(&self, image: &StoredImage) -> Result<(), EngineError> {
-        stock::remove_image(&self.transport, image)
+        inventory::remove_image(&self.transport, image)
     }
 
     pub(super) fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
-        stock::load_images(&self.transport, archive)
+        inventory::load_images(&self.transport, archive)
     }
 
     pub(super) fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
-        stock::volumes(&self.transport)
+        inventory::volumes(&self.transport)
     }
 
     pub(super) fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
-        stock::remove_volume(&self.transport, name)
+        inventory::remove_volume(&self.transport, name)
     }
 
     pub(super) fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
-        stock::resource_users(&self.transport)
+        inventory::resource_users(&self.transport)
     }
 
     pub(super) fn sync_images(&self) -> Result<(), EngineError> {
@@ -509,8 +511,8 @@ fn inspect_container(
 /// progress, event and error.
 #[cfg(feature = "testkit")]
 pub(super) fn parse_as_every_response(bytes: &[u8]) {
-    let _ = serde_json::from_slice(bytes).map(map::list);
-    let _ = serde_json::from_slice(bytes).map(map::container_details);
+    let _ = serde_json::from_slice(bytes).map(convert::list);
+    let _ = serde_json::from_slice(bytes).map(convert::container_details);
     let _ = serde_json::from_slice(bytes).map(|info: wire::Info| info.identity());
     let _ = serde_json::from_slice(bytes).map(|line: wire::PullLine| line.failure());
     let _ =
@@ -521,7 +523,7 @@ pub(super) fn parse_as_every_response(bytes: &[u8]) {
 fn has_exited(transport: &Transport, id: &ContainerId) -> io::Result<bool> {
     let details = inspect_container(transport, id.as_str())
         .map_err(io::Error::other)?
-        .map(map::container_details);
+        .map(convert::container_details);
     let phase = details.transpose().map_err(io::Error::other)?.map(|details| details.state);
     Ok(!phase.is_some_and(|phase| phase == ContainerState::Created || phase.is_live()))
 }

@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use super::transport::{ApiRequest, Transport};
 use super::{create, url, wire};
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::observed::{NETWORK_PREFIX, label};
+use crate::domain::runtime::container::{NETWORK_PREFIX, label};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 
 /// The maximum number of attempts to create a network. The engine scans the host's interfaces for a
 /// free subnet, and fails if one disappears during the scan, which happens whenever a container

@@ -12,14 +12,14 @@ use super::lines::Lines;
 use super::transport::{self, ApiRequest, TimeoutClass, Transport};
 use super::wire::{IdResponse, Info, PullLine};
 use super::{Flavor, podman, url};
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::registry::Secret;
-use crate::domain::view::PullProgress;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::registry::Secret;
+use crate::domain::status::workload::PullProgress;
 use crate::engine::PullRequest;
 use crate::limits::{ENGINE_PULL_MS, ENGINE_READ_MS, PULL_LAYERS, QUIET_PULL_MS};
 use crate::os::cancel::Cancel;
+use crate::os::http::unix::{self, Failure};
 use crate::os::sync;
-use crate::os::unix_http::{self, Failure};
 
 /// Pulls an image and verifies that it is present afterward. Returns true if anything was
 /// downloaded. See [`Engine::pull`](crate::engine::Engine::pull) for the errors.
@@ -145,7 +145,7 @@ impl StallDetector {
     /// after a read timeout. The limit is shorter while a layer is downloading, because a download
     /// reports progress continuously.
     fn should_keep_waiting(&mut self, error: &io::Error, layers: &Layers) -> bool {
-        let is_timeout = unix_http::classify_io(error) == Failure::Timeout;
+        let is_timeout = unix::classify_io(error) == Failure::Timeout;
         let limit_ms = if layers.downloading.is_empty() { QUIET_PULL_MS } else { ENGINE_PULL_MS };
         self.timeouts += 1;
         let is_within_limit = self.timeouts < limit_ms / ENGINE_READ_MS;

@@ -12,13 +12,13 @@ use ureq::{Agent, Body};
 
 use super::version::{ApiVersion, NEWEST_TESTED};
 use super::{Flavor, podman, wire};
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::observed::{Capabilities, EngineInfo};
-use crate::domain::registry::Secret;
+use crate::domain::runtime::capabilities::{Capabilities, EngineInfo};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::registry::Secret;
 use crate::engine::timeouts::Timeouts;
 use crate::limits;
-use crate::os::unix_http::{self, Failure};
-use crate::os::upload::{self, UploadError, UploadTimeouts};
+use crate::os::http::unix::{self, Failure};
+use crate::os::http::upload::{self, UploadError, UploadTimeouts};
 
 impl Timeouts {
     /// Returns the error message for an engine request that timed out.
@@ -107,7 +107,7 @@ impl<'a> ApiRequest<'a> {
 
     /// Converts an I/O error that occurred while reading the response body to an engine error.
     pub fn body_error(&self, error: &io::Error) -> EngineError {
-        match unix_http::classify_io(error) {
+        match unix::classify_io(error) {
             Failure::Timeout => {
                 self.error(EngineErrorKind::Timeout, "timed out reading the engine's response")
             }
@@ -160,7 +160,7 @@ pub(super) struct Transport {
 impl Transport {
     /// Creates a transport without connecting to the socket.
     pub fn new(flavor: Flavor, socket: PathBuf, timeouts: Timeouts) -> Self {
-        let agent = unix_http::agent(&socket, timeouts.connect);
+        let agent = unix::agent(&socket, timeouts.connect);
         Self { flavor, socket, timeouts, agent, version: Mutex::new(None) }
     }
 
@@ -172,7 +172,7 @@ impl Transport {
     /// Returns a new HTTP client with its own connections, which can be shut down without affecting
     /// other requests.
     pub fn dedicated_agent(&self) -> Agent {
-        unix_http::agent(&self.socket, self.timeouts.connect)
+        unix::agent(&self.socket, self.timeouts.connect)
     }
 
     /// Closes all connections of the shared HTTP client and prevents new ones.
@@ -295,9 +295,9 @@ impl Transport {
     ) -> Result<(Vec<u8>, UnixStream), EngineError> {
         let target = format!("/v{}{}", self.version()?, request.target);
         let body = request.body.as_deref().unwrap_or_default();
-        let response = unix_http::upgrade(&self.socket, &target, body, self.timeouts.read)
+        let response = unix::upgrade(&self.socket, &target, body, self.timeouts.read)
             .map_err(|error| self.to_engine_error(request, &error))?;
-        if response.status == unix_http::SWITCHING_PROTOCOLS {
+        if response.status == unix::SWITCHING_PROTOCOLS {
             return Ok((response.initial_bytes, response.stream));
         }
         let status = match self.flavor {
@@ -381,7 +381,7 @@ impl Transport {
     /// Converts an HTTP transport failure to an engine error with a message for the user.
     fn to_engine_error(&self, request: &ApiRequest, error: &ureq::Error) -> EngineError {
         let socket = self.socket.display();
-        let (kind, message) = match unix_http::classify(error) {
+        let (kind, message) = match unix::classify(error) {
             Failure::NoSocket => (
                 EngineErrorKind::Unreachable,
                 format!("no engine socket at {socket}: is the engine installed and running?"),

@@ -9,7 +9,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::domain::gather::Gather;
-use crate::domain::names::EngineId;
+use crate::domain::ids::EngineId;
 use crate::limits;
 
 /// Deserializes a field, falling back to its default if the JSON value has the wrong type.

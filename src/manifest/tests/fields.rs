@@ -2,7 +2,7 @@
 //! invalid ones.
 
 use super::*;
-use crate::domain::declared::{MountSource, Network, PullPolicy, Rerun, RestartPolicy};
+use crate::domain::spec::workload::{MountSource, Network, PullPolicy, Rerun, RestartPolicy};
 use crate::domain::time::Millis;
 
 #[test]
@@ -142,13 +142,13 @@ fn validates_names_and_labels() {
 
 #[test]
 fn reserved_fields_are_rejected_with_any_value() {
-    for key in shape::SPEC.reserved {
+    for key in schema::SPEC.reserved {
         for value in ["~", "{}", "[]", "false", "\"\"", "x"] {
             let error = format!("7: spec.{key}: is not supported yet");
             assert_each_rejected(&[(&format!("  {key}: {value}\n"), &error)]);
         }
     }
-    for key in shape::RESOURCES.reserved {
+    for key in schema::RESOURCES.reserved {
         let error = format!("7: spec.resources.{key}: is not supported yet");
         assert_each_rejected(&[(&format!("  resources: {{{key}: 0}}\n"), &error)]);
     }

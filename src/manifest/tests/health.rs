@@ -1,8 +1,8 @@
 //! Tests for parsing, validating, rendering and hashing `spec.healthCheck`.
 
 use super::*;
-use crate::domain::health_check::{Check, HealthCheck, OnUnhealthy, Test};
-use crate::domain::spec_hash::spec_hash;
+use crate::domain::spec::hash::spec_hash;
+use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
 use crate::domain::time::Millis;
 
 /// Parses `line` as a workload's `healthCheck`.

@@ -1,9 +1,10 @@
 //! Tests for the manifest fields that control a container's privileges and host access.
 
 use super::*;
-use crate::domain::declared::Network;
-use crate::domain::isolation::{Device, SecurityOpt, Tmpfs, Ulimit};
-use crate::domain::spec_hash::spec_hash;
+use crate::domain::spec::hash::spec_hash;
+use crate::domain::spec::security::{Device, SecurityOpt, Tmpfs, Ulimit};
+use crate::domain::spec::workload::Network;
+use crate::manifest::workload::render;
 
 /// One non-default value for each field, in the order of the documentation.
 const ALL: &[&str] = &[
@@ -457,7 +458,7 @@ const SAMPLES: &[(&str, &str, &str)] = &[
 
 #[test]
 fn every_unsupported_field_is_rejected_on_apply() {
-    use crate::domain::fields::{Support, TABLE};
+    use crate::domain::spec::engine_support::{Support, TABLE};
     for engine in EngineKind::ALL {
         for row in TABLE.iter().filter(|row| row.is_used.is_some()) {
             let is_sample = |one: &&(_, _, &str)| (one.0, one.1) == (row.field, row.values);

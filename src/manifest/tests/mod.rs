@@ -4,20 +4,13 @@
 use super::*;
 
 mod depends;
-
+mod docs;
 mod fields;
-
 mod files;
-
 mod health;
-
 mod isolation;
-
 mod registry;
-
 mod round_trip;
-
-mod table;
 
 /// Returns a minimal workload manifest with the extra lines `spec`, which must be indented by two
 /// spaces.

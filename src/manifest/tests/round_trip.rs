@@ -6,15 +6,16 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::domain::declared::{
+use crate::domain::ids::{DnsLabel, WorkloadKey};
+use crate::domain::spec::dependency::{Condition, Dependency, OnUpdate};
+use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
+use crate::domain::spec::security::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
+use crate::domain::spec::workload::{
     CrashLoopPolicy, EnvFile, LogSpec, Mount, MountSource, Network, Port, Protocol, PullPolicy,
     Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec,
 };
-use crate::domain::dependencies::{Condition, Dependency, OnUpdate};
-use crate::domain::health_check::{Check, HealthCheck, OnUnhealthy, Test};
-use crate::domain::isolation::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
-use crate::domain::names::{DnsLabel, WorkloadKey};
 use crate::domain::time::Millis;
+use crate::manifest::workload::render;
 
 fn label() -> impl Strategy<Value = DnsLabel> {
     "[a-z0-9]([a-z0-9-]{0,10}[a-z0-9])?".prop_map(|text| DnsLabel::parse(&text).unwrap())

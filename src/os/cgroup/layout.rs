@@ -1,9 +1,8 @@
 //! Locates a container's cgroup files under cgroup v1, cgroup v2 and the hybrid layout that mounts
 //! both.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use super::Format;
 

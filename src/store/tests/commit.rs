@@ -6,11 +6,11 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use proptest::prelude::*;
 
 use super::*;
-use crate::domain::names::{EngineId, EngineKind};
-use crate::domain::quiesce::Quiesce;
+use crate::domain::ids::{EngineId, EngineKind};
+use crate::domain::record::quiesce::Quiesce;
 use crate::domain::time::BootInstant;
 use crate::store::database::RawRow;
-use crate::store::rows;
+use crate::store::rows::workload;
 
 #[test]
 fn records_survive_reopening() {
@@ -99,7 +99,7 @@ fn random_record() -> impl Strategy<Value = WorkloadRecord> {
 proptest! {
     #[test]
     fn any_record_round_trips_through_its_row(record in random_record()) {
-        let row = rows::encode(&record).unwrap();
+        let row = workload::encode(&record).unwrap();
         let raw = RawRow {
             id: 1,
             uid: record.uid.to_string(),
@@ -107,9 +107,9 @@ proptest! {
             body: row.body,
             sum: row.sum,
         };
-        prop_assert_eq!(rows::decode(&raw, &parse), Ok(record));
+        prop_assert_eq!(workload::decode(&raw, &parse), Ok(record));
         let other = RawRow { uid: "another".into(), ..raw };
-        prop_assert_eq!(rows::decode(&other, &parse), Err("checksum mismatch".to_owned()));
+        prop_assert_eq!(workload::decode(&other, &parse), Err("checksum mismatch".to_owned()));
     }
 }
 

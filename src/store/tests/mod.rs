@@ -8,45 +8,38 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::error::StoreError;
-use super::mirror::Entry;
+use super::snapshot::Entry;
 use super::{OpenedStore, Settings, Store};
-use crate::domain::declared::{EnvFile, Resources, Spec, WorkloadManifest};
-use crate::domain::diary::RestartHistory;
-use crate::domain::effect::{Commit, CommitId, Write};
-use crate::domain::errand::OneOffRun;
-use crate::domain::given::AppliedResources;
-use crate::domain::health::RunHealth;
-use crate::domain::health_check::Health;
-use crate::domain::intent::{Entry as JournalEntry, Intent, Seq};
-use crate::domain::last_output::FailureOutput;
-use crate::domain::names::{
-    BootId, ContainerId, ContainerName, DnsLabel, Source, SpecHash, Uid, WorkloadKey,
+use crate::domain::ids::{
+    BootId, CommitId, ContainerId, ContainerName, DnsLabel, Source, SpecHash, Uid, WorkloadKey,
 };
+use crate::domain::protocol::commit::{Commit, Write};
+use crate::domain::record::container::{
+    ContainerRecord, Exit, NextStart, RollbackTarget, Run, StopRequest,
+};
+use crate::domain::record::journal_entry::{Entry as JournalEntry, Intent, Seq};
+use crate::domain::record::one_off::OneOffRun;
+use crate::domain::record::resources::AppliedResources;
+use crate::domain::record::restart_history::RestartHistory;
 use crate::domain::record::{
-    BootScopedInstant, ContainerRecord, Desired, Exit, FailedUpdate, NextStart, Origin, Retry,
-    RollbackTarget, Run, StopRequest, WorkloadRecord,
+    BootScopedInstant, Desired, FailedUpdate, Origin, Retry, WorkloadRecord,
 };
+use crate::domain::runtime::health::Health;
+use crate::domain::spec::workload::{EnvFile, Resources, Spec, WorkloadManifest};
 use crate::domain::time::{BootInstant, Millis};
+use crate::domain::workload::health::RunHealth;
+use crate::domain::workload::rollout::failure_output::FailureOutput;
 
+mod bit_flips;
 mod commit;
-
 mod damage;
-
-mod disagree;
-
+mod disk_full;
 pub(super) mod fault;
-
-mod flips;
-
-mod full;
-
+mod inconsistent_files;
 mod journal;
-
 mod readback;
-
 mod registries;
-
-mod unreadable;
+mod unreadable_entries;
 
 /// A fixed wall-clock time, used in the names of damaged files.
 const WALL_MS: u64 = 1_709_251_200_000;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::store::MetaCounters;
-use crate::store::readback::ExpectedState;
+use crate::store::verify_commit::ExpectedState;
 
 /// Returns one write of each kind, for a store that holds workloads 1 to 4 and journal entries 1 to
 /// 3.

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::domain::declared::Resources;
-use crate::domain::health_check::{Health, HealthResult};
-use crate::domain::names::{ContainerId, Uid};
-use crate::domain::observed::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
+use crate::domain::ids::{ContainerId, Uid};
+use crate::domain::runtime::container::{
+    ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
+};
+use crate::domain::runtime::health::{Health, HealthResult};
+use crate::domain::spec::workload::Resources;
 
 /// A container of a [`FakeEngine`](super::FakeEngine).
 #[derive(Clone, Debug, PartialEq)]

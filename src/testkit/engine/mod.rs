@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::domain::effect::NewContainer;
-use crate::domain::event::{ContainerAction, ContainerEvent};
-use crate::domain::fault::{EngineError, EngineErrorKind};
-use crate::domain::given::ResourceUpdate;
-use crate::domain::health_check::Health;
-use crate::domain::names::{ContainerId, Uid};
-use crate::domain::observed::{ContainerState, ContainerSummary, OwnerLabels};
+use crate::domain::ids::{ContainerId, Uid};
+use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
+use crate::domain::protocol::operation::NewContainer;
+use crate::domain::record::resources::ResourceUpdate;
+use crate::domain::runtime::container::{ContainerState, ContainerSummary, OwnerLabels};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::health::Health;
 
 mod behavior;
 mod container;

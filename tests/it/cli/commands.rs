@@ -5,18 +5,20 @@ use std::sync::Arc;
 use bargee::api::backend::BackendError;
 use bargee::cli::Outcome;
 use bargee::cli::failure::Exit;
-use bargee::domain::effect::Rejection;
-use bargee::domain::event::WorkloadAction;
-use bargee::domain::health_check::Health;
+use bargee::domain::protocol::request::WorkloadAction;
+use bargee::domain::protocol::response::Rejection;
+use bargee::domain::runtime::health::Health;
+use bargee::domain::status::node::ManifestDirStatus;
+use bargee::domain::status::state::{RuntimeState, State};
+use bargee::domain::status::task::TaskState;
+use bargee::domain::status::transition::Transition;
+use bargee::domain::status::workload::{PullProgress, WorkloadStatus};
 use bargee::domain::time::{BootInstant, Millis};
-use bargee::domain::view::{
-    ManifestDirStatus, PullProgress, RuntimeState, State, TaskState, Transition, WorkloadStatus,
-};
 
-use crate::cli::fake::{
+use crate::cli::terminal::{MadeUpTime, Terminal};
+use crate::support::fake_backend::{
     DB, FakeBackend, JOB, NOW, TestServer, WEB, serve, stopped, transition, view,
 };
-use crate::cli::terminal::{MadeUpTime, Terminal};
 
 fn pulling() -> WorkloadStatus {
     WorkloadStatus {

@@ -3,20 +3,24 @@
 
 use std::sync::Arc;
 
-use bargee::domain::declared::RestartPolicy;
-use bargee::domain::dependencies::{Condition, Dependency, OnUpdate, UnmetDependency};
-use bargee::domain::effect::{Applied, Change};
-use bargee::domain::event::WorkloadAction;
-use bargee::domain::health_check::Health;
-use bargee::domain::names::{DnsLabel, Uid, WorkloadKey};
+use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
+use bargee::domain::protocol::request::WorkloadAction;
+use bargee::domain::protocol::response::{Applied, Change};
 use bargee::domain::record::Desired;
+use bargee::domain::runtime::health::Health;
+use bargee::domain::spec::dependency::{Condition, Dependency, OnUpdate, UnmetDependency};
+use bargee::domain::spec::workload::RestartPolicy;
+use bargee::domain::status::state::State;
+use bargee::domain::status::task::TaskState;
+use bargee::domain::status::workload::WorkloadStatus;
 use bargee::domain::time::Millis;
-use bargee::domain::view::{State, TaskState, WorkloadStatus};
 use serde_json::json;
 
-use crate::cli::fake::{DB, FakeBackend, JOB, NOW, TestServer, WEB, serve, stopped, view};
-use crate::cli::http::get;
+use crate::api::http::get;
 use crate::cli::terminal::{MadeUpTime, Ran, Terminal};
+use crate::support::fake_backend::{
+    DB, FakeBackend, JOB, NOW, TestServer, WEB, serve, stopped, view,
+};
 
 fn shop(name: &str) -> WorkloadKey {
     let label = |text| DnsLabel::parse(text).unwrap();

@@ -6,15 +6,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bargee::api::backend::BackendError;
-use bargee::domain::declared::ValidationError;
-use bargee::domain::effect::{Applied, Change};
-use bargee::domain::fault::PullErrorReason;
-use bargee::domain::names::{DnsLabel, Uid, WorkloadKey};
-use bargee::domain::view::{PullProgress, RuntimeState, State, WorkloadStatus};
+use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
+use bargee::domain::protocol::response::{Applied, Change};
+use bargee::domain::runtime::error::PullErrorReason;
+use bargee::domain::spec::workload::ValidationError;
+use bargee::domain::status::state::{RuntimeState, State};
+use bargee::domain::status::workload::{PullProgress, WorkloadStatus};
 use bargee::limits;
 
-use crate::cli::fake::{DB, FakeBackend, TestServer, WEB, serve, stopped, view};
 use crate::cli::terminal::{MadeUpTime, Ran, Terminal};
+use crate::support::fake_backend::{DB, FakeBackend, TestServer, WEB, serve, stopped, view};
 
 fn applied(name: &str, uid: &str, generation: u64, change: Change) -> Applied {
     let label = |text| DnsLabel::parse(text).unwrap();

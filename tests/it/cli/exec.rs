@@ -1,12 +1,12 @@
 //! Commands in containers: the route, and `bargee exec`.
 
-use bargee::domain::fault::{EngineError, EngineErrorKind};
-use bargee::domain::output::Output::{self, Err, Exited, Out};
+use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
+use bargee::domain::runtime::streams::Output::{self, Err, Exited, Out};
 use crossbeam_channel::Sender;
 
-use crate::cli::fake::{DB, FakeBackend, TestServer, WEB, serve, stopped, view};
-use crate::cli::http::{Connection, post};
+use crate::api::http::{Connection, post};
 use crate::cli::terminal::{Ran, Terminal};
+use crate::support::fake_backend::{DB, FakeBackend, TestServer, WEB, serve, stopped, view};
 
 const PATH: &str = "/v1/ms/web/exec/sessions";
 

@@ -2,12 +2,16 @@
 
 use std::sync::Arc;
 
-use bargee::domain::names::ContainerId;
-use bargee::domain::view::{State, Transition, WorkloadStatus};
+use bargee::domain::ids::ContainerId;
+use bargee::domain::status::state::State;
+use bargee::domain::status::transition::Transition;
+use bargee::domain::status::workload::WorkloadStatus;
 
-use crate::cli::fake::{FakeBackend, FakeState, NOW, TestServer, WEB, serve, transition, view};
-use crate::cli::http::Connection;
+use crate::api::http::Connection;
 use crate::cli::terminal::Terminal;
+use crate::support::fake_backend::{
+    FakeBackend, FakeState, NOW, TestServer, WEB, serve, transition, view,
+};
 
 fn write(inner: &mut FakeState, container: &str, lines: &[(u64, &str)]) {
     let log = inner.stored_logs.entry(container.to_owned()).or_default();

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use bargee::api::backend::BackendError;
-use bargee::domain::effect::Rejection;
-use bargee::domain::event::Request;
-use bargee::domain::intent::{Entry, Intent, Seq};
-use bargee::domain::names::{ContainerId, ContainerName, Uid};
+use bargee::domain::ids::{ContainerId, ContainerName, Uid};
+use bargee::domain::protocol::request::Request;
+use bargee::domain::protocol::response::Rejection;
+use bargee::domain::record::journal_entry::{Entry, Intent, Seq};
 use serde_json::json;
 
-use crate::cli::fake::{DB, FakeBackend, JOB, NOW, TOKEN, TestServer, WEB, serve, view};
-use crate::cli::http::{call, get};
+use crate::api::http::{call, get};
 use crate::cli::terminal::Terminal;
+use crate::support::fake_backend::{
+    DB, FakeBackend, JOB, NOW, TOKEN, TestServer, WEB, serve, view,
+};
 
 fn entry(seq: u64, intent: Intent) -> Entry {
     Entry {

@@ -1,7 +1,7 @@
 //! `bargee set` and `bargee node resources`.
 
-use crate::cli::fake::{FakeBackend, TestServer, WEB, serve, view};
 use crate::cli::terminal::Terminal;
+use crate::support::fake_backend::{FakeBackend, TestServer, WEB, serve, view};
 
 fn one() -> TestServer {
     serve(FakeBackend::new().with([view("shop", "web", WEB)]))

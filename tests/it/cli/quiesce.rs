@@ -3,17 +3,19 @@
 use std::sync::Arc;
 
 use bargee::api::backend::BackendError;
-use bargee::domain::effect::{Applied, Change, Rejection};
-use bargee::domain::event::Request;
-use bargee::domain::names::{BootId, Uid};
-use bargee::domain::quiesce::Quiesce;
+use bargee::domain::ids::{BootId, Uid};
+use bargee::domain::protocol::request::Request;
+use bargee::domain::protocol::response::{Applied, Change, Rejection};
+use bargee::domain::record::quiesce::Quiesce;
+use bargee::domain::status::state::{RuntimeState, State};
+use bargee::domain::status::task::TaskState;
+use bargee::domain::status::workload::WorkloadStatus;
 use bargee::domain::time::{BootInstant, Millis};
-use bargee::domain::view::{RuntimeState, State, TaskState, WorkloadStatus};
 use serde_json::json;
 
-use crate::cli::fake::{DB, FakeBackend, NOW, TestServer, WEB, serve, view};
-use crate::cli::http::get;
+use crate::api::http::get;
 use crate::cli::terminal::Terminal;
+use crate::support::fake_backend::{DB, FakeBackend, NOW, TestServer, WEB, serve, view};
 
 /// A crashed workload that is not started again, and one that runs; 14 minutes are left.
 fn held() -> TestServer {

@@ -1,12 +1,12 @@
 //! While the journal is replayed: what is served, and how commands wait for the rest.
 
-use bargee::domain::view::TaskState;
+use bargee::domain::status::task::TaskState;
 use bargee::limits;
 use serde_json::json;
 
-use crate::cli::fake::{FakeBackend, TestServer, WEB, serve, view};
-use crate::cli::http::{call, get, post};
+use crate::api::http::{call, get, post};
 use crate::cli::terminal::{MadeUpTime, Terminal};
+use crate::support::fake_backend::{FakeBackend, TestServer, WEB, serve, view};
 
 fn recovering() -> TestServer {
     let served = serve(FakeBackend::new().with([view("shop", "web", WEB)]));

@@ -7,19 +7,20 @@ use std::sync::Arc;
 use bargee::api::backend::BackendError;
 use bargee::cli::Outcome;
 use bargee::cli::failure::Exit;
-use bargee::domain::effect::{Applied, Change, Rejection};
-use bargee::domain::errand::OneOffRun;
-use bargee::domain::event::WorkloadAction;
-use bargee::domain::names::{DnsLabel, Uid, WorkloadKey};
+use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
+use bargee::domain::protocol::request::WorkloadAction;
+use bargee::domain::protocol::response::{Applied, Change, Rejection};
+use bargee::domain::record::one_off::OneOffRun;
+use bargee::domain::status::state::State;
+use bargee::domain::status::workload::WorkloadStatus;
 use bargee::domain::time::Millis;
-use bargee::domain::view::{State, WorkloadStatus};
-use bargee::os::frames::{ERR, OUT, SERVER, header};
+use bargee::os::http::stdcopy::{ERR, OUT, SERVER, header};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use crate::cli::fake::{FakeBackend, JOB, TestServer, serve, view};
 use crate::cli::terminal::{Gone, MadeUpTime, Ran, Terminal};
+use crate::support::fake_backend::{FakeBackend, JOB, TestServer, serve, view};
 
 /// It has ended with this.
 fn job(exit_code: i32, exit_error: &str) -> WorkloadStatus {
@@ -197,7 +198,7 @@ fn the_end_of_a_rotated_log_that_begins_as_before_is_not_lost() {
 
 #[test]
 fn a_gap_in_the_log_is_told() {
-    let output = [frame(OUT, "a\n"), frame(bargee::os::frames::GAP, " "), frame(OUT, "z\n")];
+    let output = [frame(OUT, "a\n"), frame(bargee::os::http::stdcopy::GAP, " "), frame(OUT, "z\n")];
     let ran = Terminal::of(&running(job(0, ""), &[output.concat()])).run("run busybox:1 ls");
     assert!(ran.out == "a\nz\n" && ran.err.starts_with("lines may be missing here"), "{ran:?}");
 }

@@ -3,21 +3,22 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bargee::api::backend::{BackendError, PruneResult, WithUsers};
-use bargee::api::workload;
-use bargee::domain::declared::{Mount, MountSource};
-use bargee::domain::effect::Rejection;
-use bargee::domain::event::Request;
-use bargee::domain::fault::{EngineError, EngineErrorKind, PullErrorReason};
-use bargee::domain::names::Uid;
-use bargee::domain::stock::{
+use bargee::api::convert::workload;
+use bargee::domain::ids::Uid;
+use bargee::domain::protocol::request::Request;
+use bargee::domain::protocol::response::Rejection;
+use bargee::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
+use bargee::domain::runtime::inventory::{
     StoredImage, StoredVolume, users_of_image, users_of_volume, workload_usage,
 };
-use bargee::domain::view::{PullProgress, Task, TaskState};
+use bargee::domain::spec::workload::{Mount, MountSource};
+use bargee::domain::status::task::{Task, TaskState};
+use bargee::domain::status::workload::PullProgress;
 use serde_json::json;
 
-use crate::cli::fake::{FakeBackend, NOW, PULL, TestServer, WEB, serve, view};
-use crate::cli::http::{call, get, post};
+use crate::api::http::{call, get, post};
 use crate::cli::terminal::Terminal;
+use crate::support::fake_backend::{FakeBackend, NOW, PULL, TestServer, WEB, serve, view};
 
 fn users(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| (*name).to_owned()).collect()

@@ -11,7 +11,7 @@ use bargee::cli::console::{Console, Time};
 use bargee::cli::{Outcome, run};
 use bargee::config::Flags;
 
-use crate::cli::fake::{NOW, TestServer};
+use crate::support::fake_backend::{NOW, TestServer};
 
 /// What came of a command.
 #[derive(PartialEq, Eq, Debug)]

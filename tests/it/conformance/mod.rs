@@ -2,10 +2,10 @@
 //! containerd, and on the in-memory engine. Fault injection checks that the cases detect engine
 //! bugs, and recorded Docker responses check that the in-memory engine is realistic.
 
-mod broken;
 mod cases;
-mod deaf;
-mod kit;
+mod dropping_proxy;
+mod engines;
+mod faulty_engines;
+mod helpers;
 mod lists;
 mod recorded;
-mod tested;

@@ -4,10 +4,10 @@
 use std::thread;
 
 use crate::crash::database;
-use crate::crash::durable::Disk;
-use crate::crash::kit::{assert_all_containers_recorded, assert_restart_changes_nothing};
+use crate::crash::helpers::{assert_all_containers_recorded, assert_restart_changes_nothing};
+use crate::crash::power_cut_model::Disk;
 use crate::crash::scenarios::{self, Scenario, prepare_device};
-use crate::support::at_rest::{EngineContainer, SystemState, until_converged};
+use crate::support::converged::{EngineContainer, SystemState, until_converged};
 use crate::support::device::Device;
 use crate::support::scripted_engine::{Route, Side};
 use crate::support::strace::{SYNCS, Strace, kill_at_sync};

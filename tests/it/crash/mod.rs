@@ -1,15 +1,15 @@
 //! Crash recovery tests: the agent is killed at every point of each operation, and the next agent
 //! must converge. The fake engine runs inside the test process, so it outlives the agent.
 
-mod blind;
+mod corrupt_journal;
 mod database;
-mod durable;
-mod handlers;
-mod judging;
-mod kit;
-mod late;
+mod helpers;
+mod journal_required;
+mod late_create;
+mod list_fails;
 mod matrix;
+mod oracle;
+mod power_cut;
+mod power_cut_model;
 mod scenarios;
-mod slow;
-mod sync;
-mod ugly;
+mod slow_disk;

@@ -1,7 +1,7 @@
 //! The operations during which the crash matrix kills the agent.
 
-use crate::crash::kit::QUICK_RECOVERY;
-use crate::support::at_rest::{ExpectedState, ExpectedWorkload};
+use crate::crash::helpers::QUICK_RECOVERY;
+use crate::support::converged::{ExpectedState, ExpectedWorkload};
 use crate::support::device::{Device, service};
 use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::until;

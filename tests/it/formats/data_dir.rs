@@ -2,12 +2,13 @@
 
 use std::fs;
 
-use bargee::domain::health_check::Health;
-use bargee::domain::intent::{Intent, Seq};
-use bargee::domain::last_output::FailureOutput;
-use bargee::domain::names::{EngineKind, Source};
-use bargee::domain::record::{Desired, NextStart, Retry, WorkloadRecord};
-use bargee::domain::registry::Password;
+use bargee::domain::ids::{EngineKind, Source};
+use bargee::domain::record::container::NextStart;
+use bargee::domain::record::journal_entry::{Intent, Seq};
+use bargee::domain::record::{Desired, Retry, WorkloadRecord};
+use bargee::domain::runtime::health::Health;
+use bargee::domain::spec::registry::Password;
+use bargee::domain::workload::rollout::failure_output::FailureOutput;
 use bargee::store::OpenedStore;
 
 use super::{DataDir, fixture_path, record};

@@ -3,8 +3,8 @@
 //!
 //! The containerd annotation names are checked by a unit test in the containerd engine module.
 
-use bargee::domain::names::{DnsLabel, StoreId};
-use bargee::domain::observed::{app_network_name, label};
+use bargee::domain::ids::{DnsLabel, StoreId};
+use bargee::domain::runtime::container::{app_network_name, label};
 
 #[test]
 fn label_names_are_unchanged() {

@@ -6,7 +6,8 @@
 use std::fs;
 use std::sync::Arc;
 
-use bargee::domain::effect::{Commit, CommitId, Write};
+use bargee::domain::ids::CommitId;
+use bargee::domain::protocol::commit::{Commit, Write};
 use bargee::store::OpenedStore;
 use rusqlite::params;
 use rusqlite::types::Value;

@@ -4,7 +4,6 @@
 //! `BARGEE_BIN` overrides the binary that was built with the tests. `BARGEE_RUNNER` names a wrapper
 //! that runs the binary, such as an emulator.
 
-use std::env;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
@@ -12,27 +11,27 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, channel};
-use std::thread;
 use std::time::Duration;
+use std::{env, thread};
 
 use bargee::api::wire::{List, Status, Transition, Workload};
-use bargee::domain::names::ContainerId;
-use bargee::domain::observed::ContainerSummary;
+use bargee::domain::ids::ContainerId;
+use bargee::domain::runtime::container::ContainerSummary;
 use bargee::domain::timing::Timing;
 use bargee::engine::Engine;
 use bargee::engine::containerd::Containerd;
-use bargee::os::{clock, unix_http};
+use bargee::os::clock;
+use bargee::os::http::unix;
 use bargee::testkit;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
-use super::cri;
 use super::docker_api::{Container, DockerApi};
 use super::engine::{Kind, TestEngine};
 use super::manifest::Manifest;
-use super::{DEADLINE, timing, until};
+use super::{DEADLINE, cri, timing, until};
 
 /// An agent under test. Dropping it kills the process and removes the containers and networks that
 /// it created.
@@ -98,7 +97,7 @@ impl Agent {
             }),
             engine: kind.name(),
             url: url.to_owned(),
-            http: unix_http::agent(&socket, DEADLINE),
+            http: unix::agent(&socket, DEADLINE),
             boot_id_file: None,
             timing: Timing::DEFAULT,
             process: None,

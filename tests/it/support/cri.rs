@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bargee::domain::declared::{Network, Spec, WorkloadManifest};
-use bargee::domain::effect::NewContainer;
-use bargee::domain::names::{ContainerName, DnsLabel, WorkloadKey};
-use bargee::domain::observed::{ContainerDetails, ContainerState, OwnerLabels, label};
+use bargee::domain::ids::{ContainerName, DnsLabel, WorkloadKey};
+use bargee::domain::protocol::operation::NewContainer;
+use bargee::domain::runtime::container::{ContainerDetails, ContainerState, OwnerLabels, label};
+use bargee::domain::spec::workload::{Network, Spec, WorkloadManifest};
 use bargee::engine::Engine;
 use serde_json::{Value, json};
 

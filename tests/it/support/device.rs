@@ -19,7 +19,7 @@ use nix::unistd::{Pid, chown, geteuid};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::at_rest::{EngineContainer, SystemState};
+use super::converged::{EngineContainer, SystemState};
 use super::scripted_engine::{Container, IMAGE, ScriptedEngine};
 use super::{DEADLINE, timing, until};
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use bargee::os::unix_http;
+use bargee::os::http::unix;
 use serde_json::{Value, json};
 
 use super::engine::IMAGE;
@@ -42,7 +42,7 @@ impl Container {
 impl DockerApi {
     /// Returns a client of the engine that listens on `socket`.
     pub fn new(socket: &Path) -> Self {
-        Self(unix_http::agent(socket, DEADLINE))
+        Self(unix::agent(socket, DEADLINE))
     }
 
     /// Sends a GET request. Returns the status and JSON body, or `None` if there was no response.

@@ -2,32 +2,32 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
-use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use bargee::os::clock;
 use serde::de::DeserializeOwned;
 
 pub mod agent;
-pub mod at_rest;
+pub mod converged;
 pub mod cri;
 pub mod device;
 pub mod docker_api;
 pub mod engine;
-pub mod front;
+pub mod fake_backend;
 pub mod manifest;
-pub mod places;
+pub mod permits;
 pub mod proxy;
 pub mod pty;
 pub mod recorded;
 pub mod registry;
+pub mod registry_proxy;
 pub mod scripted_engine;
 pub mod strace;
 pub mod timing;

@@ -59,7 +59,7 @@ impl RecordedResponse {
 
 /// Returns the directory that holds the recorded responses.
 pub fn recordings_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recorded/docker-20.10")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/docker-20.10")
 }
 
 /// Returns the injected fault that makes the fake engine replay the recorded response `name`.

@@ -20,35 +20,35 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use bargee::domain::observed::ContainerState;
+use bargee::domain::runtime::container::ContainerState;
 use bargee::os::clock;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde_json::json;
 
-mod bend;
+mod breakpoint;
+mod container_json;
+mod defect;
+mod engine_state;
 mod exec;
-mod flaw;
 mod http;
+mod injected_fault;
+mod inventory;
 mod logs;
 mod ports;
 mod program;
 mod pull;
-mod refuse;
 mod run;
 mod serve;
-mod shown;
-mod stock;
-mod trap;
-mod world;
+mod validation;
 
-pub use bend::{InjectedFault, Route};
-pub use flaw::Defect;
-pub use trap::Side;
-pub use world::Container;
+pub use breakpoint::Side;
+pub use defect::Defect;
+pub use engine_state::Container;
+pub use injected_fault::{InjectedFault, Route};
 
-use bend::Rule;
-use trap::{Breakpoint, Disposition};
-use world::EngineState;
+use breakpoint::{Breakpoint, Disposition};
+use engine_state::EngineState;
+use injected_fault::Rule;
 
 /// The image that the fake engine has from the start.
 pub const IMAGE: &str = "scripted/image:1";

@@ -23,7 +23,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use super::frames::{FrameDecoder, frame};
 use super::socket::{SharedSocket, Socket};
 use super::status::{self, Status};
-use crate::engine::ends::CancelSet;
+use crate::engine::cancel_set::CancelSet;
 use crate::limits::ENGINE_REPLY_BYTES;
 use crate::os::{clock, unix_socket};
 

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::engine::ends::Cancelable;
+use crate::engine::cancel_set::Cancelable;
 
 /// A Unix socket that is shared by `h2`, the thread that waits on it, and any thread that needs to
 /// close it.

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use super::*;
-use crate::domain::declared::LogSpec;
-use crate::domain::fault::EngineErrorKind;
-use crate::domain::names::ContainerId;
+use crate::domain::ids::ContainerId;
+use crate::domain::runtime::error::EngineErrorKind;
+use crate::domain::spec::workload::LogSpec;
 use crate::os::cancel::Cancel;
 
 #[test]
@@ -48,7 +48,7 @@ fn uses_engine_minimum_version_if_newer_than_tested() {
 /// success.
 fn error_kinds(
     statuses: &'static [u16],
-    call: impl Fn(&Docker) -> Result<(), crate::domain::fault::EngineError>,
+    call: impl Fn(&Docker) -> Result<(), crate::domain::runtime::error::EngineError>,
 ) -> Vec<Option<EngineErrorKind>> {
     let next = std::sync::atomic::AtomicUsize::new(0);
     let (_server, docker) = engine(LONG_TIMEOUTS, move |request, stream| {

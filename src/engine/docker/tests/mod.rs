@@ -1,8 +1,8 @@
 //! Tests the Docker client against a scripted HTTP server. This module holds the shared helpers and
 //! fixtures.
 
-mod broken;
 mod calls;
+mod failures;
 mod podman;
 mod streams;
 
@@ -13,18 +13,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Docker, Flavor, Timeouts};
-use crate::domain::declared::{
+use crate::domain::ids::{ContainerId, ContainerName, DnsLabel, WorkloadKey};
+use crate::domain::protocol::operation::{AppNetwork, NewContainer};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::spec::health_check::{Check, HealthCheck, Test};
+use crate::domain::spec::security::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
+use crate::domain::spec::workload::{
     Mount, MountSource, Network, Port, Protocol, Resources, Spec, StopSpec, WorkloadManifest,
 };
-use crate::domain::effect::{AppNetwork, NewContainer};
-use crate::domain::fault::EngineError;
-use crate::domain::health_check::{Check, HealthCheck, Test};
-use crate::domain::isolation::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
-use crate::domain::names::{ContainerId, ContainerName, DnsLabel, WorkloadKey};
 use crate::domain::time::Millis;
 use crate::engine::{LogOptions, LogRequest};
 use crate::os::cancel::Cancel;
-use crate::os::scripted::{AfterResponse, HttpStub, StubRequest, send_response};
+use crate::os::http::stub::{AfterResponse, HttpStub, StubRequest, send_response};
 
 fn open_log(
     docker: &Docker,

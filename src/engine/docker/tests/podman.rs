@@ -4,11 +4,11 @@ use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
-use crate::domain::declared::Resources;
-use crate::domain::fault::EngineErrorKind;
-use crate::domain::given::ResourceUpdate;
-use crate::domain::names::ContainerId;
-use crate::domain::observed::ContainerState;
+use crate::domain::ids::ContainerId;
+use crate::domain::record::resources::ResourceUpdate;
+use crate::domain::runtime::container::ContainerState;
+use crate::domain::runtime::error::EngineErrorKind;
+use crate::domain::spec::workload::Resources;
 
 /// Starts a scripted Podman server, and returns it with a client configured for `flavor`. `serve`
 /// handles every request other than `/_ping`.

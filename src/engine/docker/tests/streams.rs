@@ -4,14 +4,14 @@ use std::io::Read;
 use std::thread;
 
 use super::*;
-use crate::domain::event::ContainerAction;
-use crate::domain::fault::EngineErrorKind;
-use crate::domain::names::ContainerId;
-use crate::domain::view::PullProgress;
+use crate::domain::ids::ContainerId;
+use crate::domain::protocol::event::ContainerAction;
+use crate::domain::runtime::error::EngineErrorKind;
+use crate::domain::status::workload::PullProgress;
 use crate::engine::{LogOptions, PullRequest};
 use crate::os::cancel::Cancel;
-use crate::os::frames::MergedOutput;
-use crate::os::scripted::{begin_chunks, chunk, until_closed};
+use crate::os::http::stdcopy::MergedOutput;
+use crate::os::http::stub::{begin_chunks, chunk, until_closed};
 
 fn event(action: &str) -> String {
     format!(

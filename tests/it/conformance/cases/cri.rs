@@ -1,34 +1,32 @@
 //! Conformance cases that apply only to CRI engines. Each one complements a general case, or
 //! replaces one that a CRI engine cannot pass.
 
-use std::fs;
 use std::io::Read;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
-use bargee::domain::declared::{LogSpec, Mount, MountSource, Port, Protocol};
-use bargee::domain::effect::NewContainer;
-use bargee::domain::event::ContainerAction;
-use bargee::domain::fault::EngineErrorKind;
-use bargee::domain::observed::{ContainerState, ContainerSummary};
-use bargee::domain::output::Output;
+use bargee::domain::protocol::event::ContainerAction;
+use bargee::domain::protocol::operation::NewContainer;
+use bargee::domain::runtime::container::{ContainerState, ContainerSummary};
+use bargee::domain::runtime::error::EngineErrorKind;
+use bargee::domain::runtime::streams::Output;
+use bargee::domain::spec::workload::{LogSpec, Mount, MountSource, Port, Protocol};
 use bargee::engine::containerd::Containerd;
 use bargee::engine::{Engine, LogOptions};
 use bargee::os::cancel::Cancel;
 use bargee::os::clock;
 
-use crate::conformance::deaf::DroppingProxy;
-use crate::conformance::kit::{
+use crate::conformance::dropping_proxy::DroppingProxy;
+use crate::conformance::engines::EngineUnderTest;
+use crate::conformance::helpers::{
     EventWatcher, container, inspect_existing, on_network, read_log, run, run_to_exit, shell,
     spawn_blocking, with_spec,
 };
-use crate::conformance::tested::EngineUnderTest;
-use crate::support::free_port;
 use crate::support::registry::Registry;
-use crate::support::until;
+use crate::support::{free_port, until};
 
 /// Returns all entries in the engine's container list that have the name of `new`.
 fn list_by_name(engine: &EngineUnderTest, new: &NewContainer) -> Vec<ContainerSummary> {
@@ -48,7 +46,7 @@ pub fn exited_container_cannot_be_restarted(engine: &EngineUnderTest) {
     assert_eq!(error.kind, EngineErrorKind::Conflict);
     assert_eq!(inspect_existing(engine, &first.id), first);
     let mut second = shell("once", "exit 2");
-    second.name = bargee::domain::names::ContainerName::new("bargee-once-00000002");
+    second.name = bargee::domain::ids::ContainerName::new("bargee-once-00000002");
     assert_eq!(run_to_exit(engine, &second).exit_code, 2);
     assert_eq!(inspect_existing(engine, &first.id), first);
 }
@@ -186,7 +184,7 @@ pub fn slow_pull_reports_progress_and_can_be_canceled(engine: &EngineUnderTest) 
                 let _ = sender.send(progress);
             })
         });
-        let progress = reports.recv_timeout(crate::conformance::kit::DEADLINE).unwrap();
+        let progress = reports.recv_timeout(crate::conformance::helpers::DEADLINE).unwrap();
         assert!(progress.total_bytes > 0, "{progress:?}");
         cancel.cancel();
         pull.join().unwrap()

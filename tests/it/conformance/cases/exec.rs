@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use bargee::domain::event::ContainerAction::Died;
-use bargee::domain::fault::EngineErrorKind;
-use bargee::domain::names::ContainerId;
-use bargee::domain::output::Output;
+use bargee::domain::ids::ContainerId;
+use bargee::domain::protocol::event::ContainerAction::Died;
+use bargee::domain::runtime::error::EngineErrorKind;
+use bargee::domain::runtime::streams::Output;
 use bargee::engine::exec::Exec;
 use bargee::os::clock;
 
-use crate::conformance::kit::{EventWatcher, container, run, run_to_exit, shell, with_spec};
-use crate::conformance::tested::EngineUnderTest;
+use crate::conformance::engines::EngineUnderTest;
+use crate::conformance::helpers::{EventWatcher, container, run, run_to_exit, shell, with_spec};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -5,21 +5,21 @@ use std::fs;
 use std::io::Read;
 use std::process::Command;
 
-use bargee::domain::declared::{Network, Resources, Spec};
-use bargee::domain::effect::{AppNetwork, NewContainer};
-use bargee::domain::event::ContainerAction;
-use bargee::domain::fault::EngineErrorKind;
-use bargee::domain::given::ResourceUpdate;
-use bargee::domain::isolation::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
-use bargee::domain::names::ContainerId;
-use bargee::domain::observed::ContainerState;
+use bargee::domain::ids::ContainerId;
+use bargee::domain::protocol::event::ContainerAction;
+use bargee::domain::protocol::operation::{AppNetwork, NewContainer};
+use bargee::domain::record::resources::ResourceUpdate;
+use bargee::domain::runtime::container::ContainerState;
+use bargee::domain::runtime::error::EngineErrorKind;
+use bargee::domain::spec::security::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
+use bargee::domain::spec::workload::{Network, Resources, Spec};
 
 use super::exec;
-use crate::conformance::kit::{
+use crate::conformance::engines::EngineUnderTest;
+use crate::conformance::helpers::{
     EventWatcher, container, inspect_existing, on_network, read_log, run, run_to_exit, shell,
     with_spec,
 };
-use crate::conformance::tested::EngineUnderTest;
 
 /// Returns a container that runs a shell command, with its security context modified by `change`.
 fn shell_with_security(

@@ -2,17 +2,18 @@
 
 use std::io::{BufRead, BufReader};
 
-use bargee::domain::event::ContainerAction::Changed;
-use bargee::domain::health_check::{Check, Health, HealthCheck, Test};
-use bargee::domain::names::ContainerId;
-use bargee::domain::observed::ContainerState;
+use bargee::domain::ids::ContainerId;
+use bargee::domain::protocol::event::ContainerAction::Changed;
+use bargee::domain::runtime::container::ContainerState;
+use bargee::domain::runtime::health::Health;
+use bargee::domain::spec::health_check::{Check, HealthCheck, Test};
 use bargee::domain::time::Millis;
 
-use crate::conformance::kit::{EventWatcher, container, inspect_existing, run, with_spec};
-use crate::conformance::tested::EngineUnderTest;
+use crate::conformance::engines::EngineUnderTest;
+use crate::conformance::helpers::{EventWatcher, container, inspect_existing, run, with_spec};
 
 /// Returns a container whose health check runs the shell command `line` ten times per second.
-fn with_health_check(name: &str, line: &str) -> bargee::domain::effect::NewContainer {
+fn with_health_check(name: &str, line: &str) -> bargee::domain::protocol::operation::NewContainer {
     let mut check = Check::new(Test::Shell(line.to_owned()));
     (check.interval, check.retries) = (Millis(100), 2);
     with_spec(container(name, &["sleep", "1000"]), |spec| {
@@ -60,7 +61,7 @@ pub fn restart_resets_health_status(engine: &EngineUnderTest) {
     let first = inspect_existing(engine, &id);
     assert_eq!(first.health.unwrap().health, Health::Unhealthy);
     engine.signal(&id, "SIGKILL").unwrap();
-    watcher.wait_for(&id, bargee::domain::event::ContainerAction::Died);
+    watcher.wait_for(&id, bargee::domain::protocol::event::ContainerAction::Died);
     assert_eq!(listed_health(engine, &id), None);
     engine.start(&id).unwrap();
     let second = inspect_existing(engine, &id);

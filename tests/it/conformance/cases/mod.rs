@@ -1,11 +1,11 @@
 //! The engine conformance cases, grouped by topic.
 
+pub mod create;
 pub mod cri;
 pub mod exec;
 pub mod fields;
 pub mod health;
-pub mod life;
-pub mod made;
+pub mod inventory;
+pub mod lifecycle;
 pub mod network;
-pub mod stock;
 pub mod streams;

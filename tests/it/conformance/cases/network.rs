@@ -3,25 +3,25 @@
 use std::io::Read;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
-use bargee::domain::declared::{Port, Protocol};
-use bargee::domain::event::ContainerAction;
-use bargee::domain::fault::{EngineError, EngineErrorKind};
-use bargee::domain::names::ContainerId;
-use bargee::domain::observed::ContainerState;
+use bargee::domain::ids::ContainerId;
+use bargee::domain::protocol::event::ContainerAction;
+use bargee::domain::runtime::container::ContainerState;
+use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
+use bargee::domain::spec::workload::{Port, Protocol};
 
-use crate::conformance::kit::{
+use crate::conformance::engines::EngineUnderTest;
+use crate::conformance::helpers::{
     EventWatcher, container, inspect_existing, on_network, read_log, run, run_to_exit, shell,
     with_spec,
 };
-use crate::conformance::tested::EngineUnderTest;
 use crate::support::until;
 
-fn server(name: &str) -> bargee::domain::effect::NewContainer {
+fn server(name: &str) -> bargee::domain::protocol::operation::NewContainer {
     container(name, &["httpd", "-f", "-p", "8080", "-h", "/etc"])
 }
 
 /// Returns a container that fetches a file from `host`, retrying until the server is listening.
-fn http_client(name: &str, host: &str) -> bargee::domain::effect::NewContainer {
+fn http_client(name: &str, host: &str) -> bargee::domain::protocol::operation::NewContainer {
     let line = format!(
         "for n in $(seq 200); do wget -qO- http://{host}:8080/group && exit; sleep 0.1; done; \
          exit 9"

@@ -2,15 +2,15 @@
 
 use std::io::{BufRead, BufReader, Read};
 
-use bargee::domain::event::ContainerAction::{Died, Removed, Started};
-use bargee::domain::fault::{EngineErrorKind, PullErrorReason};
+use bargee::domain::protocol::event::ContainerAction::{Died, Removed, Started};
+use bargee::domain::runtime::error::{EngineErrorKind, PullErrorReason};
 use bargee::engine::LogOptions;
 use bargee::os::cancel::Cancel;
 
-use crate::conformance::kit::{
+use crate::conformance::engines::{EngineUnderTest, PullableImage};
+use crate::conformance::helpers::{
     EventWatcher, container, read_log, restart, run, run_to_exit, shell, spawn_blocking, with_spec,
 };
-use crate::conformance::tested::{EngineUnderTest, PullableImage};
 use crate::support::registry::LAYER_BYTES;
 
 const FOLLOW: LogOptions = LogOptions { follow: true, tail: None };

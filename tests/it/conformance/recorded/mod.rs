@@ -4,11 +4,11 @@
 //! To record them again:
 //! `BARGEE_RECORD=1 cargo test --test it -- --ignored conformance::recorded::docker`
 
-mod asker;
-mod clean;
 mod fields;
-mod means;
+mod recorder;
+mod replay;
 mod requests;
+mod sanitizer;
 
 use std::collections::BTreeSet;
 use std::env;
@@ -17,7 +17,7 @@ use std::io::Write;
 
 use serde_json::Value;
 
-use crate::conformance::tested::{docker, memory};
+use crate::conformance::engines::{docker, memory};
 use crate::support::engine::{Kind, shared_of};
 use crate::support::recorded::{RecordedResponse, recordings_dir};
 
@@ -77,7 +77,7 @@ fn in_memory_engine_matches_recorded_responses() {
 }
 
 fn save_recordings(responses: &[(&str, RecordedResponse)]) {
-    let mut sanitizer = clean::Sanitizer::new(shared_of(Kind::Docker).directory());
+    let mut sanitizer = sanitizer::Sanitizer::new(shared_of(Kind::Docker).directory());
     for (name, response) in responses {
         let text =
             serde_json::to_string_pretty(&sanitizer.sanitize(name, response).to_json()).unwrap();

@@ -6,9 +6,9 @@ use std::sync::mpsc::Receiver;
 
 use serde_json::{Value, json};
 
-use super::asker::Recorder;
-use crate::conformance::kit::DEADLINE;
-use crate::conformance::tested::EngineUnderTest;
+use super::recorder::Recorder;
+use crate::conformance::engines::EngineUnderTest;
+use crate::conformance::helpers::DEADLINE;
 use crate::support::engine::IMAGE;
 use crate::support::recorded::RecordedResponse;
 use crate::support::until;

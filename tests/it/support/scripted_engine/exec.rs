@@ -6,10 +6,10 @@ use std::os::unix::net::UnixStream;
 
 use serde_json::{Value, json};
 
+use super::engine_state::{EngineState, HttpError};
 use super::http::Reply;
 use super::program::{RunResult, Termination};
 use super::serve::{STREAM_POLL_INTERVAL, is_closed};
-use super::world::{EngineState, HttpError};
 use super::{Shared, lock, logs, run};
 
 /// An exec instance: an additional command in a running container.

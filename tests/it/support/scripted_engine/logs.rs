@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 
 use bargee::domain::time::rfc3339;
 
-use super::flaw::Defect;
+use super::defect::Defect;
 use super::http::{self, Reply, Request};
 use super::serve::{STREAM_POLL_INTERVAL, is_closed};
 use super::{Shared, lock};

@@ -5,7 +5,7 @@ use std::net::{TcpListener, UdpSocket};
 
 use serde_json::{Map, Value, json};
 
-use super::world::{Container, EngineState, HttpError};
+use super::engine_state::{Container, EngineState, HttpError};
 
 impl EngineState {
     /// Returns the host ports that a container publishes when it starts, by container port.

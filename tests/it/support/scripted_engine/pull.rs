@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
+use super::engine_state::EngineState;
 use super::http::Reply;
-use super::refuse;
-use super::world::EngineState;
+use super::validation;
 
 /// The size of the only layer of every image.
 pub const LAYER_BYTES: u64 = 4 << 20;
@@ -15,7 +15,7 @@ const PROGRESS_STEPS: u64 = 4;
 /// as up to date.
 pub fn pull(state: &mut EngineState, name: &str, tag: &str) -> Reply {
     let image = format!("{name}:{tag}");
-    if !refuse::is_reference(&image) {
+    if !validation::is_reference(&image) {
         return Reply::error(400, "invalid reference format");
     }
     if image.starts_with("127.0.0.1:1/") {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use super::engine_state::{Container, EngineState};
 use super::program::{Program, RunResult, Termination};
-use super::world::{Container, EngineState};
 
 impl EngineState {
     /// Returns true if the container's image emulates commands. Other containers simply run until a

@@ -13,11 +13,11 @@ use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, recv};
 use serde_json::{Value, json};
 
-use super::bend::{InjectedFault, Route};
+use super::breakpoint::Disposition;
+use super::engine_state::{self, EngineState, HttpError};
 use super::http::{self, Reply, Request};
-use super::trap::Disposition;
-use super::world::{self, EngineState, HttpError};
-use super::{Shared, exec, flaw, lock, logs, pull, refuse, stock};
+use super::injected_fault::{InjectedFault, Route};
+use super::{Shared, defect, exec, inventory, lock, logs, pull, validation};
 
 /// How often an idle stream checks whether its client is still connected.
 pub const STREAM_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -180,11 +180,11 @@ fn route(request: &Request) -> (Route, String) {
 fn handle_request(route: Route, object: &str, request: &Request, shared: &Shared) -> Reply {
     let mut state = lock(&shared.state);
     let before = state.events.len();
-    let mut reply = match flaw::intercept_request(&mut state, route, object, request) {
+    let mut reply = match defect::intercept_request(&mut state, route, object, request) {
         Some(reply) => reply,
         None => execute(route, object, request, &mut state),
     };
-    flaw::corrupt_response(&mut state, route, &mut reply);
+    defect::corrupt_response(&mut state, route, &mut reply);
     let emitted_events = state.events.len() > before;
     drop(state);
     if emitted_events {
@@ -204,7 +204,7 @@ fn execute(route: Route, object: &str, request: &Request, state: &mut EngineStat
         Route::Version => Reply::json(200, &version()),
         Route::List => {
             let matching = state.filter_containers(request.query.get("filters"));
-            let lines = matching.iter().map(world::Container::to_list_item);
+            let lines = matching.iter().map(engine_state::Container::to_list_item);
             Reply::json(200, &lines.collect::<Vec<_>>().into())
         }
         Route::Create => created_or_error(
@@ -222,7 +222,7 @@ fn execute(route: Route, object: &str, request: &Request, state: &mut EngineStat
         },
         Route::Kill => {
             let signal = request.query.get("signal").map_or("SIGKILL", String::as_str);
-            match refuse::validate_signal(signal) {
+            match validation::validate_signal(signal) {
                 Ok(()) => to_reply(state.kill(object, signal), 204),
                 rejected => to_reply(rejected, 204),
             }
@@ -248,14 +248,14 @@ fn execute(route: Route, object: &str, request: &Request, state: &mut EngineStat
             pull::pull(state, object, tag)
         }
         Route::Image => {
-            let details =
-                stock::image(state, object).map(|image| json!({"Id": stock::image_id(&image)}));
+            let details = inventory::image(state, object)
+                .map(|image| json!({"Id": inventory::image_id(&image)}));
             found_or_404("image", object, details)
         }
-        Route::Images => Reply::json(200, &stock::images(state)),
-        Route::RemoveImage => to_reply(stock::remove_image(state, object), 204),
-        Route::Volumes => Reply::json(200, &stock::volumes(state)),
-        Route::RemoveVolume => to_reply(stock::remove_volume(state, object), 204),
+        Route::Images => Reply::json(200, &inventory::images(state)),
+        Route::RemoveImage => to_reply(inventory::remove_image(state, object), 204),
+        Route::Volumes => Reply::json(200, &inventory::volumes(state)),
+        Route::RemoveVolume => to_reply(inventory::remove_volume(state, object), 204),
         Route::Info => Reply::json(200, &info(state)),
         Route::Logs | Route::Events | Route::StartExec | Route::Other => {
             Reply::error(404, "page not found")
@@ -350,7 +350,7 @@ fn stream_events(stream: &mut UnixStream, request: &Request, shared: &Shared) ->
             return Ok(());
         }
         for (labels, line) in &state.events[next..] {
-            if world::matches_filters(labels, filters) {
+            if engine_state::matches_filters(labels, filters) {
                 http::chunk(stream, format!("{line}\n").as_bytes())?;
             }
         }

@@ -1,0 +1,148 @@
+//! Provides registry credentials and TLS trust settings for image pulls. Every pull gets its
+//! credentials here, and only this module tells the engine which registries to trust.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::registry_trust::RegistryTrustFiles;
+use super::secret_files;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
+use crate::domain::spec::image_ref::host_of;
+use crate::domain::spec::registry::{Login, Password, Registries, Registry, Secret};
+use crate::domain::spec::workload::Image;
+use crate::engine::trust::Trust;
+use crate::engine::{Engine, PullRequest, RegistryAuth};
+use crate::os::thread;
+
+/// The configured registries as of the last committed change, and the trust files written for them.
+#[derive(Debug)]
+pub struct RegistryCredentials {
+    registries: Mutex<Arc<Registries>>,
+    /// Locked while trust files are written or removed. Lock order: this mutex first, then
+    /// `registries`.
+    trust_files: Mutex<RegistryTrustFiles>,
+}
+
+impl RegistryCredentials {
+    /// Creates an instance without registries. The list of trust files written for engines is kept
+    /// in `data_dir`.
+    pub fn new(data_dir: &Path) -> Self {
+        Self {
+            registries: Mutex::default(),
+            trust_files: Mutex::new(RegistryTrustFiles::new(data_dir)),
+        }
+    }
+
+    /// Replaces the configured registries. Obsolete trust files are removed on a separate thread,
+    /// so that the caller never waits for the disk.
+    pub fn set_registries(self: &Arc<Self>, registries: Arc<Registries>) {
+        *self.registries.lock() = registries;
+        let credentials = self.clone();
+        let clean_up = move || {
+            if let Err(reason) = credentials.remove_obsolete_trust_files() {
+                log::warn!(
+                    "failed to clean up registry trust files: {reason}; retrying at the next pull"
+                );
+            }
+        };
+        if let Err(error) = thread::spawn("registries", clean_up) {
+            log::warn!(
+                "failed to start the cleanup of registry trust files: {error}; retrying at the \
+                 next pull"
+            );
+        }
+    }
+
+    /// Removes the engine's trust files that no configured registry needs anymore.
+    fn remove_obsolete_trust_files(&self) -> Result<(), String> {
+        let trust_files = self.trust_files.lock();
+        let registries = self.registries.lock().clone();
+        trust_files.remove_obsolete(&registries)
+    }
+
+    /// Returns the credentials for pulling `image`, based on the current registry configuration and
+    /// password files. Also writes the registry's trust file if `engine` needs one.
+    ///
+    /// # Errors
+    /// A pull error with reason `Auth` if the password file cannot be read, or `Tls` if the trust
+    /// settings cannot be applied. Engine connection errors are passed on.
+    pub fn prepare_pull(&self, engine: &Engine, image: &str) -> Result<RegistryAuth, EngineError> {
+        // Remove obsolete trust files first, so that an old configuration does not keep a registry
+        // trusted. Errors are ignored because `set_registries` logs them.
+        let _ = self.remove_obsolete_trust_files();
+        let registries = self.registries.lock().clone();
+        let host = host_of(image);
+        let Some(registry) = registries.values().find(|one| one.host == host) else {
+            return Ok(RegistryAuth::default());
+        };
+        self.apply_trust(engine, registry, image)?;
+        let login = match &registry.login {
+            None => None,
+            Some(Login { username, password: Password::Text(text) }) => {
+                Some((username.clone(), text.clone()))
+            }
+            Some(Login { username, password: Password::File(path) }) => {
+                let text = secret_files::read(path).map_err(|reason| {
+                    let name = registry.name.as_str();
+                    let text = format!("password file {path} of registry {name} {reason}");
+                    EngineError::new(
+                        EngineErrorKind::Pull(PullErrorReason::Auth),
+                        "pull",
+                        image,
+                        text,
+                    )
+                })?;
+                Some((username.clone(), Secret::new(text)))
+            }
+        };
+        Ok(RegistryAuth { credentials: login, insecure: registry.insecure })
+    }
+
+    fn apply_trust(
+        &self,
+        engine: &Engine,
+        registry: &Registry,
+        image: &str,
+    ) -> Result<(), EngineError> {
+        let tls_error = |text| {
+            EngineError::new(EngineErrorKind::Pull(PullErrorReason::Tls), "pull", image, text)
+        };
+        let text;
+        let trust = match &registry.ca {
+            Some(file) => {
+                text = read_certificate(file).map_err(|reason| {
+                    tls_error(format!(
+                        "CA file {file} of registry {} {reason}",
+                        registry.name.as_str()
+                    ))
+                })?;
+                Trust::Ca(&text)
+            }
+            None if registry.insecure => Trust::Insecure,
+            None => return Ok(()),
+        };
+        let Some(file) = engine.trust_file(&registry.host, trust)? else { return Ok(()) };
+        let trust_files = self.trust_files.lock();
+        // The registry's configuration changed in the meantime. Skip the stale trust file; the
+        // change causes the registry's pulls to be retried.
+        if self.registries.lock().get(&registry.name) != Some(registry) {
+            return Ok(());
+        }
+        trust_files.ensure(&registry.host, &file).map_err(tls_error)
+    }
+}
+
+/// Reads a CA file and checks that it contains a PEM certificate, because engines silently ignore a
+/// file without one.
+fn read_certificate(file: &str) -> Result<String, String> {
+    let text = secret_files::read(file)?;
+    let has_certificate = text.contains("-----BEGIN CERTIFICATE-----");
+    has_certificate.then_some(text).ok_or_else(|| "contains no PEM certificate".to_owned())
+}
+
+/// Builds the request to pull `image` with the given credentials.
+pub fn pull_request<'a>(image: &'a Image, auth: &'a RegistryAuth) -> PullRequest<'a> {
+    PullRequest { auth: Some(auth), ..image.into() }
+}

@@ -1,0 +1,241 @@
+//! Reads secret environment values from files on the host. The values are read when a container is
+//! created and are sent only to the engine, never to the store, the log, a message or an API
+//! response.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
+
+use parking_lot::Mutex;
+
+use crate::domain::ids::EngineKind;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::secret_digest::{KEY_BYTES, secret_digest};
+use crate::domain::spec::workload::{Spec, ValidationError, WorkloadManifest};
+use crate::limits::SECRET_BYTES;
+use crate::manifest::{self, Documents};
+use crate::os::{atomic_file, open, random};
+
+/// Holds the key for secret digests, the keyed hashes that detect a changed secret file. The key is
+/// generated when the first secret is applied.
+pub struct Secrets {
+    file: PathBuf,
+    key: Mutex<Option<[u8; KEY_BYTES]>>,
+}
+
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secrets").field("file", &self.file).finish_non_exhaustive()
+    }
+}
+
+impl Secrets {
+    /// Creates an instance that keeps its key file in `data_dir`.
+    pub fn new(data_dir: &Path) -> Self {
+        Self { file: data_dir.join("secret-key"), key: Mutex::new(None) }
+    }
+
+    /// Parses manifest files, given as `(name, text)` pairs, for `engine`, and adds a digest of the
+    /// current contents of each secret file.
+    ///
+    /// # Errors
+    /// All validation errors, or one error if the digest key can be neither read nor created.
+    pub fn parse_manifests(
+        &self,
+        files: &[(String, String)],
+        engine: Option<EngineKind>,
+    ) -> Result<Documents, Vec<ValidationError>> {
+        let mut documents = manifest::parse(files, engine)?;
+        for manifest in &mut documents.workloads {
+            self.add_digests(manifest).map_err(|error| {
+                let file = files.first().map(|(name, _)| name.clone()).unwrap_or_default();
+                let message = format!(
+                    "{}: failed to load the key for detecting changed secret files, {}: {error}",
+                    manifest.key,
+                    self.file.display()
+                );
+                vec![ValidationError { file, line: 0, field: String::new(), message }]
+            })?;
+        }
+        Ok(documents)
+    }
+
+    fn add_digests(&self, manifest: &mut WorkloadManifest) -> io::Result<()> {
+        for (name, file) in &mut manifest.spec.env_files {
+            // Skip an unreadable secret file here. Creating the container waits until the file can
+            // be read.
+            let Ok(value) = read(&file.path) else { continue };
+            let key = self.key()?;
+            // Include the workload key and variable name, so that the same secret has a different
+            // digest elsewhere.
+            let owner = manifest.key.to_string();
+            file.secret_digest = Some(secret_digest(&key, &[&owner, name, &value]));
+        }
+        Ok(())
+    }
+
+    fn key(&self) -> io::Result<[u8; KEY_BYTES]> {
+        let mut cached = self.key.lock();
+        if let Some(key) = *cached {
+            return Ok(key);
+        }
+        let read = match fs::read(&self.file) {
+            Ok(bytes) => <[u8; KEY_BYTES]>::try_from(bytes).ok(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => return Err(error),
+        };
+        let key = match read {
+            Some(key) => key,
+            // Generating a new key is harmless: every secret merely counts as changed at its next
+            // apply.
+            None => {
+                let mut key = [0; KEY_BYTES];
+                random::fill(&mut key)?;
+                atomic_file::replace(&self.file, 0o600, &mut |out| out.write_all(&key))?;
+                key
+            }
+        };
+        *cached = Some(key);
+        Ok(key)
+    }
+}
+
+/// Reads the current values of the environment variables that `spec` takes from files. Fails with a
+/// `HostPath` error naming the first file that cannot be used.
+pub fn values(spec: &Spec) -> Result<BTreeMap<String, String>, EngineError> {
+    let mut values = BTreeMap::new();
+    for (name, file) in &spec.env_files {
+        let value = read(&file.path).map_err(|reason| {
+            let text = format!(
+                "the file for variable {name} {reason}; the workload starts once the file is usable"
+            );
+            EngineError::new(EngineErrorKind::HostPath, "env file", file.path.as_str(), text)
+        })?;
+        values.insert(name.clone(), value);
+    }
+    Ok(values)
+}
+
+/// Reads a secret file and strips the trailing newline that editors and `echo` add. The error is a
+/// phrase meant to follow the file's name, such as "cannot be read: ...".
+pub fn read(path: &str) -> Result<String, String> {
+    let failed = |error: io::Error| format!("cannot be read: {error}");
+    let file = open::file(Path::new(path)).map_err(failed)?;
+    if !file.metadata().map_err(failed)?.is_file() {
+        return Err("cannot be read: not a regular file".to_owned());
+    }
+    let mut bytes = Vec::new();
+    file.take(SECRET_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() > SECRET_BYTES {
+        return Err(format!("is larger than {} KiB", SECRET_BYTES >> 10));
+    }
+    let mut text = String::from_utf8(bytes)
+        .ok()
+        .filter(|text| !text.contains('\0'))
+        .ok_or("must be UTF-8 text without NUL characters")?;
+    if text.ends_with('\n') {
+        text.pop();
+        if text.ends_with('\r') {
+            text.pop();
+        }
+    }
+    Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    fn parse_workload(secrets: &Secrets, path: &Path) -> WorkloadManifest {
+        let text = format!(
+            "apiVersion: bargee/v1\nkind: Workload\nmetadata: {{name: web}}\nspec:\n  image: a\n  \
+             env: {{A: b, PW: {{file: {}}}}}\n",
+            path.display()
+        );
+        secrets.parse_manifests(&[("f.yaml".to_owned(), text)], None).unwrap().workloads.remove(0)
+    }
+
+    fn password_digest(secrets: &Secrets, path: &Path) -> Option<String> {
+        parse_workload(secrets, path).spec.env_files["PW"].secret_digest.clone()
+    }
+
+    fn write(path: &Path, text: &str) {
+        atomic_file::replace(path, 0o600, &mut |out| out.write_all(text.as_bytes())).unwrap();
+    }
+
+    #[test]
+    fn digest_depends_on_value_and_on_persisted_key() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("pw");
+        let secrets = Secrets::new(directory.path());
+        assert_eq!(password_digest(&secrets, &file), None);
+        assert!(
+            !directory.path().join("secret-key").exists(),
+            "the key should not exist before a secret is read"
+        );
+        write(&file, "hunter2\n");
+        let first = password_digest(&secrets, &file).unwrap();
+        assert!(!first.contains("hunter2"));
+        write(&file, "hunter2");
+        assert_eq!(password_digest(&Secrets::new(directory.path()), &file).as_ref(), Some(&first));
+        write(&file, "hunter3");
+        assert_ne!(password_digest(&secrets, &file), Some(first.clone()));
+        let key = directory.path().join("secret-key");
+        assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600);
+        fs::remove_file(&key).unwrap();
+        write(&file, "hunter2");
+        assert_ne!(password_digest(&Secrets::new(directory.path()), &file), Some(first));
+    }
+
+    #[test]
+    fn reads_text_files_and_rejects_other_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("pw");
+        let spec = parse_workload(&Secrets::new(directory.path()), &file).spec;
+        let assert_error = |part: &str| {
+            let error = values(&spec).unwrap_err();
+            assert_eq!(error.kind, EngineErrorKind::HostPath);
+            assert!(error.to_string().contains(part), "{error}");
+        };
+        assert_error("the file for variable PW cannot be read: No such file");
+        for (text, value) in [("a b\r\n", "a b"), ("\n\n", "\n"), ("", "")] {
+            write(&file, text);
+            assert_eq!(values(&spec).unwrap()["PW"], value);
+        }
+        write(&file, "hunter2\0");
+        assert_error("must be UTF-8 text without NUL");
+        assert!(!values(&spec).unwrap_err().to_string().contains("hunter2"));
+        write(&file, &"x".repeat(SECRET_BYTES + 1));
+        assert_error("is larger than 64 KiB");
+        fs::remove_file(&file).unwrap();
+        fs::create_dir(&file).unwrap();
+        assert_error("not a regular file");
+    }
+
+    /// The secret digest is part of the spec hash, so changing how it is computed would recreate
+    /// containers on upgrade. The expected value is the one stored for `hash/process` in the
+    /// fixture.
+    #[test]
+    fn secret_digest_is_unchanged() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let key = include_bytes!("../../../tests/fixtures/data-dir-v10/secret-key");
+        let key_file = data_dir.path().join("secret-key");
+        atomic_file::replace(&key_file, 0o600, &mut |out| out.write_all(key)).unwrap();
+        let password_file = data_dir.path().join("password");
+        write(&password_file, "not-a-real-password\n");
+        let text = include_str!("../../../tests/fixtures/spec-hash-manifests.yaml")
+            .replace("/srv/secrets/password", password_file.to_str().unwrap());
+
+        let parsed =
+            Secrets::new(data_dir.path()).parse_manifests(&[("fixture".into(), text)], None);
+        let workloads = parsed.unwrap().workloads;
+        let secret = workloads.iter().find_map(|workload| workload.spec.env_files.get("PASSWORD"));
+        assert_eq!(
+            secret.unwrap().secret_digest.as_deref(),
+            Some("01f176efd08a5d9d6eac087051dc58a4")
+        );
+    }
+}

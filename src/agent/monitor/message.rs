@@ -1,0 +1,19 @@
+//! Defines the messages that other threads send to the monitor thread, which runs the reconciler.
+
+use crossbeam_channel::Sender;
+
+use crate::domain::protocol::event::Event;
+use crate::domain::protocol::request::Request;
+use crate::domain::protocol::response::Response;
+
+/// A message in the monitor thread's inbox.
+#[derive(Debug)]
+pub enum Message {
+    /// An event for the reconciler.
+    Event(Event),
+    /// An API request, with the channel for its response. The response comes with the store
+    /// revision that includes the change.
+    Request(Request, Sender<(Response, u64)>),
+    /// Tells the monitor to finish in-flight operations, write unsaved state, and exit.
+    Stop,
+}

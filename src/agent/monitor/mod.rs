@@ -1,0 +1,345 @@
+//! The monitor thread, which owns the reconciler. It feeds incoming messages to the reconciler and
+//! hands the resulting effects to the other threads, without ever blocking on them.
+
+pub(crate) mod message;
+pub(crate) mod summary;
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use crossbeam_channel::{Receiver, Sender};
+
+use super::workers::operation::Job;
+use super::workers::prober::ProberHandle;
+use super::workers::puller::PullJob;
+use super::workers::queue::JobQueue;
+use super::{AgentContext, MonitorInit, now};
+use crate::domain::ids::{CommitId, OperationId, PullId, RequestId};
+use crate::domain::protocol::commit::Commit;
+use crate::domain::protocol::effect::{Effect, Level};
+use crate::domain::protocol::event::Event;
+use crate::domain::protocol::operation::{Operation, OperationKind};
+use crate::domain::protocol::response::Response;
+use crate::domain::reconciler::Reconciler;
+use crate::domain::spec::workload::Image;
+use crate::limits;
+use crate::os::cancel::Cancel;
+use crate::os::{clock, thread};
+use crate::telemetry::log::writer;
+use message::Message;
+use summary::ReconcileLog;
+
+/// The channels through which the monitor thread hands effects to other threads.
+#[derive(Debug)]
+pub struct EffectSenders {
+    /// Sends batches of commits to the store writer thread.
+    pub batches: Sender<Vec<Commit>>,
+    /// Sends engine calls to the worker threads.
+    pub jobs: Sender<Job>,
+    /// The number of worker threads.
+    pub workers: usize,
+    /// Sends container starts to dedicated workers, so that hanging starts do not block other
+    /// engine calls.
+    pub starts: Sender<Job>,
+    /// Sends image pulls to the puller threads.
+    pub pulls: Sender<PullJob>,
+    /// Tells the prober thread which containers to health check.
+    pub probes: ProberHandle,
+}
+
+struct Monitor {
+    reconciler: Reconciler,
+    context: AgentContext,
+    messages: Receiver<Message>,
+    senders: EffectSenders,
+
+    /// Commits waiting for the store writer to become free. The writer combines them into one
+    /// transaction.
+    batch: Vec<Commit>,
+    commits_in_flight: usize,
+    /// Engine operations that may run only after their commit is durable.
+    awaiting_commit: HashMap<CommitId, Vec<Operation>>,
+    jobs: JobQueue,
+    starts: VecDeque<Operation>,
+    starts_in_flight: HashSet<OperationId>,
+    pulls: VecDeque<(PullId, Image)>,
+    pulls_in_flight: HashMap<PullId, Arc<Cancel>>,
+    response_senders: HashMap<RequestId, Sender<(Response, u64)>>,
+    last_request_id: u64,
+    reconcile_log: ReconcileLog,
+    drained: Sender<bool>,
+    /// The deadline for finishing the shutdown, in milliseconds on the boot clock. `None` until
+    /// shutdown begins.
+    shutdown_deadline_ms: Option<u64>,
+}
+
+/// Starts the monitor thread, which runs the reconciler.
+pub fn start(
+    monitor_init: MonitorInit,
+    senders: EffectSenders,
+    context: &AgentContext,
+) -> io::Result<JoinHandle<()>> {
+    let context = context.clone();
+    thread::spawn("monitor", move || {
+        let MonitorInit {
+            reconciler,
+            initial_effects,
+            messages,
+            drained,
+            exit_guard,
+            reconcile_every,
+        } = monitor_init;
+        let jobs = JobQueue::new(senders.workers);
+        let reconcile_log = ReconcileLog::new(reconcile_every);
+        let mut monitor = Monitor {
+            reconciler,
+            context,
+            messages,
+            senders,
+            batch: Vec::new(),
+            commits_in_flight: 0,
+            awaiting_commit: HashMap::new(),
+            jobs,
+            starts: VecDeque::new(),
+            starts_in_flight: HashSet::new(),
+            pulls: VecDeque::new(),
+            pulls_in_flight: HashMap::new(),
+            response_senders: HashMap::new(),
+            last_request_id: 0,
+            reconcile_log,
+            drained,
+            shutdown_deadline_ms: None,
+        };
+        monitor.apply(initial_effects);
+        monitor.run();
+        drop(exit_guard);
+    })
+}
+
+impl Monitor {
+    fn run(&mut self) {
+        while !self.try_finish_shutdown() {
+            self.dispatch();
+            if let Some(message) = self.next_message() {
+                self.handle_message(message);
+                // Also handle the messages that are already queued, so that their writes share one
+                // transaction.
+                for _ in 0..limits::MAX_MESSAGES_PER_BATCH {
+                    let Ok(message) = self.messages.try_recv() else { break };
+                    self.handle_message(message);
+                }
+            } else if self.shutdown_deadline_ms.is_none() {
+                self.step(Event::Deadline);
+            }
+        }
+    }
+
+    /// Waits for the next message. Returns `None` when the reconciler's next deadline or the
+    /// shutdown deadline is reached.
+    fn next_message(&mut self) -> Option<Message> {
+        let reconciler_deadline = self.reconciler.next_deadline().map(|tick| tick.0);
+        let deadline = self.shutdown_deadline_ms.or(reconciler_deadline);
+        let Some(deadline) = deadline else { return self.messages.recv().ok() };
+        let remaining = deadline.saturating_sub(clock::boot_ms());
+        self.messages.recv_timeout(Duration::from_millis(remaining)).ok()
+    }
+
+    fn handle_message(&mut self, message: Message) {
+        match message {
+            Message::Event(event) => {
+                self.track_completion(&event);
+                self.step(event);
+            }
+            Message::Request(request, response_sender) => {
+                self.last_request_id += 1;
+                let request_id = RequestId(self.last_request_id);
+                self.response_senders.insert(request_id, response_sender);
+                self.step(Event::Request(request_id, request));
+            }
+            Message::Stop => {
+                self.shutdown_deadline_ms = Some(clock::boot_ms() + limits::FINISH_MS);
+                self.step(Event::Stopping);
+                self.drop_queues();
+                self.pulls_in_flight.values().for_each(|cancel| cancel.cancel());
+            }
+        }
+    }
+
+    fn step(&mut self, event: Event) {
+        let started_at = clock::boot_us();
+        let cause = summary::cause(&event);
+        let effects = self.reconciler.step(now(), event);
+        let step_micros = clock::boot_us().saturating_sub(started_at);
+        self.context.status_cache.update_counters(|counters| counters.steps.add(step_micros));
+        let pass_stats = self.reconciler.take_pass_stats();
+        if let Some(line) = self.reconcile_log.record(cause, pass_stats, &effects, step_micros) {
+            log::info!(target: writer::STATS_TARGET, "{line}");
+        }
+        self.apply(effects);
+        let elapsed_ms = clock::boot_us().saturating_sub(started_at) / 1_000;
+        if elapsed_ms >= limits::SLOW_BATCH_WARN_MS {
+            log::warn!("handling one event took {elapsed_ms} ms");
+        }
+    }
+
+    /// Updates the counts of in-flight work when `event` reports a completion. After a successful
+    /// commit, queues the operations that were waiting for it.
+    fn track_completion(&mut self, event: &Event) {
+        match event {
+            Event::OperationDone(operation, _) if self.starts_in_flight.remove(operation) => {}
+            Event::OperationDone(operation, _) => self.jobs.finish_operation(*operation),
+            Event::ListDone(..) => self.jobs.finish_list(),
+            Event::PullDone(pull, _) => drop(self.pulls_in_flight.remove(pull)),
+            Event::Committed(commit, result) => {
+                self.commits_in_flight -= 1;
+                let operations = self.awaiting_commit.remove(commit).unwrap_or_default();
+                if result.is_ok() {
+                    operations.into_iter().for_each(|operation| self.queue(operation));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    // --- effects -------------------------------------------------------------------------------
+
+    fn apply(&mut self, effects: Vec<Effect>) {
+        let status_cache = self.context.status_cache.clone();
+        for effect in effects {
+            match effect {
+                Effect::Persist(commit) => self.batch.push(commit),
+                Effect::Run(operation) => match operation.after {
+                    Some(commit) => self.awaiting_commit.entry(commit).or_default().push(operation),
+                    None => self.queue(operation),
+                },
+                Effect::Release(operation) => self.release(operation),
+                Effect::Pull(pull, image) => self.pulls.push_back((pull, image)),
+                Effect::CancelPull(pull) => self.cancel_pull(pull),
+                Effect::List(id) => self.jobs.add_list(id),
+                Effect::Probe(uid, target) => self.senders.probes.set_target(uid, target),
+                Effect::Identify => status_cache.request_identity(),
+                Effect::ReopenStream => {
+                    status_cache.request_stream_reopen();
+                    self.context.engine.close_events();
+                }
+                Effect::UseRegistries(all) => self.context.credentials.set_registries(all),
+                Effect::Respond(request_id, response) => self.respond(request_id, response),
+                // Sending cannot fail for lack of space: a drain finishes only once, and the
+                // channel holds one value.
+                Effect::Drained(all) => drop(self.drained.try_send(all)),
+                Effect::Log(Level::Warn, text) => log::warn!("{text}"),
+                Effect::Log(Level::Info, text) => log::info!("{text}"),
+                status_effect @ (Effect::Publish(..)
+                | Effect::PublishStatus(_)
+                | Effect::PublishTask(_)
+                | Effect::DropTask(_)
+                | Effect::PublishEntry(..)
+                | Effect::Transition(_)) => drop(status_cache.apply_effect(status_effect)),
+            }
+        }
+    }
+
+    fn queue(&mut self, operation: Operation) {
+        match operation.kind {
+            OperationKind::Start(..) => self.starts.push_back(operation),
+            _ => self.jobs.add(operation),
+        }
+    }
+
+    fn cancel_pull(&mut self, pull: PullId) {
+        self.pulls.retain(|(waiting, _)| *waiting != pull);
+        if let Some(cancel) = self.pulls_in_flight.get(&pull) {
+            cancel.cancel();
+        }
+    }
+
+    fn release(&mut self, id: OperationId) {
+        let waiting = self.awaiting_commit.values_mut();
+        let released = waiting
+            .flat_map(|operations| operations.extract_if(.., |operation| operation.id == id));
+        let released: Vec<Operation> = released.collect();
+        released.into_iter().for_each(|operation| self.queue(operation));
+    }
+
+    fn respond(&mut self, request_id: RequestId, response: Response) {
+        let Some(response_sender) = self.response_senders.remove(&request_id) else { return };
+        let revision = self.context.status_cache.revision();
+        // The client may have timed out, so an error is ignored. The channel always has space for
+        // the single response.
+        let _ = response_sender.try_send((response, revision));
+    }
+
+    // --- dispatch ------------------------------------------------------------------------------
+
+    /// Hands queued work to the threads that have capacity for it. The in-flight counts keep each
+    /// channel from filling up, so this never blocks.
+    fn dispatch(&mut self) {
+        if self.commits_in_flight == 0 && !self.batch.is_empty() {
+            let batch = std::mem::take(&mut self.batch);
+            let commits = batch.len();
+            if self.senders.batches.try_send(batch).is_ok() {
+                self.commits_in_flight = commits;
+            } else {
+                log::error!("bug: the store writer's channel is full or closed");
+            }
+        }
+        while let Some(job) = self.jobs.next() {
+            if self.senders.jobs.try_send(job).is_err() {
+                log::error!("bug: the workers' channel is full or closed");
+                break;
+            }
+        }
+        while self.starts_in_flight.len() < limits::MAX_CONCURRENT_STARTS {
+            let Some(operation) = self.starts.pop_front() else { break };
+            let id = operation.id;
+            if self.senders.starts.try_send(Job::Operation(operation)).is_err() {
+                log::error!("bug: the start workers' channel is full or closed");
+                break;
+            }
+            self.starts_in_flight.insert(id);
+        }
+        while self.pulls_in_flight.len() < limits::PULLERS {
+            let Some((pull, image)) = self.pulls.pop_front() else { break };
+            let cancel = Arc::<Cancel>::default();
+            let job = PullJob { pull, image, cancel: cancel.clone() };
+            if self.senders.pulls.try_send(job).is_err() {
+                log::error!("bug: the pullers' channel is full or closed");
+                break;
+            }
+            self.pulls_in_flight.insert(pull, cancel);
+        }
+    }
+
+    // --- stop ----------------------------------------------------------------------------------
+
+    fn drop_queues(&mut self) {
+        self.jobs.clear();
+        self.starts.clear();
+        self.pulls.clear();
+        self.awaiting_commit.clear();
+    }
+
+    /// Returns true when a requested shutdown is complete: in-flight operations and commits have
+    /// finished or timed out. Before returning true, sends the reconciler's unsaved state to the
+    /// store writer.
+    fn try_finish_shutdown(&mut self) -> bool {
+        let Some(deadline_ms) = self.shutdown_deadline_ms else { return false };
+        self.drop_queues();
+        let timed_out = clock::boot_ms() >= deadline_ms;
+        let operations_in_flight = self.jobs.in_flight() + self.starts_in_flight.len();
+        if !timed_out && (operations_in_flight > 0 || self.commits_in_flight > 0) {
+            return false;
+        }
+        let final_effects = self.reconciler.flush_all();
+        self.apply(final_effects);
+        // The main thread waits for this last batch when it joins the store writer.
+        self.dispatch();
+        if !self.batch.is_empty() {
+            log::warn!("timed out writing the latest workload state to the store during shutdown");
+        }
+        true
+    }
+}

@@ -1,0 +1,72 @@
+//! Opens the API's listeners, a Unix socket and an optional TCP port, and sets up their access
+//! control.
+
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::net::UnixListener;
+use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
+
+use super::tokens::Tokens;
+use crate::agent::AgentError;
+use crate::api::ServerOptions;
+use crate::api::auth::AccessControl;
+use crate::config::Config;
+use crate::os::{group, tcp};
+
+/// Binds the API's Unix socket. If `api.listen` is set, also loads the tokens and binds the TCP
+/// port. No requests are served yet.
+pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
+    let settings = &config.access;
+    let hosts = [&settings.hosts.value[..], std::slice::from_ref(&config.node.value)].concat();
+    let access = Arc::new(AccessControl::new(hosts, settings.public.value.clone()));
+    let tokens = Tokens::new(Arc::clone(&access));
+    let group = settings.group.value.as_deref().map(|name| {
+        let missing =
+            format!("api.group: group {name} does not exist; create it or use a numeric group ID");
+        group::id(name).ok_or(AgentError::Config(missing))
+    });
+    let group = group.transpose()?;
+    let mut network = None;
+    if let Some(address) = settings.listen.value {
+        tokens.load(settings).map_err(AgentError::Config)?;
+        let failed = |error| format!("api.listen: failed to listen on {address}: {error}");
+        let listener = tcp::listen(address).map_err(|error| AgentError::Config(failed(error)))?;
+        log::info!("API listening on TCP address {}", listener.local_addr()?);
+        network = Some(listener);
+    }
+    let local = bind_unix_socket(&config.api_socket.value, group)?;
+    let (private, debug) = (config.data_dir.value.clone(), config.telemetry.debug.value);
+    Ok((ServerOptions { local, network, private_dir: private, access, debug }, tokens))
+}
+
+/// Binds the API's Unix socket, accessible to its owner and group. A stale socket left by a dead
+/// agent is replaced. The data directory lock rules out a live agent with the same data directory,
+/// and a test connection rules out any other.
+fn bind_unix_socket(path: &Path, group: Option<u32>) -> Result<UnixListener, AgentError> {
+    let failed = |cause| AgentError::Socket { path: path.to_owned(), cause };
+    let failed_with_hint = |cause: io::Error| {
+        failed(io::Error::other(format!(
+            "{cause}; check that the directory exists and is writable"
+        )))
+    };
+    if let Some(dir) = path.parent() {
+        fs::create_dir_all(dir).map_err(failed_with_hint)?;
+    }
+    if std::os::unix::net::UnixStream::connect(path).is_ok() {
+        return Err(failed(io::Error::other(
+            "another agent is already listening there; stop it or set a different `api.socket`",
+        )));
+    }
+    let _ = fs::remove_file(path);
+    let listener = UnixListener::bind(path).map_err(failed_with_hint)?;
+    fs::set_permissions(path, fs::Permissions::from_mode(0o660)).map_err(failed_with_hint)?;
+    if group.is_some() {
+        chown(path, None, group).map_err(|cause| {
+            failed(io::Error::other(format!(
+                "failed to change the socket's group to api.group: {cause}"
+            )))
+        })?;
+    }
+    Ok(listener)
+}

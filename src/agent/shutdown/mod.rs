@@ -1,0 +1,4 @@
+//! Handles termination signals and stops the threads of the agent in order.
+
+pub(crate) mod signals;
+pub(crate) mod threads;

@@ -1,0 +1,166 @@
+//! Watches the manifests directory and sends its contents to the monitor thread whenever they
+//! change. The reconciler decides what to apply.
+
+use std::io::{self, PipeWriter};
+use std::path::{Path, PathBuf};
+use std::thread::JoinHandle;
+
+use crossbeam_channel::{Sender, unbounded};
+
+use crate::agent::AgentContext;
+use crate::agent::monitor::message::Message;
+use crate::agent::workers::operation::catch_panic;
+use crate::config::{Config, Origin};
+use crate::domain::ids::Uid;
+use crate::domain::protocol::event::Event;
+use crate::domain::protocol::scan::{FileState, ManifestDirPath, Scan, ScanResult};
+use crate::limits;
+use crate::os::directory_watch::{DirectoryWatch, WakeReason};
+use crate::os::{clock, random, thread};
+
+use reader::Reader;
+
+mod reader;
+
+#[cfg(test)]
+mod tests;
+
+/// Returns the location of the manifests directory. The path has no trailing slash, because file
+/// names are appended to it in messages.
+pub fn configured_path(config: &Config) -> ManifestDirPath {
+    let path: PathBuf = config.manifests_dir.value.components().collect();
+    let is_default = config.manifests_dir.origin == Origin::Default;
+    ManifestDirPath { path: path.display().to_string().into(), is_default }
+}
+
+/// A handle to the thread that watches the manifests directory. Dropping the handle stops the
+/// thread.
+#[derive(Debug)]
+pub struct Watcher {
+    next_directory: Sender<(ManifestDirPath, DirectoryWatch)>,
+    /// Dropping this pipe end stops the watch on the current directory.
+    _stop: PipeWriter,
+}
+
+/// The resources needed to watch a manifests directory, allocated before the watch starts.
+pub struct PreparedWatch(ManifestDirPath, DirectoryWatch, PipeWriter);
+
+impl Watcher {
+    /// Allocates the resources to watch the manifests directory named in `config`. Fails if a pipe
+    /// cannot be created.
+    pub fn prepare(config: &Config) -> io::Result<PreparedWatch> {
+        DirectoryWatch::new()
+            .map(|(watch, stop)| PreparedWatch(configured_path(config), watch, stop))
+    }
+
+    /// Stops watching the current manifests directory and starts watching the prepared one.
+    pub fn switch_to(&mut self, PreparedWatch(location, watch, stop): PreparedWatch) {
+        // Sending fails only if the watcher thread has exited, and then there is no watch to
+        // switch.
+        let _ = self.next_directory.send((location, watch));
+        self._stop = stop;
+    }
+}
+
+/// Starts the thread that watches the manifests directory named in `config`.
+pub fn start(context: &AgentContext, config: &Config) -> io::Result<(JoinHandle<()>, Watcher)> {
+    let PreparedWatch(location, watch, stop) = Watcher::prepare(config)?;
+    // The channel is unbounded because each reload may add an entry while a scan of the directory
+    // hangs.
+    let (context, (next, next_directories)) =
+        (context.clone(), unbounded::<(ManifestDirPath, DirectoryWatch)>());
+    let thread = thread::spawn("manifests", move || {
+        watch_directory(&context, &location, watch);
+        for (location, watch) in next_directories {
+            // Announce the new directory from this thread, so that no scan of the old directory can
+            // arrive after the announcement.
+            let _ = context.inbox.send(Message::Event(Event::DirectoryMoved(location.clone())));
+            watch_directory(&context, &location, watch);
+        }
+    })?;
+    Ok((thread, Watcher { next_directory: next, _stop: stop }))
+}
+
+/// Scans one manifests directory repeatedly and reports changes, until its watch is stopped.
+fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch: DirectoryWatch) {
+    let parser_context = context.clone();
+    let parse = Box::new(move |files: &[(String, String)]| parser_context.parse_manifests(files));
+    let (mut reader, mut last_sent) = (Reader::new(Path::new(&*location.path), parse), None);
+    loop {
+        let scan = catch_panic("read the manifests directory", || {
+            Ok(reader.scan(&mut watch, clock::boot_ms()))
+        });
+        let result = scan.unwrap_or_else(|error| ScanResult::Unreadable(error.message));
+        if last_sent.as_ref() != Some(&result) {
+            if !send_scan(context, &result) {
+                return;
+            }
+            last_sent = Some(result);
+        }
+        if !wait_for_next_scan(&mut reader, &watch) {
+            return;
+        }
+    }
+}
+
+/// Sends a scan result to the monitor thread. Returns false if the monitor has exited.
+fn send_scan(context: &AgentContext, result: &ScanResult) -> bool {
+    let new_uids = match generate_uids(result) {
+        Ok(new_uids) => new_uids,
+        Err(error) => {
+            log::error!(
+                "failed to generate UIDs for the workloads in the manifests directory: {error}"
+            );
+            return true;
+        }
+    };
+    let scan = Box::new(Scan { result: result.clone(), new_uids });
+    context.inbox.send(Message::Event(Event::Directory(scan))).is_ok()
+}
+
+/// Generates one UID for each workload in the valid manifest files, in case that workload is new.
+fn generate_uids(result: &ScanResult) -> io::Result<Vec<Uid>> {
+    let ScanResult::Present(listing) = result else { return Ok(Vec::new()) };
+    let count = listing.files.values().map(|content| match content {
+        FileState::Valid(contents) => contents.workloads.len(),
+        _ => 0,
+    });
+    let mut new_uids = Vec::new();
+    for _ in 0..count.sum() {
+        let mut bytes = [0; 16];
+        random::fill(&mut bytes)?;
+        new_uids.push(Uid::from_random(bytes));
+    }
+    Ok(new_uids)
+}
+
+/// Waits until the next scan of the manifests directory is due. Returns false if the watch was
+/// stopped or failed.
+///
+/// Change notifications are recorded and debounced, so a process that writes or mounts continuously
+/// causes only one scan per second.
+fn wait_for_next_scan(reader: &mut Reader, watch: &DirectoryWatch) -> bool {
+    let now = clock::boot_ms();
+    let next = now + reader.poll_interval_ms();
+    let mut deadline_ms = reader.next_debounce_deadline(now).map_or(next, |at| at.min(next));
+    let mut wake_on_mount = true;
+    loop {
+        match watch.wait(deadline_ms, wake_on_mount) {
+            Ok(WakeReason::TimedOut) => return true,
+            Ok(WakeReason::Stopped) => return false,
+            Ok(WakeReason::Changed(changes)) => {
+                let now = clock::boot_ms();
+                reader.record_changes(&changes, now);
+                deadline_ms = deadline_ms.min(now + limits::MANIFEST_DEBOUNCE_MS);
+            }
+            Ok(WakeReason::MountsChanged) => {
+                wake_on_mount = false;
+                deadline_ms = deadline_ms.min(clock::boot_ms() + limits::MANIFEST_DEBOUNCE_MS);
+            }
+            Err(error) => {
+                log::error!("stopped watching the manifests directory: {error}");
+                return false;
+            }
+        }
+    }
+}

@@ -1,0 +1,338 @@
+//! Scans the manifests directory. A file is read only after it has stopped changing, and is parsed
+//! again only if it differs from the previous scan.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind, Read};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::domain::gather::Gather;
+use crate::domain::protocol::scan::{DirectoryListing, FileContents, FileState, ScanResult};
+use crate::domain::spec::workload::ValidationError;
+use crate::limits::{
+    BODY_BYTES, MANIFEST_DEBOUNCE_MS, MANIFEST_FILES, MANIFEST_POLL_INTERVAL_MS,
+    MANIFEST_WATCHED_POLL_INTERVAL_MS, MANIFEST_WRITING_MS,
+};
+use crate::manifest::{self, Documents};
+use crate::os::directory_watch::{Change, DirectoryWatch};
+use crate::os::{mount, open};
+
+/// A function that parses manifest files, given as `(name, text)` pairs.
+pub type ManifestParser =
+    Box<dyn Fn(&[(String, String)]) -> Result<Documents, Vec<ValidationError>> + Send>;
+
+/// Scans the manifests directory and caches each file's state between scans.
+pub struct Reader {
+    path: PathBuf,
+    parser: ManifestParser,
+    /// The inode, device and mount source of the manifests directory. If any of them changes, the
+    /// cached file states are discarded.
+    directory: Option<(u64, u64, Arc<str>)>,
+    files: BTreeMap<String, TrackedFile>,
+    /// The time of the latest change notification for each file name since the last scan, in
+    /// milliseconds on the boot clock.
+    changed: BTreeMap<String, u64>,
+    /// The time of the latest write to each file that is still open for writing, in milliseconds on
+    /// the boot clock.
+    writing: BTreeMap<String, u64>,
+    /// True if, as of the last scan, the kernel reports every change in the directory, so that
+    /// frequent polling is unnecessary.
+    notifications_reliable: bool,
+}
+
+/// The cached state of one manifest file.
+#[derive(Debug)]
+struct TrackedFile {
+    fingerprint: Fingerprint,
+    /// When the file last changed, in milliseconds on the boot clock.
+    changed_at_ms: u64,
+    /// The result of parsing the file, or `None` if it has not been read yet.
+    content: Option<FileState>,
+}
+
+/// The file metadata that is compared to detect that a file has changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Fingerprint {
+    /// The file's device, inode and size, then its ctime and mtime in seconds and nanoseconds.
+    File([u64; 3], [i64; 4]),
+    /// The file's metadata could not be read.
+    Unknown(ErrorKind),
+    /// The file no longer exists.
+    Deleted,
+}
+
+impl Fingerprint {
+    fn of(meta: &Metadata) -> Self {
+        let times = [meta.ctime(), meta.ctime_nsec(), meta.mtime(), meta.mtime_nsec()];
+        Self::File([meta.dev(), meta.ino(), meta.size()], times)
+    }
+}
+
+/// The classification of an entry in the manifests directory.
+enum EntryKind {
+    Manifest(Fingerprint),
+    Other,
+}
+
+impl Reader {
+    /// Creates a reader for the directory at `path`, without scanning it.
+    pub fn new(path: &Path, parser: ManifestParser) -> Self {
+        Self {
+            path: path.to_owned(),
+            parser,
+            directory: None,
+            files: BTreeMap::new(),
+            changed: BTreeMap::new(),
+            writing: BTreeMap::new(),
+            notifications_reliable: false,
+        }
+    }
+
+    /// Records file change notifications that the kernel delivered at `now`, in milliseconds on the
+    /// boot clock.
+    pub fn record_changes(&mut self, changes: &[Change], now: u64) {
+        for change in changes {
+            match change {
+                Change::Written(name) => drop(self.writing.insert(name.clone(), now)),
+                Change::Closed(name) | Change::Removed(name) => drop(self.writing.remove(name)),
+                Change::Other(_) => {}
+                Change::Unknown => self.writing.clear(),
+            }
+            match change {
+                Change::Written(name)
+                | Change::Closed(name)
+                | Change::Removed(name)
+                | Change::Other(name) => drop(self.changed.insert(name.clone(), now)),
+                Change::Unknown => {
+                    self.files.values_mut().for_each(|tracked| tracked.changed_at_ms = now);
+                }
+            }
+        }
+    }
+
+    /// Returns the earliest time at which a recently changed file will have been unchanged long
+    /// enough to be read, or `None` if all files have been read.
+    pub fn next_debounce_deadline(&self, now: u64) -> Option<u64> {
+        let unread = self.files.iter().filter(|(_, tracked)| tracked.content.is_none());
+        let times = unread.map(|(name, tracked)| match self.writing.get(name) {
+            Some(written) => written + MANIFEST_WRITING_MS,
+            None => tracked.changed_at_ms + MANIFEST_DEBOUNCE_MS,
+        });
+        times.min().map(|at| at.max(now + 1))
+    }
+
+    /// Returns how many milliseconds to wait between scans when no change notification arrives.
+    pub fn poll_interval_ms(&self) -> u64 {
+        if self.notifications_reliable {
+            MANIFEST_WATCHED_POLL_INTERVAL_MS
+        } else {
+            MANIFEST_POLL_INTERVAL_MS
+        }
+    }
+
+    /// Scans the manifests directory and points `watch` at it. While the directory is missing, its
+    /// nearest existing ancestor is watched instead.
+    pub fn scan(&mut self, watch: &mut DirectoryWatch, now: u64) -> ScanResult {
+        let mut opened = open::directory(&self.path);
+        if opened.is_err() {
+            self.watch_nearest_ancestor(watch);
+            // The directory may have been created just before the watch on its ancestor was set up.
+            opened = open::directory(&self.path);
+        }
+        let found = opened.and_then(|directory| {
+            // Start watching before listing the files, so that no change is missed in between.
+            watch.watch(&directory);
+            let source = mount::source(&directory).unwrap_or_default();
+            self.notifications_reliable =
+                watch.is_watching() && mount::reports_all_changes(&source);
+            self.list(&directory, source.into(), now)
+        });
+        let found = match found {
+            Ok(listing) => return ScanResult::Present(listing),
+            Err(error) if error.kind() == ErrorKind::NotFound => ScanResult::Missing,
+            Err(error) => {
+                self.notifications_reliable = false;
+                ScanResult::Unreadable(error.to_string())
+            }
+        };
+        self.reset();
+        found
+    }
+
+    /// Watches the nearest existing ancestor of the manifests directory, to notice when the
+    /// directory is created.
+    fn watch_nearest_ancestor(&mut self, watch: &mut DirectoryWatch) {
+        self.notifications_reliable = false;
+        let innermost = || self.path.ancestors().skip(1).find(|path| path.is_dir());
+        // Repeat if a deeper directory was created before the watch on its parent was set up.
+        for _ in self.path.ancestors() {
+            let found = innermost();
+            let Some(outer) = found.and_then(|path| open::directory(path).ok()) else {
+                return watch.unwatch();
+            };
+            watch.watch_for_new_entries(&outer);
+            if found == innermost() {
+                let source = mount::source(&outer).unwrap_or_default();
+                // A path that exists but cannot be opened may become readable without a
+                // notification, so it has to be polled.
+                let is_missing = fs::symlink_metadata(&self.path).is_err();
+                self.notifications_reliable =
+                    is_missing && watch.is_watching() && mount::reports_all_changes(&source);
+                return;
+            }
+        }
+    }
+
+    fn reset(&mut self) {
+        self.directory = None;
+        self.files.clear();
+        self.changed.clear();
+        self.writing.clear();
+    }
+
+    fn list(
+        &mut self,
+        directory: &File,
+        mount: Arc<str>,
+        now: u64,
+    ) -> io::Result<DirectoryListing> {
+        let meta = directory.metadata()?;
+        let identity = (meta.ino(), meta.dev(), mount.clone());
+        if self.directory.as_ref() != Some(&identity) {
+            self.reset();
+            self.directory = Some(identity);
+        }
+        // Access files through the open directory's descriptor, so that the whole scan sees the
+        // same directory even if the path is replaced.
+        let directory_path = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
+        let mut ignored = Vec::new();
+        let mut fingerprints = BTreeMap::new();
+        for entry in fs::read_dir(&directory_path)? {
+            let entry = entry?;
+            let name = entry.file_name();
+            // The kernel does not report changes to a symlink's target, so a directory with
+            // symlinks has to be polled.
+            self.notifications_reliable &= !entry.file_type()?.is_symlink();
+            match classify_entry(&directory_path, &name) {
+                EntryKind::Manifest(fingerprint) => {
+                    let name = name.to_string_lossy().into_owned();
+                    fingerprints.insert(name, fingerprint);
+                }
+                EntryKind::Other => ignored.push(name.to_string_lossy().into_owned()),
+            }
+            if fingerprints.len() > MANIFEST_FILES {
+                let text = format!("it contains more than {MANIFEST_FILES} manifests");
+                return Err(io::Error::other(text));
+            }
+        }
+        ignored.sort();
+        self.update_fingerprints(fingerprints, now);
+        self.read_stable_files(&directory_path, now);
+        let files = self.files.iter().map(|(name, tracked)| {
+            let content = tracked.content.clone().unwrap_or(FileState::Changing);
+            (name.as_str().into(), content)
+        });
+        Ok(DirectoryListing { mount, files: files.gather(), ignored })
+    }
+
+    /// Updates the cached file states from the current fingerprints. Deletions are debounced too,
+    /// because the file may be about to reappear, possibly under another name.
+    fn update_fingerprints(&mut self, mut fingerprints: BTreeMap<String, Fingerprint>, now: u64) {
+        for name in self.files.keys() {
+            fingerprints.entry(name.clone()).or_insert(Fingerprint::Deleted);
+        }
+        for (name, fingerprint) in fingerprints {
+            let notified_at = self.changed.get(&name).copied();
+            match self.files.get_mut(&name) {
+                Some(tracked) if tracked.fingerprint == fingerprint => {
+                    if let Some(at) = notified_at {
+                        tracked.changed_at_ms = tracked.changed_at_ms.max(at);
+                    }
+                }
+                _ => {
+                    let since = notified_at.unwrap_or(now);
+                    self.files.insert(
+                        name,
+                        TrackedFile { fingerprint, changed_at_ms: since, content: None },
+                    );
+                }
+            }
+        }
+        self.changed.clear();
+        let is_deletion_final = |tracked: &TrackedFile| {
+            tracked.fingerprint == Fingerprint::Deleted
+                && tracked.changed_at_ms + MANIFEST_DEBOUNCE_MS <= now
+        };
+        self.files.retain(|_, tracked| !is_deletion_final(tracked));
+    }
+
+    fn read_stable_files(&mut self, directory_path: &Path, now: u64) {
+        self.writing.retain(|name, written| {
+            *written + MANIFEST_WRITING_MS > now && self.files.contains_key(name)
+        });
+        for (name, tracked) in &mut self.files {
+            let is_stable = tracked.changed_at_ms + MANIFEST_DEBOUNCE_MS <= now;
+            if tracked.content.is_some() || !is_stable || self.writing.contains_key(name) {
+                continue;
+            }
+            let display_path = self.path.join(name).display().to_string();
+            match read(&directory_path.join(name), tracked.fingerprint) {
+                Ok(Some(bytes)) => tracked.content = Some(parse(display_path, bytes, &self.parser)),
+                // The file changed while it was being read, so restart its debounce period.
+                Ok(None) => tracked.changed_at_ms = now,
+                Err(error) => tracked.content = Some(unreadable_file(display_path, &error)),
+            }
+        }
+    }
+}
+
+/// Classifies a directory entry. A manifest is a regular file, or a symlink to one, that is not
+/// hidden and whose name ends in `.yaml`, `.yml` or `.json`.
+fn classify_entry(directory_path: &Path, name: &OsString) -> EntryKind {
+    let Some(text) = name.to_str() else { return EntryKind::Other };
+    let extensions = [".yaml", ".yml", ".json"];
+    if text.starts_with('.') || !extensions.iter().any(|extension| text.ends_with(extension)) {
+        return EntryKind::Other;
+    }
+    match fs::metadata(directory_path.join(name)) {
+        Ok(meta) if meta.is_file() => EntryKind::Manifest(Fingerprint::of(&meta)),
+        Ok(_) => EntryKind::Other,
+        Err(error) => EntryKind::Manifest(Fingerprint::Unknown(error.kind())),
+    }
+}
+
+/// Reads a file, up to one byte more than the size limit. Returns `None` if the file does not match
+/// `fingerprint` before or after the read.
+fn read(path: &Path, fingerprint: Fingerprint) -> io::Result<Option<Vec<u8>>> {
+    let mut file = open::file(path)?;
+    if Fingerprint::of(&file.metadata()?) != fingerprint {
+        return Ok(None);
+    }
+    let mut bytes = Vec::new();
+    (&mut file).take(BODY_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    Ok((Fingerprint::of(&file.metadata()?) == fingerprint).then_some(bytes))
+}
+
+fn parse(name: String, bytes: Vec<u8>, parser: &ManifestParser) -> FileState {
+    let parsed = match manifest::text(&name, bytes) {
+        Ok(text) => parser(&[(name, text)]),
+        Err(error) => Err(vec![error]),
+    };
+    match parsed {
+        Ok(Documents { workloads, registries }) => FileState::Valid(FileContents {
+            workloads: workloads.into_iter().map(Arc::new).collect(),
+            registries: registries.into(),
+        }),
+        Err(errors) => FileState::Invalid(errors.into()),
+    }
+}
+
+fn unreadable_file(file: String, error: &io::Error) -> FileState {
+    let message = format!("cannot be read: {error}");
+    let problem = ValidationError { file, line: 0, field: String::new(), message };
+    FileState::Invalid([problem].into())
+}

@@ -1,0 +1,231 @@
+//! Tests the manifests directory reader against a real directory and a fake clock.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::symlink;
+
+use super::*;
+use crate::domain::protocol::scan::DirectoryListing;
+use crate::os::directory_watch::Change;
+use crate::os::mount::{reports_all_changes, source};
+
+const DEBOUNCE_MS: u64 = limits::MANIFEST_DEBOUNCE_MS;
+
+fn test_parser() -> reader::ManifestParser {
+    Box::new(|files| crate::manifest::parse(files, None))
+}
+
+struct Fixture {
+    temp_dir: tempfile::TempDir,
+    reader: Reader,
+    watch: DirectoryWatch,
+    _stop: PipeWriter,
+    now: u64,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join("m")).unwrap();
+        let (watch, stop) = DirectoryWatch::new().unwrap();
+        let reader = Reader::new(&directory.path().join("m"), test_parser());
+        Self { temp_dir: directory, reader, watch, _stop: stop, now: 1_000_000 }
+    }
+
+    fn path(&self, name: &str) -> std::path::PathBuf {
+        self.temp_dir.path().join("m").join(name)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        File::create(self.path(name)).unwrap().write_all(text.as_bytes()).unwrap();
+    }
+
+    fn scan(&mut self) -> ScanResult {
+        self.reader.scan(&mut self.watch, self.now)
+    }
+
+    fn scan_after(&mut self, ms: u64) -> DirectoryListing {
+        self.now += ms;
+        match self.scan() {
+            ScanResult::Present(listing) => listing,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Advances the clock by `ms`, scans, and describes each file as `name:state`. The state is
+    /// `...` while changing, the workload names if valid, or `!` and a line number if invalid.
+    fn describe_after(&mut self, ms: u64) -> String {
+        let listing = self.scan_after(ms);
+        let files = listing.files.iter().map(|(name, content)| match content {
+            FileState::Changing => format!("{name}:..."),
+            FileState::Valid(contents) => {
+                let names = contents.workloads.iter().map(|workload| workload.key.name.to_string());
+                format!("{name}:{}", names.collect::<Vec<_>>().join("+"))
+            }
+            FileState::Invalid(errors) => format!("{name}:!{}", errors[0].line),
+        });
+        files.collect::<Vec<_>>().join(" ")
+    }
+}
+
+fn manifest(name: &str) -> String {
+    format!(
+        "---\napiVersion: bargee/v1\nkind: Workload\nmetadata: {{name: {name}}}\n\
+         spec: {{image: i}}\n"
+    )
+}
+
+#[test]
+fn reads_file_only_after_debounce_following_each_change() {
+    let mut fixture = Fixture::new();
+    fixture.write("a.yaml", &manifest("web"));
+    assert_eq!(fixture.describe_after(0), "a.yaml:...");
+    assert_eq!(fixture.reader.next_debounce_deadline(fixture.now), Some(fixture.now + DEBOUNCE_MS));
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS - 1), "a.yaml:...");
+    assert_eq!(fixture.describe_after(1), "a.yaml:web");
+    assert_eq!(fixture.reader.next_debounce_deadline(fixture.now), None);
+    fixture.write("a.yaml", &(manifest("web") + &manifest("db")));
+    assert_eq!(fixture.describe_after(60_000), "a.yaml:...");
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:web+db");
+    fixture.write("a.yaml", "kind: Workload\n--- ]\n");
+    fixture.scan_after(0);
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:!1");
+}
+
+#[test]
+fn does_not_read_file_that_is_open_for_writing() {
+    let mut fixture = Fixture::new();
+    fixture.scan_after(0);
+    fixture.write("a.yaml", &manifest("web"));
+    fixture.reader.record_changes(&[Change::Written("a.yaml".to_owned())], fixture.now);
+    assert_eq!(fixture.describe_after(0), "a.yaml:...");
+    assert_eq!(fixture.describe_after(limits::MANIFEST_WRITING_MS - 1), "a.yaml:...");
+    fixture.reader.record_changes(&[Change::Closed("a.yaml".to_owned())], fixture.now);
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:web");
+}
+
+#[test]
+fn debounce_starts_at_change_notification() {
+    let mut fixture = Fixture::new();
+    fixture.scan_after(0);
+    fixture.write("a.yaml", &manifest("web"));
+    fixture.reader.record_changes(&[Change::Closed("a.yaml".to_owned())], fixture.now);
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:web", "a single scan should be enough");
+}
+
+#[test]
+fn file_deletion_is_debounced() {
+    let mut fixture = Fixture::new();
+    fixture.write("a.yaml", &manifest("web"));
+    fixture.scan_after(0);
+    fixture.scan_after(DEBOUNCE_MS);
+    fs::rename(fixture.path("a.yaml"), fixture.path("b.yaml")).unwrap();
+    assert_eq!(fixture.describe_after(10), "a.yaml:... b.yaml:...");
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "b.yaml:web");
+}
+
+#[test]
+fn b121_ignores_and_lists_files_that_are_not_manifests() {
+    let mut fixture = Fixture::new();
+    let others = [".a.yaml.swp", ".hidden.yaml", "a.yaml~", "#a.yaml#", "a.yaml.bak", "4913"];
+    for name in others {
+        fixture.write(name, &manifest("web"));
+    }
+    fs::create_dir(fixture.path("folder.yaml")).unwrap();
+    fixture.write("b.yml", &manifest("b"));
+    fixture.write(
+        "c.json",
+        r#"{"apiVersion": "bargee/v1", "kind": "Workload",
+        "metadata": {"name": "c"}, "spec": {"image": "i"}}"#,
+    );
+    symlink(fixture.path("b.yml"), fixture.path("link.yaml")).unwrap();
+    symlink("nowhere", fixture.path("loose.yaml")).unwrap();
+    fixture.scan_after(0);
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "b.yml:b c.json:c link.yaml:b loose.yaml:!0");
+    let ignored = fixture.scan_after(0).ignored;
+    let mut expected = [&others[..], &["folder.yaml"]].concat();
+    expected.sort();
+    assert_eq!(ignored, expected);
+}
+
+#[test]
+fn rereads_files_when_directory_reappears() {
+    let mut fixture = Fixture::new();
+    fixture.write("a.yaml", &manifest("web"));
+    fixture.scan_after(0);
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:web");
+    let (original, moved) = (fixture.path(""), fixture.temp_dir.path().join("away"));
+    fs::rename(&original, &moved).unwrap();
+    assert_eq!(fixture.scan(), ScanResult::Missing);
+    File::create(original.parent().unwrap().join("m")).unwrap();
+    assert!(matches!(fixture.scan(), ScanResult::Unreadable(_)));
+    fs::remove_file(original.parent().unwrap().join("m")).unwrap();
+    fs::rename(&moved, &original).unwrap();
+    assert_eq!(fixture.describe_after(0), "a.yaml:...");
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:web");
+}
+
+#[test]
+fn oversized_or_binary_file_is_invalid() {
+    let mut fixture = Fixture::new();
+    fixture.write("a.yaml", &"# nothing\n".repeat(200_000));
+    File::create(fixture.path("b.yaml")).unwrap().write_all(b"a: 1\n\xff").unwrap();
+    fixture.scan_after(0);
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:!0 b.yaml:!2");
+}
+
+#[test]
+fn generates_distinct_uid_for_each_workload_in_valid_files() {
+    let mut fixture = Fixture::new();
+    fixture.write("a.yaml", &(manifest("web") + &manifest("db")));
+    fixture.write("b.yaml", &manifest("x"));
+    assert_eq!(generate_uids(&fixture.scan()).unwrap(), []);
+    fixture.now += DEBOUNCE_MS;
+    let mut uids = generate_uids(&fixture.scan()).unwrap();
+    uids.sort();
+    uids.dedup();
+    assert_eq!(uids.len(), 3);
+}
+
+#[test]
+fn polls_less_often_when_notifications_are_reliable() {
+    let mut fixture = Fixture::new();
+    let source = mount_source(&fixture);
+    let expected_interval = match reports_all_changes(&source) {
+        true => limits::MANIFEST_WATCHED_POLL_INTERVAL_MS,
+        false => limits::MANIFEST_POLL_INTERVAL_MS,
+    };
+    fixture.write("a.yaml", &manifest("web"));
+    fixture.scan_after(DEBOUNCE_MS);
+    assert_eq!(fixture.reader.poll_interval_ms(), expected_interval, "{source}");
+    // A symlink may point to a location that is not watched.
+    symlink(fixture.path("a.yaml"), fixture.path("link.yaml")).unwrap();
+    fixture.scan_after(DEBOUNCE_MS);
+    assert_eq!(fixture.reader.poll_interval_ms(), limits::MANIFEST_POLL_INTERVAL_MS);
+    // There is no reliable notification when a path that is not a directory becomes one.
+    fs::remove_dir_all(fixture.path("")).unwrap();
+    File::create(fixture.temp_dir.path().join("m")).unwrap();
+    fixture.scan();
+    assert_eq!(fixture.reader.poll_interval_ms(), limits::MANIFEST_POLL_INTERVAL_MS);
+}
+
+fn mount_source(fixture: &Fixture) -> String {
+    source(&File::open(fixture.temp_dir.path()).unwrap()).unwrap()
+}
+
+#[test]
+fn watch_wakes_when_missing_directory_is_created() {
+    let mut fixture = Fixture::new();
+    let inner = fixture.temp_dir.path().join("a/b/m");
+    fixture.reader = Reader::new(&inner, test_parser());
+    for directory in ["a", "a/b", "a/b/m"] {
+        assert_eq!(fixture.scan(), ScanResult::Missing);
+        fs::create_dir(fixture.temp_dir.path().join(directory)).unwrap();
+        let deadline_ms = clock::boot_ms() + 10_000;
+        assert!(
+            matches!(fixture.watch.wait(deadline_ms, false).unwrap(), WakeReason::Changed(_)),
+            "{directory}"
+        );
+    }
+    assert!(matches!(fixture.scan(), ScanResult::Present(_)));
+}

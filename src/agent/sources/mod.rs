@@ -1,0 +1,3 @@
+//! Threads that watch workload sources and send their contents to the monitor.
+
+pub(crate) mod directory;

@@ -1,0 +1,66 @@
+//! The stats sampler thread. Reads the CPU and memory usage of running workloads from their cgroups
+//! every 10 s, and checks that their processes still exist.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use crossbeam_channel::{Receiver, RecvTimeoutError};
+use parking_lot::RwLock;
+
+use super::pid_check::PidChecker;
+use crate::agent::AgentContext;
+use crate::agent::monitor::message::Message;
+use crate::api::backend::Usage;
+use crate::domain::ids::Uid;
+use crate::domain::protocol::event::Event;
+use crate::domain::status::workload::WorkloadStatus;
+use crate::os::cgroup::{self, Sampler};
+use crate::os::{clock, thread};
+
+/// The latest CPU and memory sample of each workload.
+pub type UsageSamples = Arc<RwLock<HashMap<Uid, Usage>>>;
+
+/// Starts the stats sampler thread, which exits when `stopped` disconnects.
+pub fn start(
+    context: &AgentContext,
+    usage_samples: UsageSamples,
+    stopped: Receiver<()>,
+) -> io::Result<JoinHandle<()>> {
+    let (status_cache, inbox) = (context.status_cache.clone(), context.inbox.clone());
+    let period = Duration::from(context.timing.stats);
+    thread::spawn("stats", move || {
+        let mut sampler = Sampler::new("/proc");
+        let mut pid_checker = PidChecker::new("/proc");
+        while stopped.recv_timeout(period) == Err(RecvTimeoutError::Timeout) {
+            let statuses = status_cache.workloads();
+            *usage_samples.write() = sample(&mut sampler, &statuses);
+            let running = statuses.iter().flat_map(|status| status.processes());
+            for (id, pid) in pid_checker.check(running) {
+                // Drop the event if the inbox is full. A later check finds the lost process again.
+                let _ = inbox.try_send(Message::Event(Event::ProcessGone(id, pid)));
+            }
+        }
+    })
+}
+
+/// Samples the CPU and memory usage of every running workload.
+fn sample(sampler: &mut Sampler, statuses: &[Arc<WorkloadStatus>]) -> HashMap<Uid, Usage> {
+    let running = statuses.iter().filter(|status| status.pid != 0);
+    let running = running.filter_map(|status| Some((status.container.as_ref()?, status)));
+    let by_container: HashMap<&str, &Uid> =
+        running.clone().map(|(id, status)| (id.as_str(), &status.uid)).collect();
+    let targets = running.map(|(id, status)| (id.as_str(), status.pid));
+    let mut sampled = HashMap::new();
+    sampler.sample(targets, clock::boot_ms(), &mut |id, usage| {
+        if let Some(uid) = by_container.get(id) {
+            let cgroup::Usage { cpu_percent, cpu_ns, memory_bytes } = usage;
+            let cpu_seconds = cpu_ns.map(|ns| Duration::from_nanos(ns).as_secs_f64());
+            let usage = Usage { cpu_percent, cpu_seconds, memory_bytes };
+            sampled.insert((*uid).clone(), usage);
+        }
+    });
+    sampled
+}

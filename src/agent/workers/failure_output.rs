@@ -1,0 +1,73 @@
+//! Prepares the container output that the agent keeps: the last log lines of a failed update, and
+//! the output of health checks. Secret values that the workload reads from files are redacted from
+//! both.
+
+use std::io::Read;
+
+use super::operation::catch_panic;
+use crate::agent::AgentContext;
+use crate::domain::ids::{ContainerId, Uid};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::health;
+use crate::domain::runtime::health::HealthResult;
+use crate::domain::spec::workload::Spec;
+use crate::domain::workload::rollout::failure_output::last_lines;
+use crate::engine::{Engine, LogOptions};
+use crate::limits::{FAILED_OUTPUT_BYTES, FAILED_OUTPUT_LINES, LOG_CHUNK_BYTES, SECRET_BYTES};
+
+/// How many bytes to keep from the end of a container's log. Includes space for a whole secret
+/// value, so that a secret at the cut of an overlong line can still be redacted.
+const READ_BYTES: usize = SECRET_BYTES + FAILED_OUTPUT_BYTES;
+
+/// Returns the last lines of the container's log, with the secrets of `spec` redacted.
+pub fn read(engine: &Engine, id: &ContainerId, spec: &Spec) -> Result<String, EngineError> {
+    let environment = engine.environment(id)?;
+    let tail = Some(FAILED_OUTPUT_LINES as u64);
+    let log = engine.logs(id, LogOptions { follow: false, tail })?;
+    Ok(last_lines(&read_tail(log), &environment.secrets(Some(spec))))
+}
+
+/// Redacts secrets from the health check output of container `id` of workload `uid`. If the engine
+/// cannot report the container's environment, all output is dropped. Costs one inspect call when
+/// there is output.
+pub fn redact_health_output(
+    context: &AgentContext,
+    uid: &Uid,
+    id: &ContainerId,
+    health: &mut HealthResult,
+) {
+    let (code, output) = health::split_output(&health.last_failure);
+    if output.is_empty() {
+        return;
+    }
+    let status = context.status_cache.workload(uid);
+    let spec = status.as_ref().map(|status| &status.manifest.spec);
+    health.last_failure = match catch_panic("read the container's environment", || {
+        context.engine.get()?.environment(id)
+    }) {
+        Ok(environment) => health::redact_secrets(&health.last_failure, &environment.secrets(spec)),
+        Err(_) => code.to_owned(),
+    };
+}
+
+/// Reads `log` until EOF or an error, and returns its last `READ_BYTES` bytes.
+fn read_tail(mut log: impl Read) -> Vec<u8> {
+    let (mut tail, mut chunk) = (Vec::new(), [0; LOG_CHUNK_BYTES]);
+    while let Some(amount) = log.read(&mut chunk).ok().filter(|amount| *amount > 0) {
+        tail.extend_from_slice(&chunk[..amount]);
+        tail.drain(..tail.len().saturating_sub(READ_BYTES));
+    }
+    tail
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keeps_only_the_tail_of_a_long_log() {
+        let log = [vec![b'a'; 10], vec![b'b'; READ_BYTES - 1], vec![b'c']].concat();
+        assert_eq!(read_tail(&log[..]), log[10..]);
+        assert_eq!(read_tail(&b""[..]), b"");
+    }
+}

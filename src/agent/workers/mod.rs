@@ -1,0 +1,10 @@
+//! Worker threads that run the effects of the reconciler: engine operations, pulls, probes and
+//! store commits.
+
+pub(crate) mod failure_output;
+pub(crate) mod operation;
+pub(crate) mod preflight;
+pub(crate) mod prober;
+pub(crate) mod puller;
+pub(crate) mod queue;
+pub(crate) mod store_writer;

@@ -1,0 +1,85 @@
+//! Runs image pulls on dedicated threads, so that a slow network cannot occupy the workers and
+//! delay a container stop.
+
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use crossbeam_channel::Receiver;
+
+use super::operation::catch_panic;
+use crate::agent::AgentContext;
+use crate::agent::credentials::registry_auth;
+use crate::agent::monitor::message::Message;
+use crate::domain::ids::PullId;
+use crate::domain::protocol::event::Event;
+use crate::domain::runtime::error::EngineError;
+use crate::domain::spec::workload::Image;
+use crate::domain::status::workload::PullProgress;
+use crate::limits;
+use crate::os::cancel::Cancel;
+use crate::os::{clock, thread};
+
+/// An image pull for a puller thread to run.
+#[derive(Debug)]
+pub struct PullJob {
+    pub pull: PullId,
+    pub image: Image,
+    /// Cancels the pull.
+    pub cancel: Arc<Cancel>,
+}
+
+/// Starts the puller thread with the given number. The thread exits when its job channel closes.
+pub fn start(
+    number: usize,
+    context: &AgentContext,
+    jobs: Receiver<PullJob>,
+) -> io::Result<JoinHandle<()>> {
+    let context = context.clone();
+    thread::spawn(&format!("pull-{number}"), move || {
+        for job in jobs {
+            let result = catch_panic("pull an image", || pull_image(&context, &job));
+            let event = Event::PullDone(job.pull, result);
+            if context.inbox.send(Message::Event(event)).is_err() {
+                return;
+            }
+        }
+    })
+}
+
+fn pull_image(context: &AgentContext, job: &PullJob) -> Result<(), EngineError> {
+    let mut last_report_ms = 0;
+    let mut report_progress = |progress: PullProgress| {
+        let now = clock::boot_ms();
+        if now.saturating_sub(last_report_ms) < limits::PULL_PROGRESS_MS {
+            return;
+        }
+        last_report_ms = now;
+        let event = Event::PullProgress(job.pull, progress);
+        // Drop the progress report if the inbox is full. Another report or the pull's result will
+        // follow.
+        let _ = context.inbox.try_send(Message::Event(event));
+    };
+    let engine = context.engine.get()?;
+    let auth = context.credentials.prepare_pull(engine, &job.image.name)?;
+    let request = registry_auth::pull_request(&job.image, &auth);
+    let before = engine.image_id(&job.image.name);
+    let downloaded = engine.pull(request, &job.cancel, &mut report_progress)?;
+    let after = engine.image_id(&job.image.name)?;
+    let new_image_id = after.filter(|id| before.is_ok_and(|before| before.as_ref() != Some(id)));
+    let is_new = new_image_id.is_some();
+    if let Some(id) = new_image_id {
+        let _ = context.inbox.send(Message::Event(Event::ImagePulled(job.pull, id)));
+    }
+    if !(downloaded || is_new) || job.cancel.is_cancelled() {
+        return Ok(());
+    }
+    // Sync the image to disk before a container is created from it, and therefore before an update
+    // removes the old container.
+    let _ = context.inbox.send(Message::Event(Event::PullSyncing(job.pull)));
+    let started_at = clock::boot_ms();
+    engine.sync_images()?;
+    let elapsed_ms = clock::boot_ms().saturating_sub(started_at);
+    log::debug!("pulled {}; syncing it to disk took {elapsed_ms} ms", job.image.name);
+    Ok(())
+}

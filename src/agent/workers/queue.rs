@@ -1,0 +1,184 @@
+//! Queues engine calls and decides which one the next free worker thread runs.
+//!
+//! A signal or a removal can hang for as long as the process it should terminate, and there can be
+//! hundreds of them, so such calls never occupy all workers. Graceful stops go before kills and
+//! removals, so that a container that exits promptly does not wait behind those that do not.
+
+use std::collections::{HashSet, VecDeque};
+
+use super::operation::Job;
+use crate::domain::ids::{ListId, OperationId};
+use crate::domain::protocol::operation::{Operation, OperationKind};
+use crate::limits::RESERVED_WORKERS;
+
+/// The jobs waiting for a worker thread, and a count of the jobs that workers are running.
+#[derive(Debug)]
+pub struct JobQueue {
+    workers: usize,
+    /// Container list calls, and operations that do not stop or remove anything.
+    regular: VecDeque<Job>,
+    /// Graceful stop signals, which the engine answers immediately whether or not the process
+    /// exits, and reads of a container's output, which its removal waits for.
+    stops: VecDeque<Operation>,
+    /// SIGKILL and removals, which the engine answers only after they have taken effect.
+    forced: VecDeque<Operation>,
+    in_flight: usize,
+    /// The in-flight operations that came from `stops` or `forced`.
+    terminations_in_flight: HashSet<OperationId>,
+}
+
+impl JobQueue {
+    /// Creates an empty queue for `workers` worker threads.
+    pub fn new(workers: usize) -> Self {
+        Self {
+            workers,
+            regular: VecDeque::new(),
+            stops: VecDeque::new(),
+            forced: VecDeque::new(),
+            in_flight: 0,
+            terminations_in_flight: HashSet::new(),
+        }
+    }
+
+    /// Queues a container list call ahead of the regular operations, because they may be waiting
+    /// for its result.
+    pub fn add_list(&mut self, id: ListId) {
+        self.regular.push_front(Job::List(id));
+    }
+
+    /// Queues an engine operation according to its priority.
+    pub fn add(&mut self, operation: Operation) {
+        match &operation.kind {
+            OperationKind::Signal(_, signal) if signal != "SIGKILL" => {
+                self.stops.push_back(operation)
+            }
+            OperationKind::ReadOutput(..) => self.stops.push_back(operation),
+            OperationKind::Signal(..) | OperationKind::Remove(_) => {
+                self.forced.push_back(operation)
+            }
+            _ => self.regular.push_back(Job::Operation(operation)),
+        }
+    }
+
+    /// Returns the next job if a worker is free for it, and counts that job as in flight.
+    pub fn next(&mut self) -> Option<Job> {
+        if self.in_flight >= self.workers {
+            return None;
+        }
+        let may_terminate = self.terminations_in_flight.len()
+            < self.workers.saturating_sub(RESERVED_WORKERS).max(1);
+        let stop = if may_terminate { self.stops.pop_front() } else { None };
+        let job = stop.map(Job::Operation).or_else(|| self.regular.pop_front());
+        let forced = if may_terminate && job.is_none() { self.forced.pop_front() } else { None };
+        let job = job.or(forced.map(Job::Operation))?;
+        if let Job::Operation(Operation { id, kind: op, .. }) = &job
+            && matches!(
+                op,
+                OperationKind::Signal(..)
+                    | OperationKind::ReadOutput(..)
+                    | OperationKind::Remove(_)
+            )
+        {
+            self.terminations_in_flight.insert(*id);
+        }
+        self.in_flight += 1;
+        Some(job)
+    }
+
+    /// Records that an in-flight operation has finished.
+    pub fn finish_operation(&mut self, operation: OperationId) {
+        self.terminations_in_flight.remove(&operation);
+        self.in_flight -= 1;
+    }
+
+    /// Records that an in-flight container list call has finished.
+    pub fn finish_list(&mut self) {
+        self.in_flight -= 1;
+    }
+
+    /// Returns the number of jobs that workers are running.
+    pub fn in_flight(&self) -> usize {
+        self.in_flight
+    }
+
+    /// Drops all queued jobs. Jobs in flight are not affected.
+    pub fn clear(&mut self) {
+        self.regular.clear();
+        self.stops.clear();
+        self.forced.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::ids::ContainerId;
+
+    fn operation(id: u64, op: OperationKind) -> Operation {
+        Operation { id: OperationId(id), after: None, kind: op }
+    }
+
+    fn signal(id: u64, signal: &str) -> Operation {
+        operation(id, OperationKind::Signal(ContainerId::new("c"), signal.to_owned()))
+    }
+
+    fn inspect(id: u64) -> Operation {
+        operation(id, OperationKind::Inspect("c".to_owned()))
+    }
+
+    /// Dispatches as many jobs as possible and returns their operation IDs, with 0 for a container
+    /// list call.
+    fn dispatch_all(queue: &mut JobQueue) -> Vec<u64> {
+        let number = |job| match job {
+            Job::Operation(operation) => operation.id.0,
+            Job::List(_) => 0,
+        };
+        std::iter::from_fn(|| queue.next()).map(number).collect()
+    }
+
+    #[test]
+    fn signals_and_removals_never_occupy_all_workers() {
+        let mut queue = JobQueue::new(4);
+        for id in 1..=3 {
+            queue.add(signal(id, "SIGKILL"));
+            queue.add(operation(id + 10, OperationKind::Remove("c".to_owned())));
+            queue.add(signal(id + 20, "SIGTERM"));
+        }
+        assert_eq!(dispatch_all(&mut queue), [21, 22, 23]);
+        queue.add(inspect(31));
+        queue.add(inspect(32));
+        assert_eq!(dispatch_all(&mut queue), [31]);
+        queue.finish_operation(OperationId(31));
+        assert_eq!(dispatch_all(&mut queue), [32]);
+        queue.finish_operation(OperationId(32));
+        assert_eq!(dispatch_all(&mut queue), [0; 0], "one worker should stay free for other jobs");
+        for id in [21, 22, 23] {
+            queue.finish_operation(OperationId(id));
+        }
+        assert_eq!(dispatch_all(&mut queue), [1, 11, 2]);
+    }
+
+    #[test]
+    fn dispatches_stops_then_lists_then_regular_jobs_then_kills() {
+        let mut queue = JobQueue::new(4);
+        queue.add(signal(1, "SIGKILL"));
+        queue.add(inspect(2));
+        queue.add_list(ListId(1));
+        queue.add(signal(3, "SIGINT"));
+        assert_eq!(dispatch_all(&mut queue), [3, 0, 2, 1]);
+        assert_eq!(queue.in_flight(), 4);
+        queue.finish_list();
+        assert_eq!(queue.in_flight(), 3);
+    }
+
+    #[test]
+    fn single_worker_runs_every_kind_of_job() {
+        let mut queue = JobQueue::new(1);
+        queue.add(signal(1, "SIGKILL"));
+        assert_eq!(dispatch_all(&mut queue), [1]);
+        queue.add(inspect(2));
+        assert_eq!(dispatch_all(&mut queue), [0; 0]);
+        queue.finish_operation(OperationId(1));
+        assert_eq!(dispatch_all(&mut queue), [2]);
+    }
+}

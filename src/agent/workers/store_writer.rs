@@ -1,0 +1,110 @@
+//! The store writer thread. Writes all pending commits in one transaction with one sync.
+
+use std::io;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use crossbeam_channel::{Receiver, Sender, after, never, select};
+
+use super::operation::catch_panic;
+use crate::agent::AgentContext;
+use crate::agent::monitor::message::Message;
+use crate::domain::ids::Uid;
+use crate::domain::protocol::commit::Commit;
+use crate::domain::protocol::event::Event;
+use crate::os::{clock, thread};
+use crate::store::Store;
+
+/// A request to check the store for damaged rows: the channel that receives the affected workload
+/// UIDs, or the error.
+pub type RowCheck = Sender<Result<Vec<Uid>, String>>;
+
+/// Starts the store writer thread. The thread closes the store and exits when its batch channel
+/// closes.
+pub fn start(
+    store: Store,
+    batches: Receiver<Vec<Commit>>,
+    checks: Receiver<RowCheck>,
+    context: &AgentContext,
+) -> io::Result<JoinHandle<()>> {
+    let context = context.clone();
+    thread::spawn("store", move || {
+        let mut writer = Writer { store, context, flush_deadline_ms: None };
+        while writer.run_once(&batches, &checks) {}
+        writer.buffer_transitions();
+        writer.store.flush_events(true);
+    })
+}
+
+struct Writer {
+    store: Store,
+    context: AgentContext,
+    /// When to write buffered state transitions if no commit has included them by then, in
+    /// milliseconds on the boot clock.
+    flush_deadline_ms: Option<u64>,
+}
+
+impl Writer {
+    /// Waits for one unit of work and performs it. Returns false when the store writer should exit.
+    fn run_once(&mut self, batches: &Receiver<Vec<Commit>>, checks: &Receiver<RowCheck>) -> bool {
+        let time_until = |at: u64| Duration::from_millis(at.saturating_sub(clock::boot_ms()));
+        let due = self.flush_deadline_ms.map_or_else(never, |at| after(time_until(at)));
+        let new_transitions = if self.flush_deadline_ms.is_some() {
+            never()
+        } else {
+            self.context.status_cache.transition_receiver().clone()
+        };
+        select! {
+            recv(batches) -> batch => return batch.is_ok_and(|batch| self.write(&batch)),
+            recv(checks) -> check => {
+                let found = self.store.damaged_rows().map_err(|error| error.to_string());
+                // The client may have timed out, so a send error is ignored.
+                let _ = check.map(|answer_to| answer_to.send(found));
+            }
+            recv(new_transitions) -> _ => {
+                self.buffer_transitions();
+                let at = clock::boot_ms() + self.context.timing.transition_write().0;
+                self.flush_deadline_ms = self.store.has_events_to_flush().then_some(at);
+            }
+            recv(due) -> _ => {
+                self.buffer_transitions();
+                self.store.flush_events(false);
+                self.flush_deadline_ms = None;
+            }
+        }
+        true
+    }
+
+    /// Passes new state transitions from the status cache to the store's write buffer.
+    fn buffer_transitions(&mut self) {
+        let last_buffered = self.store.last_event();
+        self.store
+            .queue_events(self.context.status_cache.transitions(last_buffered, Duration::ZERO));
+    }
+
+    /// Writes a batch of commits and reports each result. Returns false if the monitor thread has
+    /// exited.
+    fn write(&mut self, batch: &[Commit]) -> bool {
+        self.buffer_transitions();
+        let results = commit(&mut self.store, batch);
+        self.flush_deadline_ms =
+            self.flush_deadline_ms.filter(|_| self.store.has_events_to_flush());
+        for notice in self.store.take_notices() {
+            log::warn!("{notice}");
+        }
+        self.context.status_cache.set_revision(self.store.revision());
+        let mut events =
+            batch.iter().zip(results).map(|(one, result)| Event::Committed(one.id, result));
+        events.all(|event| self.context.inbox.send(Message::Event(event)).is_ok())
+    }
+}
+
+/// Writes a batch and returns one result per commit, even if the store code panics. The monitor
+/// thread sends no further batch until it has every result.
+fn commit(store: &mut Store, batch: &[Commit]) -> Vec<Result<(), String>> {
+    let written = catch_panic("write the store", || Ok(store.commit(batch, clock::boot_ms())));
+    match written {
+        Ok(results) => results.into_iter().map(|r| r.map_err(|e| e.to_string())).collect(),
+        Err(error) => batch.iter().map(|_| Err(error.message.clone())).collect(),
+    }
+}

@@ -1,0 +1,262 @@
+//! Authenticates API clients, decides which routes they may use, and cancels their requests when
+//! their token is revoked.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use sha2::{Digest as _, Sha256};
+
+use super::handlers::inventory::InventoryRequest;
+use super::http::connection::Connection;
+use super::http::head::RequestHead;
+use super::http::response::{ApiError, Code};
+use super::route::{self, Action};
+
+/// The listening socket on which an API connection arrived.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Listener {
+    /// The Unix socket. Its file permissions have already decided who may connect.
+    Unix,
+    /// The optional TCP port, where clients authenticate with a bearer token.
+    Tcp,
+}
+
+/// The access level of an API client. Each role includes the permissions of the roles before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Role {
+    /// May only use the routes that the configuration makes public.
+    Anonymous,
+    /// May read status, but not the manifests or the output of workloads.
+    ReadOnly,
+    /// May use every route, which is equivalent to root access on the device.
+    Admin,
+}
+
+impl Role {
+    /// Returns the role's name, as sent in a header to the internal tiny_http server.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Anonymous => "none",
+            Self::ReadOnly => "read",
+            Self::Admin => "full",
+        }
+    }
+}
+
+/// The SHA-256 hash of a bearer token. The API keeps only this hash, not the token itself.
+type Digest = [u8; 32];
+
+/// The client that made an API request, as identified by authentication.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Principal {
+    pub listener: Listener,
+    pub role: Role,
+    /// Hash of the bearer token that the client presented, if any.
+    pub token: Option<Digest>,
+}
+
+/// The API's access control: known tokens, allowed host names, and the requests in progress.
+#[derive(Debug, Default)]
+pub struct AccessControl {
+    /// DNS names of this device that are accepted in the `Host` header, in addition to IP
+    /// addresses.
+    hosts: Vec<String>,
+    /// The route groups (`health`, `metrics`) that need no token over TCP.
+    public: Vec<&'static str>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    tokens: Vec<(Digest, Role)>,
+    active_requests: BTreeMap<u64, (Principal, Arc<Connection>)>,
+    is_shut_down: bool,
+}
+
+/// Keeps a request registered as in progress until dropped, so that revoking its token cancels it.
+#[derive(Debug)]
+pub struct ActiveRequest<'a>(&'a AccessControl, u64);
+
+impl AccessControl {
+    /// Creates an access control that knows no tokens yet.
+    pub fn new(hosts: Vec<String>, public: Vec<&'static str>) -> Self {
+        Self { hosts, public, state: Mutex::default() }
+    }
+
+    /// Replaces all tokens of `role` with `tokens`, and cancels requests whose token is no longer
+    /// valid.
+    pub fn set_tokens(&self, role: Role, tokens: &[String]) {
+        let mut state = self.state.lock();
+        state.tokens.retain(|(_, known)| *known != role);
+        state.tokens.extend(tokens.iter().map(|token| (Sha256::digest(token).into(), role)));
+        state.cancel_unauthorized();
+    }
+
+    /// Cancels all current and future requests, including streams. Used when the API shuts down.
+    pub(super) fn cancel_all(&self) {
+        let mut state = self.state.lock();
+        state.is_shut_down = true;
+        state.cancel_unauthorized();
+    }
+
+    /// Registers request `number` as in progress on `connection`. Cancels the request at once if
+    /// its token has been revoked or the API is shutting down.
+    pub(super) fn register_request(
+        &self,
+        number: u64,
+        principal: Principal,
+        connection: &Arc<Connection>,
+    ) -> ActiveRequest<'_> {
+        let mut state = self.state.lock();
+        if !state.is_still_authorized(&principal) {
+            connection.cancel.cancel();
+        }
+        state.active_requests.insert(number, (principal, Arc::clone(connection)));
+        ActiveRequest(self, number)
+    }
+
+    /// Cancels request `number` because its client has disconnected.
+    pub(super) fn on_client_disconnected(&self, number: u64) {
+        if let Some((_, connection)) = self.state.lock().active_requests.get(&number) {
+            connection.cancel.cancel();
+        }
+    }
+
+    /// Authenticates and authorizes a request, and returns the client and the requested action. The
+    /// action is `None` if the request matches no valid route; any authenticated client may see
+    /// that routing error.
+    ///
+    /// # Errors
+    /// Fails if the request comes from a web page, the token is missing or unknown, or the token's
+    /// role does not allow the action.
+    pub fn authorize(
+        &self,
+        head: &RequestHead,
+        listener: Listener,
+    ) -> Result<(Principal, Option<Action>), ApiError> {
+        self.reject_browser_requests(head)?;
+        let principal = self.authenticate(head.authorization.as_deref(), listener)?;
+        let action = route::route(&head.method, &head.target).ok();
+        if action.as_ref().map_or(Role::ReadOnly, |action| self.required_role(action))
+            <= principal.role
+        {
+            return Ok((principal, action));
+        }
+        Err(match principal.role {
+            Role::Anonymous => ApiError::new(
+                Code::Unauthenticated,
+                "authentication required: send `Authorization: Bearer TOKEN` with a token from \
+                 the api.tokenFile or api.readTokenFile file on the device",
+            ),
+            _ => ApiError::new(
+                Code::Forbidden,
+                "this token is read-only; this request requires a token from api.tokenFile",
+            ),
+        })
+    }
+
+    /// Rejects requests made by web pages. The API serves no pages, so every such request is
+    /// cross-site. Also checks the `Host` header, because in a DNS rebinding attack the browser
+    /// sends the attacker's domain name there.
+    fn reject_browser_requests(&self, head: &RequestHead) -> Result<(), ApiError> {
+        if head.is_from_web_page {
+            let text = "requests from web pages are not allowed";
+            return Err(ApiError::new(Code::Forbidden, text));
+        }
+        let host = head.host.as_deref().unwrap_or_default();
+        let name = match host.strip_prefix('[') {
+            Some(rest) => rest.split([']', '%']).next(),
+            None => host.split(':').next(),
+        };
+        let name = name.unwrap_or_default();
+        // An attacker cannot register a host name that has no dot.
+        let is_allowed_host = !name.contains('.')
+            || name.parse::<IpAddr>().is_ok()
+            || self.hosts.iter().any(|known| known.eq_ignore_ascii_case(name));
+        if is_allowed_host {
+            return Ok(());
+        }
+        let text =
+            format!("{name} is not an allowed host name for this device; add it to api.hosts");
+        Err(ApiError::new(Code::Forbidden, text))
+    }
+
+    fn authenticate(
+        &self,
+        authorization: Option<&str>,
+        listener: Listener,
+    ) -> Result<Principal, ApiError> {
+        let Some(authorization) = authorization else {
+            let role = if listener == Listener::Unix { Role::Admin } else { Role::Anonymous };
+            return Ok(Principal { listener, role, token: None });
+        };
+        let (scheme, token) = authorization.split_once(' ').unwrap_or_default();
+        let digest = Sha256::digest(token.trim()).into();
+        match self.state.lock().role_of(&digest) {
+            Some(role) if scheme.eq_ignore_ascii_case("bearer") => {
+                Ok(Principal { listener, role, token: Some(digest) })
+            }
+            _ => Err(ApiError::new(
+                Code::Unauthenticated,
+                "unknown bearer token; it may have been rotated",
+            )),
+        }
+    }
+
+    /// Returns the lowest role that may perform `action`. Unlisted actions require the admin role,
+    /// so a new route is protected by default.
+    fn required_role(&self, action: &Action) -> Role {
+        match action {
+            Action::Live | Action::Ready if self.public.contains(&"health") => Role::Anonymous,
+            Action::Metrics if self.public.contains(&"metrics") => Role::Anonymous,
+            Action::Live
+            | Action::Ready
+            | Action::Metrics
+            | Action::List(_)
+            | Action::Show(_)
+            | Action::Task(_)
+            | Action::Events(_)
+            | Action::Journal
+            | Action::Entry(_)
+            | Action::Registries
+            | Action::Inventory(InventoryRequest::Images | InventoryRequest::Volumes)
+            | Action::Node(false)
+            | Action::Status
+            | Action::Version => Role::ReadOnly,
+            _ => Role::Admin,
+        }
+    }
+}
+
+impl State {
+    /// Returns the role of the token with this hash. Compares every byte of every known token, so
+    /// timing reveals nothing. A token listed as both admin and read-only is read-only.
+    fn role_of(&self, digest: &Digest) -> Option<Role> {
+        let is_same = |known: &Digest| {
+            let differs = known.iter().zip(digest).fold(0, |sum, (a, b)| sum | (a ^ b));
+            std::hint::black_box(differs) == 0
+        };
+        self.tokens.iter().filter(|(known, _)| is_same(known)).map(|(_, role)| *role).min()
+    }
+
+    fn is_still_authorized(&self, principal: &Principal) -> bool {
+        let is_valid = |token: &Digest| self.role_of(token) == Some(principal.role);
+        !self.is_shut_down && principal.token.as_ref().is_none_or(is_valid)
+    }
+
+    fn cancel_unauthorized(&self) {
+        let unauthorized = self
+            .active_requests
+            .values()
+            .filter(|(principal, _)| !self.is_still_authorized(principal));
+        unauthorized.for_each(|(_, connection)| connection.cancel.cancel());
+    }
+}
+
+impl Drop for ActiveRequest<'_> {
+    fn drop(&mut self) {
+        self.0.state.lock().active_requests.remove(&self.1);
+    }
+}

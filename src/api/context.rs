@@ -1,0 +1,149 @@
+//! Serves streaming responses and requests that wait for the engine. Each runs on its own thread,
+//! counts against a quota, and is the last request on its connection.
+
+use std::io;
+use std::sync::Arc;
+
+use super::auth::{Listener, Principal};
+use super::backend::Backend;
+use super::handlers::{debug, events, exec, inventory, logs, output};
+use super::http::body::{BodyReader, TimedReader};
+use super::http::connection::Connection;
+use super::http::head::RequestHead;
+use super::http::response::{self, ApiError, Reply};
+use super::quota::Permit;
+use super::route::Action;
+use super::{ApiState, dispatch};
+use crate::limits;
+use crate::os::http::stdcopy;
+
+/// The content type of a response that consists of multiplexed stdout and stderr [`frames`].
+pub const FRAMES_CONTENT_TYPE: &str = "application/vnd.docker.multiplexed-stream";
+
+/// The connection, client and shared state of one streaming request.
+pub(crate) struct RequestContext<'a> {
+    pub shared: &'a Arc<ApiState>,
+    pub connection: &'a Arc<Connection>,
+    pub head: &'a RequestHead,
+    pub number: u64,
+    pub principal: Principal,
+    /// The request's quota permits. Every thread spawned for the request holds a reference, so they
+    /// are released when the last one exits.
+    pub permits: &'a Arc<Vec<Permit>>,
+}
+
+/// Dispatches a streaming request to its handler. On error, nothing has been sent to the client.
+pub(super) fn dispatch(
+    context: &RequestContext,
+    action: Action,
+    mut body_reader: BodyReader<TimedReader>,
+) -> Result<(), ApiError> {
+    dispatch::require_recovered(context.backend(), &action)?;
+    if !matches!(action, Action::Inventory(_)) {
+        context.shared.acceptor.watch_for_disconnect(context.number, context.connection);
+    }
+    let reply = match action {
+        Action::Logs(query) => return logs::send(context, &query),
+        Action::Events(since) => return events::send(context, since),
+        Action::Exec(name) => return exec::run(context, &name, body_reader),
+        Action::Output(name, one_off_only) => return output::send(context, &name, one_off_only),
+        Action::Inventory(request) => {
+            inventory::handle(context.backend(), &request, &mut body_reader)?
+        }
+        Action::Threads => debug::threads(context)?,
+        Action::Profile(seconds) => debug::profile(context, seconds)?,
+        _ => return Err(ApiError::bug(&context.head.method, &context.head.target)),
+    };
+    // A send failure means that the client is gone and needs no response.
+    let _ = context.connection.send(&Reply::to_final_bytes(&reply));
+    Ok(())
+}
+
+impl RequestContext<'_> {
+    pub fn backend(&self) -> &dyn Backend {
+        &*self.shared.backend
+    }
+
+    /// Returns true if the client has disconnected, its token was revoked, or the agent is
+    /// stopping.
+    pub fn is_canceled(&self) -> bool {
+        self.connection.cancel.is_cancelled() || self.backend().is_stopping()
+    }
+
+    /// Returns an error that aborts the stream if the request has been canceled.
+    pub fn check_not_canceled(&self) -> Result<(), StreamAborted> {
+        let reason = "the client disconnected, its token was revoked, or the agent is stopping";
+        if self.is_canceled() { Err(io::Error::other(reason).into()) } else { Ok(()) }
+    }
+
+    /// Streams a response whose body is written by `write_body`. If that fails, the final chunk is
+    /// omitted, so the client can tell that the stream is incomplete. A client that stops reading
+    /// blocks only this thread and holds at most one chunk in memory.
+    pub fn stream_response(
+        &self,
+        content_type: &str,
+        write_body: impl FnOnce(&BodyWriter) -> Result<(), StreamAborted>,
+    ) {
+        let is_chunked = !self.head.is_http_1_0 && !self.head.wants_upgrade;
+        let mut headers = vec![("Content-Type", content_type.to_owned())];
+        headers.extend(is_chunked.then(|| ("Transfer-Encoding", "chunked".to_owned())));
+        let head = match self.head.wants_upgrade {
+            false => response::head(200, &headers, true),
+            true => {
+                headers.extend([("Connection", "Upgrade".into()), ("Upgrade", "tcp".into())]);
+                response::head(101, &headers, false)
+            }
+        };
+        let write_timeout_ms =
+            if self.principal.listener == Listener::Unix { u64::MAX } else { limits::WRITE_MS };
+        let body = BodyWriter { connection: self.connection, is_chunked, write_timeout_ms };
+        // Send the headers immediately, so the client knows that the stream is open even if no data
+        // follows for a while.
+        let sent = body.write(head.as_bytes()).and_then(|()| write_body(&body));
+        let last: &[u8] = if is_chunked { b"0\r\n\r\n" } else { b"" };
+        if let Err(StreamAborted(error)) = sent.and_then(|()| body.write(last)) {
+            log::debug!("API: a stream ended early: {error}");
+        }
+    }
+}
+
+/// The error that ended a streaming response early: the client disconnected or the data source
+/// failed.
+pub(crate) struct StreamAborted(pub io::Error);
+
+impl<E: Into<io::Error>> From<E> for StreamAborted {
+    fn from(error: E) -> Self {
+        Self(error.into())
+    }
+}
+
+/// Writes the body of a streaming response.
+pub(crate) struct BodyWriter<'a> {
+    connection: &'a Connection,
+    is_chunked: bool,
+    write_timeout_ms: u64,
+}
+
+impl BodyWriter<'_> {
+    /// Sends `bytes` as one chunk of the response. Does nothing if `bytes` is empty.
+    pub fn write_chunk(&self, bytes: &[u8]) -> Result<(), StreamAborted> {
+        if !self.is_chunked || bytes.is_empty() {
+            return self.write(bytes);
+        }
+        self.write(&[format!("{:x}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat())
+    }
+
+    /// Sends `bytes` as one multiplexed frame of the given stream, such as stdout or stderr.
+    pub fn write_frame(&self, stream: u8, bytes: &[u8]) -> Result<(), StreamAborted> {
+        self.write_chunk(&stdcopy::frame(stream, bytes))
+    }
+
+    /// Sends a message from the agent itself, such as an exit code, as a JSON frame.
+    pub fn write_message(&self, message: &impl serde::Serialize) -> Result<(), StreamAborted> {
+        self.write_frame(stdcopy::SERVER, &serde_json::to_vec(message)?)
+    }
+
+    fn write(&self, bytes: &[u8]) -> Result<(), StreamAborted> {
+        Ok(self.connection.send_with_timeout(bytes, self.write_timeout_ms)?)
+    }
+}

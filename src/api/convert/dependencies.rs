@@ -1,0 +1,155 @@
+//! Describes a workload's dependencies in API responses, using the state of the other workloads at
+//! the time of the request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::workload;
+use crate::api::backend::Backend;
+use crate::api::wire;
+use crate::domain::gather::Gather;
+use crate::domain::ids::WorkloadKey;
+use crate::domain::record::Desired;
+use crate::domain::spec::dependency::{Condition, UnmetDependency};
+use crate::domain::status::state::State;
+use crate::domain::status::task::Task;
+use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::time::{BootInstant, Now};
+
+/// Maximum number of workload names listed in a message; the rest are only counted.
+const MAX_NAMES_LISTED: usize = 5;
+
+/// Lookup table of the workloads that those in one API response depend on, built in a single pass.
+pub struct DependencyIndex<'a>(BTreeMap<&'a WorkloadKey, Option<&'a WorkloadStatus>>);
+
+impl<'a> DependencyIndex<'a> {
+    /// Indexes the workloads in `views` that any workload in `shown` depends on.
+    pub fn new(views: &'a [Arc<WorkloadStatus>], shown: &[&'a Arc<WorkloadStatus>]) -> Self {
+        let mut found = BTreeMap::new();
+        for view in shown {
+            found.extend(view.manifest.spec.depends_on.keys().map(|key| (key, None)));
+            found.extend(view.unmet_dependencies.iter().map(|unmet| (&unmet.key, None)));
+        }
+        if !found.is_empty() {
+            for view in views {
+                let Some(entry) = found.get_mut(&view.manifest.key) else { continue };
+                // If a workload is being removed and a new one has the same name, prefer the new
+                // one.
+                if entry.is_none() || view.desired != Desired::Deleted {
+                    *entry = Some(&**view);
+                }
+            }
+        }
+        Self(found)
+    }
+
+    fn find(&self, key: &WorkloadKey) -> Option<&'a WorkloadStatus> {
+        self.0.get(key).copied().flatten()
+    }
+
+    /// Returns the dependencies of a workload, each with its current state.
+    pub fn dependencies(&self, view: &WorkloadStatus, now: Now) -> Vec<wire::Dependency> {
+        let all = view.manifest.spec.depends_on.iter().map(|(key, dependency)| {
+            let (condition, other) = (dependency.condition, self.find(key));
+            let awaited = view.unmet_dependencies.iter().any(|unmet| unmet.key == *key);
+            wire::Dependency {
+                name: key.to_string(),
+                condition: condition.as_str().to_owned(),
+                met: condition.is_met_by(other),
+                state: other.map(|other| other.state.text()).unwrap_or_default(),
+                since: other.map_or(0, |other| to_wall_ms(other.state_since, now)),
+                blocked: condition
+                    .unsatisfiable_reason(other)
+                    .filter(|_| awaited)
+                    .unwrap_or_default(),
+                never: awaited && other.is_some_and(|other| condition.is_ruled_out_by_spec(other)),
+            }
+        });
+        all.collect()
+    }
+
+    /// Builds a workload's status message, including which other workloads it is waiting for and
+    /// their states. The reconciler's own message has no durations and is the one used in events.
+    pub fn status_message(&self, view: &WorkloadStatus, now: Now) -> String {
+        let mut parts: Vec<String> =
+            view.unmet_dependencies.iter().map(|unmet| self.describe_unmet(unmet, now)).collect();
+        if !view.blocking_dependents.is_empty() {
+            let operation = match view.desired {
+                Desired::Deleted => "removal",
+                Desired::Stopped => "stop",
+                Desired::Running => "update",
+            };
+            let names: Vec<String> =
+                view.blocking_dependents.iter().map(WorkloadKey::to_string).collect();
+            parts.push(blocked_by_message(operation, &names));
+        }
+        let only_waits =
+            matches!(view.state, State::PendingWaitingToStart | State::StoppingWaitingToStop);
+        // For an update, the reconciler's message already says that it waits for dependents.
+        let adds_information =
+            !only_waits && !view.message.is_empty() && view.blocking_dependents.is_empty();
+        if parts.is_empty() || adds_information {
+            parts.push(view.message.clone());
+        }
+        parts.join("; ")
+    }
+
+    fn describe_unmet(&self, unmet: &UnmetDependency, now: Now) -> String {
+        let key = &unmet.key;
+        let Some(other) = self.find(key) else { return format!("workload {key} does not exist") };
+        let expectation = match unmet.condition {
+            // The dependency is still running the old revision, which is about to be replaced.
+            _ if unmet.is_being_replaced => "to be replaced",
+            Condition::Running => "to be running",
+            Condition::Healthy => "to be healthy",
+            Condition::Succeeded => "to succeed",
+            Condition::Failed => "to fail",
+        };
+        let state = other.state.text();
+        let seconds = now.instant.since(other.state_since).0 / 1_000;
+        let health = other.health.filter(|_| unmet.condition == Condition::Healthy);
+        let health = health.map(|health| format!(", health {}", health.as_str()));
+        let health = health.unwrap_or_default();
+        format!("waiting for {key} {expectation} ({state} for {seconds}s{health})")
+    }
+}
+
+/// Converts a boot-clock instant to Unix milliseconds, using the current setting of the wall clock.
+fn to_wall_ms(tick: BootInstant, now: Now) -> u64 {
+    now.wall_ms.saturating_sub(now.instant.since(tick).0)
+}
+
+/// Returns a message saying that `operation` (such as a removal) is blocked by the dependent
+/// workloads in `names`. Only the first few names are listed.
+pub fn blocked_by_message(operation: &str, names: &[String]) -> String {
+    let listed =
+        names.iter().take(MAX_NAMES_LISTED).map(String::as_str).collect::<Vec<_>>().join(", ");
+    let (more, depend) = match names.len() {
+        1 => (String::new(), "depends"),
+        count if count > MAX_NAMES_LISTED => {
+            (format!(" and {} more", count - MAX_NAMES_LISTED), "depend")
+        }
+        _ => (String::new(), "depend"),
+    };
+    format!("{operation} is waiting for {listed}{more}, which {depend} on this workload")
+}
+
+/// Returns the dependent workloads that block a removal task. Dependents that are themselves being
+/// stopped or removed are left out, because they will be gone soon.
+pub fn blocking_dependents(backend: &dyn Backend, task: &Task) -> Vec<String> {
+    let Some(uid) =
+        task.uid.as_ref().filter(|_| task.action == "rm" && workload::awaits_reconciliation(task))
+    else {
+        return Vec::new();
+    };
+    let views = backend.workloads();
+    let is_blocked = |view: &&Arc<WorkloadStatus>| {
+        view.uid == *uid && view.state == State::StoppingWaitingToStop
+    };
+    let Some(view) = views.iter().find(is_blocked) else { return Vec::new() };
+    let keys: BTreeSet<&WorkloadKey> = view.blocking_dependents.iter().gather();
+    let remaining = views
+        .iter()
+        .filter(|other| other.desired == Desired::Running && keys.contains(&other.manifest.key));
+    remaining.map(|other| other.manifest.key.to_string()).collect()
+}

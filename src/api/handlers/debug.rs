@@ -1,0 +1,62 @@
+//! Handlers that dump the stacks of the agent's threads and sample a CPU profile. Addresses are
+//! offsets in the executable, and can be resolved to names with the unstripped build.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::api::context::RequestContext;
+use crate::api::http::response::{ApiError, Code, Reply};
+use crate::api::wire::{Stack, Stacks};
+use crate::limits::{PROFILE_STACKS, PROFILE_STEP_MS};
+use crate::os::process::{self, Thread};
+use crate::os::{clock, ffi};
+
+/// Returns the current stack of each of the agent's threads. Fails unless `debug` is enabled in the
+/// configuration.
+pub(crate) fn threads(context: &RequestContext) -> Result<Reply, ApiError> {
+    require_debug_enabled(context)?;
+    let stack = |thread: Thread| Stack {
+        frames: frames(&thread).unwrap_or_default(),
+        thread: thread.name,
+        state: thread.state.to_string(),
+        cpu_ms: thread.cpu_ms,
+        samples: 1,
+    };
+    let items = process::other_threads().into_iter().map(stack).collect();
+    Ok(Reply::json(200, &Stacks { rounds: 1, items }))
+}
+
+/// Samples the stacks of the agent's running threads for `seconds` and returns how often each stack
+/// was seen. Fails unless `debug` is enabled in the configuration.
+pub(crate) fn profile(context: &RequestContext, seconds: u64) -> Result<Reply, ApiError> {
+    require_debug_enabled(context)?;
+    let (until_ms, mut rounds) = (clock::boot_ms() + seconds * 1_000, 0);
+    let mut counts: BTreeMap<(String, Vec<u64>), u64> = BTreeMap::new();
+    while clock::boot_ms() < until_ms && !context.is_canceled() {
+        rounds += 1;
+        for thread in process::other_threads().into_iter().filter(|thread| thread.state == 'R') {
+            let Some(frames) = frames(&thread) else { continue };
+            let mut key = (thread.name, frames);
+            if counts.len() >= PROFILE_STACKS && !counts.contains_key(&key) {
+                // The limit on distinct stacks is reached, so count this sample for its thread
+                // without frames.
+                key.1.clear();
+            }
+            *counts.entry(key).or_default() += 1;
+        }
+        std::thread::park_timeout(Duration::from_millis(PROFILE_STEP_MS));
+    }
+    let stack = |((thread, frames), samples)| Stack { thread, frames, samples, ..Stack::default() };
+    Ok(Reply::json(200, &Stacks { rounds, items: counts.into_iter().map(stack).collect() }))
+}
+
+fn require_debug_enabled(context: &RequestContext) -> Result<(), ApiError> {
+    let text =
+        "debug endpoints are disabled; set `debug: true` in the config and restart the agent";
+    if context.shared.debug { Ok(()) } else { Err(ApiError::new(Code::Forbidden, text)) }
+}
+
+fn frames(thread: &Thread) -> Option<Vec<u64>> {
+    let bias = ffi::load_bias();
+    Some(ffi::stack_of(thread.id)?.into_iter().map(|at| at.saturating_sub(bias) as u64).collect())
+}

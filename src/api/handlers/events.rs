@@ -1,0 +1,54 @@
+//! Streams workload state transitions to the client, one JSON object per line.
+
+use std::time::Duration;
+
+use crate::api::auth::Role;
+use crate::api::context::{BodyWriter, RequestContext, StreamAborted};
+use crate::api::convert::workload;
+use crate::api::http::response::{ApiError, Code};
+use crate::api::route::EventsQuery;
+use crate::limits::{EVENT_HEARTBEAT_MS, EVENT_POLL_INTERVAL_MS};
+
+/// Sends the retained state transitions and, with `follow`, new ones as they happen. Fails if
+/// `since` is higher than any sequence number issued so far.
+pub(crate) fn send(context: &RequestContext, events: EventsQuery) -> Result<(), ApiError> {
+    let (since, last) = (events.since, context.backend().last_transition());
+    if since > last {
+        let text = format!(
+            "since={since}: the latest event is {last}, so this number comes from another store; \
+             retry without it"
+        );
+        return Err(ApiError::new(Code::Conflict, text));
+    }
+    context.stream_response("application/x-ndjson", |body| write_events(context, body, events));
+    Ok(())
+}
+
+fn write_events(
+    context: &RequestContext,
+    body: &BodyWriter,
+    events: EventsQuery,
+) -> Result<(), StreamAborted> {
+    let tick = Duration::from_millis(if events.follow { EVENT_POLL_INTERVAL_MS } else { 0 });
+    let (mut since, mut idle_ms) = (events.since, 0);
+    let is_admin = context.principal.role == Role::Admin;
+    loop {
+        let transitions = context.backend().transitions(since, tick);
+        if !events.follow && transitions.is_empty() {
+            return Ok(());
+        }
+        context.check_not_canceled()?;
+        let mut lines = Vec::new();
+        for (seq, transition) in &transitions {
+            since = *seq;
+            serde_json::to_writer(&mut lines, &workload::transition(*seq, transition, is_admin))?;
+            lines.push(b'\n');
+        }
+        idle_ms = if transitions.is_empty() { idle_ms + EVENT_POLL_INTERVAL_MS } else { 0 };
+        if idle_ms >= EVENT_HEARTBEAT_MS {
+            idle_ms = 0;
+            lines.push(b'\n');
+        }
+        body.write_chunk(&lines)?;
+    }
+}

@@ -1,0 +1,226 @@
+//! Runs commands in containers (`bargee exec`): streams their output, forwards the client's input,
+//! and tracks the open sessions.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::api::backend::{Backend, ExecInput, ExecOutput};
+use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, RequestContext, StreamAborted};
+use crate::api::http::body::{BodyReader, TimedReader};
+use crate::api::http::connection::Connection;
+use crate::api::http::decode;
+use crate::api::http::response::{ApiError, Code, Reply};
+use crate::api::select::select;
+use crate::api::wire::{Done, ExecBody, ExecControl, ExecEnd, List, Session};
+use crate::domain::ids::Uid;
+use crate::domain::runtime::error::EngineErrorKind;
+use crate::domain::runtime::streams::{Attach, Input, Output, Size};
+use crate::domain::status::state::State;
+use crate::domain::status::workload::WorkloadStatus;
+use crate::limits;
+use crate::os::http::stdcopy::{self, Frames};
+use crate::os::{log_context, thread};
+
+/// Terminal size used when the client does not specify one.
+const DEFAULT_TERMINAL_SIZE: Size = Size { columns: 80, rows: 24 };
+/// The Ctrl-D byte, which signals end of input on a terminal.
+const CONTROL_D: u8 = 4;
+
+/// The exec sessions in progress, keyed by request number.
+#[derive(Debug, Default)]
+pub struct Sessions(Mutex<BTreeMap<u64, OpenSession>>);
+
+/// An exec session's workload, its description for the API, and its client connection.
+type OpenSession = (Uid, Session, Arc<Connection>);
+
+impl Sessions {
+    /// Lists the exec sessions of the workload `name`. Fails if the workload does not exist.
+    pub fn list(&self, backend: &dyn Backend, name: &str) -> Result<Reply, ApiError> {
+        let uid = select(&backend.workloads(), name)?.uid.clone();
+        let all = self.0.lock();
+        let matching = all.values().filter(|(workload_uid, ..)| *workload_uid == uid);
+        Ok(Reply::json(
+            200,
+            &List { items: matching.map(|(_, session, _)| session.clone()).collect() },
+        ))
+    }
+
+    /// Terminates an exec session and all processes that it started. Fails if the workload or
+    /// session does not exist.
+    pub fn terminate(&self, backend: &dyn Backend, name: &str, id: u64) -> Result<Reply, ApiError> {
+        let view = select(&backend.workloads(), name)?.clone();
+        let key = &view.manifest.key;
+        let all = self.0.lock();
+        let Some((_, _, connection)) =
+            all.get(&id).filter(|(workload_uid, ..)| *workload_uid == view.uid)
+        else {
+            return Err(ApiError::not_found(format!(
+                "{key} has no session {id}; it may have ended"
+            )));
+        };
+        connection.cancel.cancel();
+        Ok(Reply::json(200, &Done { message: format!("terminating session {id} of {key}") }))
+    }
+}
+
+/// Removes an exec session from the session list when dropped.
+struct SessionGuard<'a>(&'a Sessions, u64);
+
+impl Drop for SessionGuard<'_> {
+    fn drop(&mut self) {
+        self.0.0.lock().remove(&self.1);
+    }
+}
+
+/// Runs the command in the request body in the container of the workload `name` and streams its
+/// output.
+///
+/// # Errors
+/// Fails if the body is invalid, the workload does not exist or is not running, or the engine
+/// fails.
+pub(crate) fn run(
+    context: &RequestContext,
+    name: &str,
+    mut body_reader: BodyReader<TimedReader>,
+) -> Result<(), ApiError> {
+    let request = decode::parse_exec_command(&decode::read(&mut body_reader)?)?;
+    if request.stdin && !context.head.wants_upgrade {
+        return Err(ApiError::invalid(
+            "stdin requires a connection upgrade: send `Connection: Upgrade` and `Upgrade: tcp`",
+        ));
+    }
+    let view = select(&context.backend().workloads(), name)?.clone();
+    let size = terminal_size(request.cols, request.rows).unwrap_or(DEFAULT_TERMINAL_SIZE);
+    let attach = Attach { has_input: request.stdin, terminal: request.tty.then_some(size) };
+    let (command, input) = start_command(context, &view, &request, attach)?;
+    if let Some(input) = input.filter(|_| context.head.wants_upgrade) {
+        let (connection, permits) = (Arc::clone(context.connection), Arc::clone(context.permits));
+        let client_input =
+            io::Cursor::new(body_reader.into_source().into_unread()).chain(ClientInput(connection));
+        let forward = move || {
+            // Forwarding stops when the connection closes or the command exits. The output thread
+            // notices both, so the error can be ignored.
+            let _ = forward_input(client_input, input, attach);
+            drop(permits);
+        };
+        thread::spawn("api-input", forward).map_err(thread_spawn_error)?;
+    }
+    let ExecBody { command: arguments, tty, .. } = request;
+    let (id, started_at) = (context.number, context.backend().now().wall_ms);
+    let session =
+        Session { id, command: arguments, tty, caller: log_context::current().caller, started_at };
+    let sessions = &context.shared.sessions;
+    sessions.0.lock().insert(id, (view.uid.clone(), session, Arc::clone(context.connection)));
+    let _session_guard = SessionGuard(sessions, id);
+    context.stream_response(FRAMES_CONTENT_TYPE, |body| stream_output(context, body, command));
+    context.connection.cancel.cancel();
+    Ok(())
+}
+
+fn terminal_size(columns: u16, rows: u16) -> Option<Size> {
+    (columns > 0 && rows > 0).then_some(Size { columns, rows })
+}
+
+fn thread_spawn_error(error: io::Error) -> ApiError {
+    ApiError::new(Code::Unavailable, format!("failed to spawn a thread: {error}"))
+}
+
+/// Starts an exec command on a separate thread and waits for it with a timeout, because starting
+/// takes several engine calls that may each be slow. A command that starts after the timeout is
+/// killed immediately.
+fn start_command(
+    context: &RequestContext,
+    view: &WorkloadStatus,
+    request: &ExecBody,
+    attach: Attach,
+) -> Result<(ExecOutput, Option<ExecInput>), ApiError> {
+    let key = &view.manifest.key;
+    let not_running = || {
+        let is_paused = view.state == State::FailedUnknown;
+        let reason = if is_paused { "is paused or in a similar state" } else { "is not running" };
+        ApiError::new(Code::Conflict, format!("failed to run command: {key} {reason}"))
+    };
+    let timed_out = || {
+        let seconds = limits::EXEC_START_MS / 1_000;
+        let text = format!(
+            "timed out after {seconds}s waiting for the engine to start the command in {key}"
+        );
+        ApiError::new(Code::ExecStartTimeout, text)
+    };
+    let container = view.container.clone().ok_or_else(not_running)?;
+    let (backend, permits) = (Arc::clone(&context.shared.backend), Arc::clone(context.permits));
+    let (arguments, (sender, receiver)) = (request.command.clone(), crossbeam_channel::bounded(0));
+    let start = move || drop((sender.send(backend.exec(&container, &arguments, attach)), permits));
+    thread::spawn("api-exec", start).map_err(thread_spawn_error)?;
+    match receiver.recv_timeout(Duration::from_millis(limits::EXEC_START_MS)) {
+        Ok(result) => result.map_err(|fault| match fault.kind {
+            EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict => not_running(),
+            EngineErrorKind::Timeout => timed_out(),
+            _ => fault.into(),
+        }),
+        Err(error) if error.is_timeout() => Err(timed_out()),
+        Err(_) => Err(ApiError::bug(&context.head.method, &context.head.target)),
+    }
+}
+
+fn stream_output(
+    context: &RequestContext,
+    body: &BodyWriter,
+    mut command: ExecOutput,
+) -> Result<(), StreamAborted> {
+    let tick = Duration::from_millis(limits::EXEC_POLL_INTERVAL_MS);
+    let (exit_code, error) = loop {
+        if context.backend().is_stopping() {
+            break (None, "the agent is stopping".to_owned());
+        } else if context.is_canceled() {
+            break (None, "the session was terminated".to_owned());
+        }
+        match command(tick) {
+            Ok(None) => {}
+            Ok(Some(Output::Out(bytes))) => body.write_frame(stdcopy::OUT, &bytes)?,
+            Ok(Some(Output::Err(bytes))) => body.write_frame(stdcopy::ERR, &bytes)?,
+            Ok(Some(Output::Exited(code))) => break (Some(code), String::new()),
+            Err(fault) => break (None, fault.to_string()),
+        }
+    };
+    // Kill the command before reporting the result, so a client that sees the result finds no
+    // process left.
+    drop(command);
+    body.write_message(&ExecEnd { exit_code, error })
+}
+
+/// Reads from an exec client's connection without a timeout, because the user may type at any time.
+struct ClientInput(Arc<Connection>);
+
+impl Read for ClientInput {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.receive(buffer, u64::MAX)
+    }
+}
+
+/// Forwards stdin, terminal resizes and end of input from the client to its exec command.
+fn forward_input(client_input: impl Read, mut input: ExecInput, attach: Attach) -> io::Result<()> {
+    let mut client_input = Frames::new(client_input);
+    while let Some((stream, bytes)) = client_input.read_frame(limits::LOG_CHUNK_BYTES)? {
+        if stream == stdcopy::IN {
+            input(Input::Bytes(bytes))?;
+            continue;
+        }
+        let ExecControl { cols, rows, eof } = serde_json::from_slice(&bytes)?;
+        if let Some(size) = terminal_size(cols, rows).filter(|_| attach.terminal.is_some()) {
+            // Ignore a failed resize so that keyboard input keeps flowing.
+            let _ = input(Input::Resized(size));
+        }
+        if eof && attach.has_input {
+            // On a terminal, send Ctrl-D instead of closing stdin, because engines would close the
+            // whole terminal.
+            let has_terminal = attach.terminal.is_some();
+            input(if has_terminal { Input::Bytes(vec![CONTROL_D]) } else { Input::End })?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,429 @@
+//! Streams a workload's log. In follow mode, the stream continues across container and engine
+//! restarts and into replacement containers. No line is sent twice, and bargee inserts a note
+//! wherever lines may be missing.
+
+mod cursor;
+
+use std::io;
+use std::time::Duration;
+
+use self::cursor::{CursorGenerator, LogCursor};
+use crate::api::backend::{LogEntries, LogSelection};
+use crate::api::context::{BodyWriter, RequestContext, StreamAborted};
+use crate::api::http::response::{ApiError, Code};
+use crate::api::route::LogsQuery;
+use crate::api::select::select;
+use crate::domain::ids::{ContainerId, Uid};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::streams::LogItem;
+use crate::domain::status::state::State;
+use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::time::rfc3339;
+use crate::limits::{
+    EXEC_POLL_INTERVAL_MS, LOG_CHUNK_BYTES, MAX_LOG_CURSORS, MAX_LOG_READ_ATTEMPTS,
+};
+
+const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
+const ROTATED_NOTE: &str = "lines may be missing here: the log was rotated before they were read";
+const REMOVED_NOTE: &str =
+    "lines may be missing here: the container was removed before they were read";
+
+/// Streams the requested log of a workload. Fails if the workload does not exist or has no
+/// container, or if the engine fails.
+pub(crate) fn send(context: &RequestContext, query: &LogsQuery) -> Result<(), ApiError> {
+    // Read the latest event number before the workload's status, so that a container started in
+    // between is not missed.
+    let since = context.backend().last_transition();
+    let view = select(&context.backend().workloads(), &query.name)?.clone();
+    if query.follow && (view.container.is_some() || !has_finished(&view)) {
+        context.stream_response(TEXT_CONTENT_TYPE, |body| {
+            let (printer, positions) = (Printer::new(body, query), Vec::new());
+            let failed_generation = view.failed_update.as_ref().map(|(generation, _)| *generation);
+            Follower { context, printer, tail: query.tail, positions, since, failed_generation }
+                .follow(&view.uid)
+        });
+        return Ok(());
+    }
+    let Some(container) = &view.container else {
+        let message = format!("{} has no container, so it has no log yet", view.manifest.key);
+        return Err(ApiError::new(Code::Conflict, message));
+    };
+    let selection = LogSelection { follow: false, tail: query.tail };
+    let mut entries = context.backend().logs(container, selection, &context.connection.cancel)?;
+    context.stream_response(TEXT_CONTENT_TYPE, |body| {
+        let mut printer = Printer::new(body, query);
+        let printed = entries.try_for_each(|entry| {
+            context.check_not_canceled().and_then(|()| printer.print(&entry?))
+        });
+        printer.flush().and(printed)
+    });
+    Ok(())
+}
+
+/// Returns true if the workload will write no more logs unless a user starts it again.
+fn has_finished(view: &WorkloadStatus) -> bool {
+    match view.state {
+        State::SucceededOk | State::StoppedOk | State::FailedLost => true,
+        State::FailedExecFailed => view.next_attempt.is_none() && view.pid == 0,
+        _ => false,
+    }
+}
+
+/// Formats log entries as text and writes them to the response.
+struct Printer<'a> {
+    body: &'a BodyWriter<'a>,
+    query: &'a LogsQuery,
+    buffer: Vec<u8>,
+    /// Whether the last text written did not end in a newline.
+    is_mid_line: bool,
+}
+
+impl<'a> Printer<'a> {
+    fn new(body: &'a BodyWriter<'a>, query: &'a LogsQuery) -> Self {
+        Self { body, query, buffer: Vec::new(), is_mid_line: false }
+    }
+
+    fn print(&mut self, entry: &LogItem) -> Result<(), StreamAborted> {
+        let (at_ns, text) = match entry {
+            LogItem::Text(at_ns, text) => (at_ns, text),
+            LogItem::Gap => return self.note(ROTATED_NOTE),
+            LogItem::PossibleDuplicates => return Ok(()),
+        };
+        if self.query.since_ms.is_some_and(|since| *at_ns != 0 && at_ns / 1_000_000 < since) {
+            return Ok(());
+        }
+        if self.query.timestamps && !self.is_mid_line {
+            self.buffer.extend(rfc3339::exact(*at_ns).bytes().chain([b' ']));
+        }
+        self.buffer.extend_from_slice(text);
+        self.is_mid_line = text.last().map_or(self.is_mid_line, |last| *last != b'\n');
+        if self.query.follow || self.buffer.len() >= LOG_CHUNK_BYTES {
+            self.flush()
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Inserts a `[bargee: ...]` line into the log stream.
+    fn note(&mut self, text: &str) -> Result<(), StreamAborted> {
+        let end = if std::mem::take(&mut self.is_mid_line) { "\n" } else { "" };
+        self.buffer.extend(format!("{end}[bargee: {text}]\n").bytes());
+        self.flush()
+    }
+
+    fn flush(&mut self) -> Result<(), StreamAborted> {
+        self.body.write_chunk(&std::mem::take(&mut self.buffer))
+    }
+}
+
+/// How far the log of one container has been read.
+struct LogPosition {
+    container: ContainerId,
+    /// The workload's generation when this container was first seen.
+    generation: u64,
+    /// The last line read from this container's log.
+    last: Option<LogCursor>,
+    /// The container run (start time and restart count) whose log has been read to its end.
+    completed_run: Option<(u64, u64)>,
+}
+
+/// Follows a workload's log across restarts and replacement containers.
+struct Follower<'a> {
+    context: &'a RequestContext<'a>,
+    printer: Printer<'a>,
+    /// The client's `tail` limit. It applies only to the first container and is cleared once that
+    /// log is opened.
+    tail: Option<u64>,
+    /// Read positions in the logs of recent containers, with the current container last. Older ones
+    /// are kept because a failed update rolls back to an earlier container.
+    positions: Vec<LogPosition>,
+    /// Sequence number of the last state transition that was processed.
+    since: u64,
+    /// The generation of the last failed update that was handled.
+    failed_generation: Option<u64>,
+}
+
+/// The result of reading a container's log once: `Ok` if the end of the log was reached.
+type ReadResult = Result<(), EngineError>;
+
+impl Follower<'_> {
+    fn follow(&mut self, uid: &Uid) -> Result<(), StreamAborted> {
+        // Counters: consecutive log reads without new lines, how many of those failed, and poll
+        // intervals to skip before the next read.
+        let (mut empty_reads, mut failed_reads, mut ticks_to_skip) = (0_u32, 0, 0_u32);
+        let mut wait = Duration::ZERO;
+        loop {
+            self.context.check_not_canceled()?;
+            self.catch_up(
+                uid,
+                std::mem::replace(&mut wait, Duration::from_millis(EXEC_POLL_INTERVAL_MS)),
+            )?;
+            let Some(view) = self.context.backend().workload(uid) else { return self.finish() };
+            if let Some(container) = &view.container {
+                self.switch_to(container, view.generation)?;
+            }
+            self.print_failed_update_output(&view)?;
+            let run = Some((view.started_at_ms, view.restart_count));
+            let position = self.positions.last().filter(|_| view.container.is_some());
+            // Keep reading while the container is reported as running, even if its log appeared to
+            // end.
+            let Some(position) =
+                position.filter(|position| position.completed_run != run || view.pid != 0)
+            else {
+                if has_finished(&view) {
+                    return self.finish();
+                }
+                continue;
+            };
+            // Read the log of a new run without delay, because the run may be short.
+            ticks_to_skip =
+                if position.completed_run != run && failed_reads == 0 { 0 } else { ticks_to_skip };
+            if ticks_to_skip > 0 || !self.context.backend().status().engine_up {
+                ticks_to_skip = ticks_to_skip.saturating_sub(1);
+                continue;
+            }
+            let before = position.last;
+            // Do not follow the log while a failed update's output is pending: following could
+            // block forever, and that output would never be sent.
+            let read_result = self.read(!view.output_pending)?;
+            let Some(position) = self.positions.last_mut() else { continue };
+            (empty_reads, failed_reads) =
+                if position.last == before { (empty_reads + 1, failed_reads) } else { (0, 0) };
+            ticks_to_skip = 1 << empty_reads.min(4);
+            match read_result {
+                Ok(()) => (position.completed_run, failed_reads) = (run, 0),
+                // The container was removed. Its replacement will appear in the workload's status
+                // shortly.
+                Err(engine_error) if engine_error.kind == EngineErrorKind::ContainerNotFound => {
+                    if std::mem::replace(&mut position.completed_run, run).is_none() {
+                        self.printer.note(REMOVED_NOTE)?;
+                    }
+                }
+                Err(engine_error) if failed_reads + 1 >= MAX_LOG_READ_ATTEMPTS => {
+                    self.printer.note(&format!("failed to read the log: {engine_error}"))?;
+                    return Err(io::Error::other(engine_error).into());
+                }
+                Err(_) => (position.completed_run, failed_reads) = (None, failed_reads + 1),
+            }
+        }
+    }
+
+    /// Waits for state transitions, then reads the logs of containers that started since the last
+    /// poll, so that short-lived containers are not missed.
+    fn catch_up(&mut self, uid: &Uid, wait: Duration) -> Result<(), StreamAborted> {
+        for (seq, transition) in self.context.backend().transitions(self.since, wait) {
+            self.since = seq;
+            let ran = transition.uid == *uid && transition.to == State::RunningOk;
+            let is_new = |id: &&ContainerId| {
+                self.positions.iter().all(|position| position.container != **id)
+            };
+            if let Some(container) = transition.container.as_ref().filter(|_| ran).filter(is_new) {
+                self.switch_to(container, transition.generation)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the saved last output lines of a failed update. A container that fails immediately is
+    /// never reported as running, so its log would otherwise be missed.
+    fn print_failed_update_output(&mut self, view: &WorkloadStatus) -> Result<(), StreamAborted> {
+        let failed = view.failed_update.as_ref().filter(|_| !view.output_pending);
+        let Some(&(generation, _)) = failed else { return Ok(()) };
+        let was_read =
+            |position: &LogPosition| position.generation == generation && position.last.is_some();
+        if self.failed_generation.replace(generation) == Some(generation)
+            || self.positions.iter().any(was_read)
+        {
+            return Ok(());
+        }
+        for line in view.failed_output.lines() {
+            self.printer.note(&format!("output of failed generation {generation}: {line}"))?;
+        }
+        Ok(())
+    }
+
+    /// Switches the log stream to `container`, after reading the rest of the previous container's
+    /// log.
+    fn switch_to(&mut self, container: &ContainerId, generation: u64) -> Result<(), StreamAborted> {
+        if self.positions.last().is_some_and(|position| position.container == *container) {
+            return Ok(());
+        }
+        if !self.positions.is_empty() {
+            self.finish()?;
+            self.tail = None;
+            self.printer.note(&format!("switching to container {:.12}", container.as_str()))?;
+        }
+        let index = self.positions.iter().position(|position| position.container == *container);
+        let new = || LogPosition {
+            container: container.clone(),
+            generation,
+            last: None,
+            completed_run: None,
+        };
+        let position = index.map_or_else(new, |at| self.positions.remove(at));
+        self.positions.push(LogPosition { completed_run: None, ..position });
+        self.positions.drain(..self.positions.len().saturating_sub(MAX_LOG_CURSORS));
+        Ok(())
+    }
+
+    /// Reads the rest of the current container's log. Always rereads it, because an engine that
+    /// shuts down can end a log stream as if it were complete.
+    fn finish(&mut self) -> Result<(), StreamAborted> {
+        let was_read =
+            self.positions.last().is_some_and(|position| position.completed_run.is_some());
+        match self.read(false)? {
+            Err(engine_error) if engine_error.kind != EngineErrorKind::ContainerNotFound => {
+                self.printer.note(&format!("lines may be missing here: {}", engine_error.message))
+            }
+            Err(_) if !was_read => self.printer.note(REMOVED_NOTE),
+            _ => Ok(()),
+        }
+    }
+
+    /// Reads the current container's log from the last known position.
+    fn read(&mut self, follow: bool) -> Result<ReadResult, StreamAborted> {
+        let Some(mut position) = self.positions.pop() else { return Ok(Ok(())) };
+        let (mut stalled_attempts, mut before) = (0, position.last);
+        let read_result = loop {
+            match self.open(&mut position, follow).map(|opened| self.print(&mut position, opened)) {
+                Ok(printed) => {
+                    if let Some(read_result) = printed? {
+                        break read_result;
+                    }
+                }
+                Err(engine_error) => break Err(engine_error),
+            }
+            stalled_attempts = if std::mem::replace(&mut before, position.last) == position.last {
+                stalled_attempts + 1
+            } else {
+                0
+            };
+            if stalled_attempts >= MAX_LOG_READ_ATTEMPTS {
+                break Err(log_read_error(
+                    &position.container,
+                    &io::Error::other("the log is rotating too fast"),
+                ));
+            }
+        };
+        self.positions.push(position);
+        Ok(read_result)
+    }
+
+    /// Sends the log lines that were not sent before. Returns `None` if the read position became
+    /// uncertain and the log must be reopened.
+    fn print(
+        &mut self,
+        position: &mut LogPosition,
+        opened: OpenedLog,
+    ) -> Result<Option<ReadResult>, StreamAborted> {
+        let OpenedLog { entries, mut already_sent, has_gap } = opened;
+        if has_gap {
+            self.printer.note(ROTATED_NOTE)?;
+        }
+        let (mut cursors, mut is_first, begin) = (CursorGenerator::default(), true, position.last);
+        for entry in entries {
+            self.context.check_not_canceled()?;
+            let entry = match entry {
+                Ok(entry) => entry,
+                Err(error) => return Ok(Some(Err(log_read_error(&position.container, &error)))),
+            };
+            let cursor = cursor_of(&mut cursors, &entry);
+            match already_sent {
+                // The log was rotated between locating the last sent line and reopening it.
+                Some(SentRange { first, .. })
+                    if std::mem::take(&mut is_first) && cursor != first =>
+                {
+                    return Ok(None);
+                }
+                Some(SentRange { last, .. }) => {
+                    already_sent = already_sent.filter(|_| cursor != Some(last))
+                }
+                // The engine may repeat lines from here, so reopen the log. If the warning recurs
+                // at the same position, the log really contains those lines.
+                None if entry == LogItem::PossibleDuplicates && position.last != begin => {
+                    return Ok(None);
+                }
+                None => {
+                    position.last = cursor.or(position.last);
+                    self.printer.print(&entry)?;
+                }
+            }
+        }
+        Ok(Some(Ok(())))
+    }
+
+    /// Opens a container's log for reading. If lines were sent before, first scans the log for the
+    /// last of them; if that line has been rotated away, everything in the log is new.
+    fn open(&mut self, position: &mut LogPosition, follow: bool) -> Result<OpenedLog, EngineError> {
+        let (backend, cancel) = (self.context.backend(), &self.context.connection.cancel);
+        let open =
+            |follow, tail| backend.logs(&position.container, LogSelection { follow, tail }, cancel);
+        let open_cursors = |tail| {
+            let mut cursors = CursorGenerator::default();
+            let to_cursor =
+                move |entry: io::Result<LogItem>| entry.map(|one| cursor_of(&mut cursors, &one));
+            open(false, tail).map(|entries| entries.map(to_cursor))
+        };
+        let to_engine_error = |error| log_read_error(&position.container, &error);
+        let (mut already_sent, mut has_gap) = (None, false);
+        if self.tail == Some(0) {
+            // With `tail=0` no existing lines are sent, so treat the log's last line as already
+            // sent.
+            position.last =
+                open_cursors(Some(1))?.last().transpose().map_err(to_engine_error)?.flatten();
+        } else if let Some(last) = position.last {
+            let mut first = None;
+            for cursor in open_cursors(None)? {
+                let cursor = cursor.map_err(to_engine_error)?;
+                let first = *first.get_or_insert(cursor);
+                if cursor == Some(last) {
+                    already_sent = Some(SentRange { first, last });
+                    break;
+                }
+            }
+            has_gap = already_sent.is_none();
+        }
+        let entries = open(follow, self.tail)?;
+        self.tail = None;
+        position.last = position.last.filter(|_| !has_gap);
+        Ok(OpenedLog { entries, already_sent, has_gap })
+    }
+}
+
+/// An open container log, with how it relates to the lines already sent to the client.
+struct OpenedLog {
+    entries: LogEntries,
+    /// The lines at the start of the log that were already sent and must be skipped.
+    already_sent: Option<SentRange>,
+    /// Whether unsent lines may have been lost to log rotation.
+    has_gap: bool,
+}
+
+/// A range of log lines that were already sent to the client.
+#[derive(Clone, Copy)]
+struct SentRange {
+    /// The log's first line at the time `last` was found. A different first line means that the log
+    /// was rotated since.
+    first: Option<LogCursor>,
+    last: LogCursor,
+}
+
+fn cursor_of(cursors: &mut CursorGenerator, entry: &LogItem) -> Option<LogCursor> {
+    match entry {
+        LogItem::Text(at_ns, text) => Some(cursors.next(*at_ns, text)),
+        LogItem::Gap | LogItem::PossibleDuplicates => None,
+    }
+}
+
+fn log_read_error(container: &ContainerId, error: &io::Error) -> EngineError {
+    let engine_error = error.get_ref().and_then(|inner| inner.downcast_ref::<EngineError>());
+    let other = || {
+        EngineError::new(
+            EngineErrorKind::Unreachable,
+            "read the log of",
+            container.as_str(),
+            error.to_string(),
+        )
+    };
+    engine_error.cloned().unwrap_or_else(other)
+}

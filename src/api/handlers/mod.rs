@@ -1,0 +1,12 @@
+//! Request handlers, one module per resource.
+
+pub mod debug;
+pub mod events;
+pub mod exec;
+pub mod inventory;
+pub mod journal;
+pub mod logs;
+pub mod node;
+pub mod output;
+pub mod registries;
+pub mod resources;

@@ -1,0 +1,214 @@
+//! Reports the device's CPU and memory capacity and how workloads use it. Also detects containers
+//! whose actual limits have drifted, and damaged rows in the store.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::api::backend::Backend;
+use crate::api::http::response::{ApiError, Reply};
+use crate::api::wire::{NodeResources, NodeUsage, NodeWorkload};
+use crate::domain::ids::{EngineKind, Uid};
+use crate::domain::protocol::request::Request;
+use crate::domain::protocol::response::Applied;
+use crate::domain::reconciler::capacity::Capacity;
+use crate::domain::record::Desired;
+use crate::domain::resources::cpuset;
+use crate::domain::spec::workload::Resources;
+use crate::domain::status::workload::WorkloadStatus;
+use crate::os::cgroup::limited::{CgroupLimits, read_limits};
+
+/// The largest page size to which a kernel may round memory limits, in bytes.
+const MAX_PAGE_BYTES: u64 = 65_536;
+
+/// Reports the node's resources and any drift in limits or stored rows. With `fix`, also reapplies
+/// the limits and rewrites the rows of the affected workloads. Fails if the agent is too busy.
+pub fn resources(backend: &dyn Backend, fix: bool) -> Result<Reply, ApiError> {
+    let capacity = &backend.identity().capacity;
+    let views = backend.workloads();
+    let active: Vec<&WorkloadStatus> =
+        views.iter().map(|view| &**view).filter(|view| view.desired != Desired::Deleted).collect();
+    let engine = backend.status().engine_kind;
+    let damaged = backend.damaged_rows()?;
+    let mut differing: Vec<Uid> = Vec::new();
+    let mut differences = Vec::new();
+    for view in &active {
+        let mut found = limit_drift(view, capacity, engine);
+        if damaged.contains(&view.uid) {
+            found.push("row in the store is damaged or missing".to_owned());
+        }
+        if !found.is_empty() {
+            differing.push(view.uid.clone());
+            let key = &view.manifest.key;
+            differences.extend(found.into_iter().map(|text| format!("{key}: {text}")));
+        }
+    }
+    if fix && !differing.is_empty() {
+        backend.submit_request(Request::ReapplyResources(differing))?;
+    }
+    Ok(Reply::json(
+        200,
+        &NodeResources {
+            cpus: capacity.cpus.len(),
+            memory: capacity.memory_bytes,
+            used: total_usage(&views),
+            workloads: active.iter().filter_map(|view| workload_resources(view)).collect(),
+            differences,
+            fixed: fix,
+        },
+    ))
+}
+
+/// Sums the limits and reservations in the specs of all workloads that are not being removed.
+pub fn total_usage(views: &[Arc<WorkloadStatus>]) -> NodeUsage {
+    let sum = |field: fn(&Resources) -> Option<u64>| {
+        let active = views.iter().filter(|view| view.desired != Desired::Deleted);
+        active.filter_map(|view| field(&view.manifest.spec.resources)).fold(0, u64::saturating_add)
+    };
+    let bound = |one: &Resources| one.cpus_milli.filter(|_| one.cpu_bind).map(u64::from);
+    NodeUsage {
+        memory_reservation: sum(|one| one.memory_reservation_bytes),
+        memory: sum(|one| one.memory_bytes),
+        cpus: sum(|one| one.cpus_milli.map(u64::from)) as f64 / 1_000.0,
+        bound_cpus: sum(bound) as f64 / 1_000.0,
+    }
+}
+
+/// Returns a warning if the applied workloads have a memory limit and all limits together exceed
+/// the device's memory. Limits are not reservations, so this never causes a rejection.
+pub fn memory_overcommit_warning(backend: &dyn Backend, applied: &[Applied]) -> Option<String> {
+    let mut workloads = applied.iter().filter_map(|one| backend.workload(&one.uid));
+    workloads.find(|view| view.manifest.spec.resources.memory_bytes.is_some())?;
+    let (sum, available) =
+        (total_usage(&backend.workloads()).memory, backend.identity().capacity.memory_bytes);
+    (sum > available).then(|| {
+        let [sum, available] = [sum, available].map(|bytes| bytes.div_ceil(1 << 20));
+        format!(
+            "memory limits of all workloads total {sum}Mi, but this device has {available}Mi \
+             available; if they use that much, the kernel will kill one of them"
+        )
+    })
+}
+
+/// Describes a workload's resources, or returns `None` if it has no limits or reservations.
+fn workload_resources(view: &WorkloadStatus) -> Option<NodeWorkload> {
+    // Report the limits in effect, not those in the spec, which the engine may have rejected.
+    let limits @ Resources { cpus_milli, memory_bytes, memory_reservation_bytes, .. } =
+        &view.limits;
+    (*limits != Resources::default()).then(|| NodeWorkload {
+        name: view.manifest.key.to_string(),
+        memory_reservation: *memory_reservation_bytes,
+        memory: *memory_bytes,
+        cpus: cpus_milli.map(|milli| f64::from(milli) / 1_000.0),
+        cpuset: limits.cpuset.clone(),
+        bound: view.manifest.spec.resources.cpu_bind,
+    })
+}
+
+/// Describes each difference between a workload's expected limits and those in its container's
+/// cgroup.
+fn limit_drift(
+    view: &WorkloadStatus,
+    capacity: &Capacity,
+    engine: Option<EngineKind>,
+) -> Vec<String> {
+    let Some((id, pid)) = view.container.as_ref().zip(Some(view.pid).filter(|pid| *pid != 0))
+    else {
+        return Vec::new();
+    };
+    let Some(actual) = read_limits(Path::new("/proc"), id.as_str(), pid) else { return Vec::new() };
+    let mut expected = view.limits.clone();
+    // Without an explicit swap limit, a container may swap as much as its memory limit, except on
+    // containerd, where it may not swap.
+    let factor = if engine == Some(EngineKind::Containerd) { 1 } else { 2 };
+    let default_swap = expected.memory_bytes.map(|bytes| bytes.saturating_mul(factor));
+    expected.memory_swap_bytes = expected.memory_swap_bytes.or(default_swap);
+    compare_limits(&expected, &actual, &capacity.cpus)
+}
+
+fn compare_limits(expected: &Resources, actual: &CgroupLimits, all_cpus: &[u32]) -> Vec<String> {
+    let mut found = Vec::new();
+    let mut report =
+        |resource: &str, display: fn(u64) -> String, expected: Option<u64>, actual: Option<u64>| {
+            let [expected, actual] =
+                [expected, actual].map(|limit| limit.map_or("none".to_owned(), display));
+            found.push(format!("{resource} limit is {actual}, expected {expected}"));
+        };
+    let pages = |bytes: Option<u64>| bytes.map(|bytes| bytes / MAX_PAGE_BYTES);
+    if pages(expected.memory_bytes) != pages(actual.memory_bytes) {
+        report("memory", format_size, expected.memory_bytes, actual.memory_bytes);
+    }
+    let memory_and_swap = expected.memory_swap_bytes;
+    // cgroup v2 rounds the memory and swap limits separately, so allow two pages of difference.
+    let differs = |actual: &Option<u64>| match memory_and_swap.zip(*actual) {
+        Some((memory_and_swap, actual)) => memory_and_swap.abs_diff(actual) >= 2 * MAX_PAGE_BYTES,
+        None => memory_and_swap != *actual,
+    };
+    if let Some(actual) = actual.memory_swap_bytes.filter(differs) {
+        report("memory and swap", format_size, memory_and_swap, actual);
+    }
+    let cpus = expected.cpus_milli.map(u64::from);
+    if cpus != actual.cpus_milli {
+        report("CPU", |milli| (milli as f64 / 1_000.0).to_string(), cpus, actual.cpus_milli);
+    }
+    // Compare the PID limit only if the spec sets one; otherwise the engine or systemd applies its
+    // own default.
+    if let Some(pids) = expected.pids.map(u64::from).filter(|pids| Some(*pids) != actual.pids) {
+        report("PID", |count| count.to_string(), Some(pids), actual.pids);
+    }
+    if let Some(set) = &actual.cpuset {
+        let expected = expected.cpuset.as_deref().map_or_else(|| all_cpus.to_vec(), cpuset::parse);
+        if cpuset::parse(set) != expected {
+            found
+                .push(format!("runs on CPUs {set}, expected {}", cpuset::format_cpuset(&expected)));
+        }
+    }
+    found
+}
+
+/// Formats a byte count as in a manifest, without rounding.
+fn format_size(bytes: u64) -> String {
+    if bytes.is_multiple_of(1 << 20) { format!("{}Mi", bytes >> 20) } else { bytes.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_each_limit_difference_but_ignores_rounding() {
+        let expected = Resources {
+            memory_bytes: Some(1_000_001),
+            memory_swap_bytes: Some(2_000_002),
+            cpus_milli: Some(250),
+            pids: Some(9),
+            ..Resources::default()
+        };
+        let actual = CgroupLimits {
+            memory_bytes: Some(999_424),
+            memory_swap_bytes: Some(Some(1_998_848)),
+            cpus_milli: Some(250),
+            cpuset: Some("0-1".into()),
+            pids: Some(9),
+        };
+        assert_eq!(compare_limits(&expected, &actual, &[0, 1]), [""; 0]);
+        let uncounted = CgroupLimits { memory_swap_bytes: None, ..actual.clone() };
+        assert_eq!(compare_limits(&expected, &uncounted, &[0, 1]), [""; 0]);
+        let other = CgroupLimits {
+            memory_bytes: Some(1 << 20),
+            memory_swap_bytes: Some(None),
+            cpus_milli: Some(1_500),
+            cpuset: Some("0".into()),
+            pids: None,
+        };
+        assert_eq!(
+            compare_limits(&expected, &other, &[0, 1]),
+            [
+                "memory limit is 1Mi, expected 1000001",
+                "memory and swap limit is none, expected 2000002",
+                "CPU limit is 1.5, expected 0.25",
+                "PID limit is none, expected 9",
+                "runs on CPUs 0, expected 0-1"
+            ]
+        );
+    }
+}

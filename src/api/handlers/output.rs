@@ -1,0 +1,170 @@
+//! Streams a workload's output until it exits, followed by its exit code. Used by `bargee run`.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use crate::api::backend::Backend;
+use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, RequestContext, StreamAborted};
+use crate::api::http::response::ApiError;
+use crate::api::select::select;
+use crate::api::wire::OutputEvent;
+use crate::domain::ids::{ContainerId, Uid};
+use crate::domain::status::state::State;
+use crate::domain::status::workload::WorkloadStatus;
+use crate::limits;
+use crate::os::http::stdcopy::{self, Frames};
+
+/// One run of a container, identified by the container ID and its start time.
+type Run = (ContainerId, u64);
+
+/// Streams the output of the workload `name` across restarts until it finishes. With
+/// `one_off_only`, the stream also ends if a deploy turns the one-off run into a regular workload.
+/// Fails if the workload does not exist.
+pub(crate) fn send(
+    context: &RequestContext,
+    name: &str,
+    one_off_only: bool,
+) -> Result<(), ApiError> {
+    let uid = select(&context.backend().workloads(), name)?.uid.clone();
+    context.stream_response(FRAMES_CONTENT_TYPE, |body| follow(context, body, &uid, one_off_only));
+    Ok(())
+}
+
+fn follow(
+    context: &RequestContext,
+    body: &BodyWriter,
+    uid: &Uid,
+    one_off_only: bool,
+) -> Result<(), StreamAborted> {
+    let backend = context.backend();
+    // The container run whose output appears to have been sent completely.
+    let mut sent = None;
+    let (mut since, mut open_failures, mut quiet_ticks) = (0, 0, 0);
+    loop {
+        context.check_not_canceled()?;
+        let view = backend.workload(uid);
+        let Some(view) = view else {
+            return body.write_message(&OutputEvent {
+                error: "the workload was removed".to_owned(),
+                ..empty_event()
+            });
+        };
+        if one_off_only && !view.is_one_off {
+            let error =
+                "a deploy turned it into a regular workload, which is not removed".to_owned();
+            return body.write_message(&OutputEvent { error, ..empty_event() });
+        }
+        let (run, end) = (current_run(&view), exit_event(&view));
+        if let Some((container, _)) = run.as_ref().filter(|_| run != sent) {
+            // Follow the log unless the workload is known to have finished. Just after the agent
+            // starts, it may not know yet whether the container is running.
+            if send_log(context, body, container, end.is_none(), &mut open_failures)? {
+                (sent, quiet_ticks) = (run, 0);
+                continue;
+            }
+        } else if let Some(end) = end {
+            return body.write_message(&end);
+        }
+        body.write_message(&OutputEvent {
+            state_info: waiting_reason(&view, backend),
+            ..empty_event()
+        })?;
+        let transitions =
+            backend.transitions(since, Duration::from_millis(limits::EXEC_POLL_INTERVAL_MS));
+        match transitions.last() {
+            Some((last, _)) => since = *last,
+            // The container is still running although its log stream ended, so read the log again.
+            None if view.pid != 0 && quiet_ticks >= limits::MAX_POLLS_AFTER_LOG_END => sent = None,
+            None => quiet_ticks += 1,
+        }
+    }
+}
+
+/// Sends everything that a container has written and, with `follow`, everything it writes later.
+/// Returns false if the log was interrupted and should be read again. `open_failures` counts the
+/// engine's consecutive failures to open the log.
+fn send_log(
+    context: &RequestContext,
+    body: &BodyWriter,
+    container: &ContainerId,
+    follow: bool,
+    open_failures: &mut u32,
+) -> Result<bool, StreamAborted> {
+    let mut log = match context.backend().output(container, follow, &context.connection.cancel) {
+        Ok(log) => Frames::new(log),
+        Err(engine_error) if engine_error.kind.is_result_unknown() => return Ok(false),
+        Err(_) if *open_failures + 1 < limits::MAX_LOG_READ_ATTEMPTS => {
+            *open_failures += 1;
+            return Ok(false);
+        }
+        // Give up and report the error: the log will not become readable, for example with a log
+        // driver that stores nothing.
+        Err(engine_error) => {
+            let message = format!("{engine_error}\n");
+            return body.write_frame(stdcopy::ERR, message.as_bytes()).map(|()| true);
+        }
+    };
+    *open_failures = 0;
+    body.write_message(&OutputEvent { container_id: container.to_string(), ..empty_event() })?;
+    let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
+    loop {
+        match log.next(&mut buffer) {
+            Ok(None) => return Ok(true),
+            Ok(Some((stdcopy::SERVER, _))) if follow => return Ok(false),
+            // The engine reported an error partway through the log, and a retry would hit it again.
+            Ok(Some((stdcopy::SERVER, length))) => {
+                let message = log.read_text(&buffer[..length], limits::LOG_CHUNK_BYTES);
+                let message = format!("{}\n", message.unwrap_or_default().trim_end());
+                body.write_frame(stdcopy::ERR, message.as_bytes())?;
+                return Ok(true);
+            }
+            Ok(Some((stdcopy::GAP, _))) => {
+                body.write_message(&OutputEvent { gap: true, ..empty_event() })?
+            }
+            Ok(Some((stream, length))) => {
+                body.write_frame(stream, &buffer[..length])?;
+            }
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(_) => return Ok(false),
+        }
+    }
+}
+
+fn empty_event() -> OutputEvent {
+    OutputEvent::default()
+}
+
+fn current_run(view: &WorkloadStatus) -> Option<Run> {
+    let container = view.container.clone().filter(|_| view.started_at_ms != 0)?;
+    Some((container, view.started_at_ms))
+}
+
+/// Returns the final event of an output stream, with the exit code or error, or `None` if the
+/// workload has not finished.
+fn exit_event(view: &WorkloadStatus) -> Option<OutputEvent> {
+    let (exit_code, mut error) = (view.exit_code, view.exit_error.clone());
+    if exit_code.is_none() && error.is_empty() {
+        error = "its container was removed or never started".to_owned();
+    }
+    has_ended(view).then(|| OutputEvent { exit_code, error, ..empty_event() })
+}
+
+/// Returns true if a one-off run has finished: it succeeded, failed or was stopped.
+pub(crate) fn has_ended(view: &WorkloadStatus) -> bool {
+    matches!(
+        view.state,
+        State::SucceededOk | State::StoppedOk | State::FailedExecFailed | State::FailedLost
+    )
+}
+
+fn waiting_reason(view: &WorkloadStatus, backend: &dyn Backend) -> String {
+    let status = backend.status();
+    match status.engine_up {
+        false => format!("container engine is unreachable: {}", status.engine_error),
+        true if view.awaits_resume => {
+            "reconciliation is paused; run `bargee resume` to continue".to_owned()
+        }
+        true if view.pid == 0 => view.message.clone(),
+        true => String::new(),
+    }
+}

@@ -1,0 +1,165 @@
+//! Reads size-limited request bodies and parses them into manifest files or an exec command.
+
+use std::io::{self, ErrorKind, Read};
+
+use tiny_http::Request;
+
+use super::response::{ApiError, Code};
+use crate::api::backend::ManifestFile;
+use crate::api::wire;
+use crate::domain::spec::workload::ValidationError;
+use crate::limits::{BODY_BYTES, MAX_EXEC_ARGS};
+
+/// The file name shown in errors when the request body itself is the manifest.
+const RAW_BODY_FILE_NAME: &str = "request body";
+
+/// Returns the error for a request body that exceeds the size limit.
+pub fn too_large() -> ApiError {
+    ApiError::new(Code::TooLarge, format!("request body is larger than {BODY_BYTES} bytes"))
+}
+
+/// Reads an entire request body. Fails if the body is too large, too slow, malformed or truncated.
+pub fn read(reader: &mut dyn Read) -> Result<Vec<u8>, ApiError> {
+    let mut body = Vec::new();
+    let to_api_error = |error: io::Error| match error.kind() {
+        ErrorKind::TimedOut => {
+            ApiError::new(Code::RequestTimeout, "timed out reading the request body")
+        }
+        ErrorKind::InvalidData => ApiError::invalid(format!("malformed request body: {error}")),
+        _ => ApiError::invalid("request body is incomplete"),
+    };
+    reader.take(BODY_BYTES as u64 + 1).read_to_end(&mut body).map_err(to_api_error)?;
+    if body.len() > BODY_BYTES { Err(too_large()) } else { Ok(body) }
+}
+
+/// Reads the entire body of a request that was proxied to tiny_http. Fails if the body is too large
+/// or truncated.
+pub fn read_proxied(request: &mut Request) -> Result<Vec<u8>, ApiError> {
+    let body = read(request.as_reader())?;
+    // tiny_http treats a broken connection as the end of the body, so check the length.
+    let is_complete = request.body_length().is_none_or(|length| length == body.len());
+    if is_complete { Ok(body) } else { Err(ApiError::invalid("request body is incomplete")) }
+}
+
+/// Extracts the manifest files from a request body. A JSON object with a `files` key lists several
+/// files; any other body is a single manifest.
+///
+/// # Errors
+/// Fails if the `files` list is malformed or empty, or if a single manifest is not UTF-8.
+pub fn parse_manifest_files(
+    body: Vec<u8>,
+    content_type: &str,
+) -> Result<Vec<ManifestFile>, ApiError> {
+    if is_json(content_type)
+        && let Ok(serde_json::Value::Object(object)) = serde_json::from_slice(&body)
+        && object.contains_key("files")
+    {
+        return parse_file_list(&body);
+    }
+    let text = String::from_utf8(body).map_err(|error| invalid_utf8_error(&error))?;
+    Ok(vec![ManifestFile { name: RAW_BODY_FILE_NAME.to_owned(), text }])
+}
+
+/// Parses the body of an exec request. Fails if the JSON is malformed or the command is empty or
+/// invalid.
+pub fn parse_exec_command(body: &[u8]) -> Result<wire::ExecBody, ApiError> {
+    let invalid = |reason: &str| {
+        ApiError::invalid(format!(r#"the body must be {{"command": ["PROGRAM", ...]}}: {reason}"#))
+    };
+    let body: wire::ExecBody =
+        serde_json::from_slice(body).map_err(|error| invalid(&error.to_string()))?;
+    match body.command.first().map(String::as_str) {
+        None | Some("") => Err(invalid("no program specified")),
+        _ if body.command.len() > MAX_EXEC_ARGS => {
+            Err(invalid(&format!("at most {MAX_EXEC_ARGS} arguments are allowed")))
+        }
+        _ if body.command.iter().any(|argument| argument.contains('\0')) => {
+            Err(invalid("an argument contains a NUL byte"))
+        }
+        Some(_) => Ok(body),
+    }
+}
+
+fn is_json(content_type: &str) -> bool {
+    let media_type = content_type.split(';').next().unwrap_or_default();
+    media_type.trim().eq_ignore_ascii_case("application/json")
+}
+
+fn parse_file_list(body: &[u8]) -> Result<Vec<ManifestFile>, ApiError> {
+    let body: wire::ApplyBody = serde_json::from_slice(body).map_err(|error| {
+        let shape = r#"{"files": [{"name": "...", "text": "..."}]}"#;
+        ApiError::invalid(format!("the body must be {shape}: {error}"))
+    })?;
+    if body.files.is_empty() {
+        return Err(ApiError::invalid("request body contains no files"));
+    }
+    let file = |file: wire::ApplyFile| ManifestFile { name: file.name, text: file.text };
+    Ok(body.files.into_iter().map(file).collect())
+}
+
+fn invalid_utf8_error(error: &std::string::FromUtf8Error) -> ApiError {
+    let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+    let line_number = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
+    ApiError::invalid_manifests(&[ValidationError {
+        file: RAW_BODY_FILE_NAME.to_owned(),
+        line: line_number,
+        field: String::new(),
+        message: "is not UTF-8 text".to_owned(),
+    }])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_body_above_size_limit() {
+        let status = |length| {
+            let read = read(&mut io::repeat(b'x').take(length));
+            read.map(|body| body.len()).map_err(|error| error.code.status())
+        };
+        assert_eq!(status(BODY_BYTES as u64), Ok(BODY_BYTES));
+        assert_eq!(status(u64::MAX), Err(413));
+    }
+
+    #[test]
+    fn parses_body_as_file_list_or_single_manifest() {
+        let names = |body: &str, kind: &str| {
+            parse_manifest_files(body.as_bytes().to_vec(), kind)
+                .map(|files| files.into_iter().map(|f| (f.name, f.text)).collect::<Vec<_>>())
+                .map_err(|error| error.code.status())
+        };
+        let pair = |name: &str, text: &str| (name.to_owned(), text.to_owned());
+        let two = r#"{"files":[{"name":"a","text":"1"},{"name":"b","text":"2"}]}"#;
+        let json = "application/json; charset=utf-8";
+        assert_eq!(names(two, json), Ok(vec![pair("a", "1"), pair("b", "2")]));
+        assert_eq!(names(two, "application/yaml"), Ok(vec![pair(RAW_BODY_FILE_NAME, two)]));
+        let manifest = r#"{"kind":"Workload"}"#;
+        assert_eq!(names(manifest, json), Ok(vec![pair(RAW_BODY_FILE_NAME, manifest)]));
+        assert_eq!(
+            names("kind: Workload", json),
+            Ok(vec![pair(RAW_BODY_FILE_NAME, "kind: Workload")])
+        );
+        assert_eq!(names(r#"{"files":[]}"#, json), Err(400));
+        assert_eq!(names(r#"{"files":[{"name":"a"}]}"#, json), Err(400));
+        assert_eq!(names(r#"{"files":[],"prune":true}"#, json), Err(400));
+    }
+
+    #[test]
+    fn invalid_utf8_is_reported_with_line_number() {
+        let error = parse_manifest_files(b"a: 1\nb: \xff\n".to_vec(), "").unwrap_err();
+        assert_eq!(error.code.status(), 422);
+        assert_eq!(error.message, "request body:2: is not UTF-8 text");
+    }
+
+    #[test]
+    fn deeply_nested_json_does_not_overflow_the_stack() {
+        for depth in [126, 1_000, BODY_BYTES / 2] {
+            let body = format!("{{\"files\":{}{}}}", "[".repeat(depth), "]".repeat(depth));
+            let parse_body =
+                move || parse_manifest_files(body.into_bytes(), "application/json").map(drop);
+            let thread = crate::os::thread::spawn("deep", parse_body).unwrap();
+            let _ = thread.join().expect("no overflow");
+        }
+    }
+}

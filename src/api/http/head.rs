@@ -1,0 +1,146 @@
+//! Parses HTTP request heads (request line and headers) without doing I/O. Rejects anything that
+//! two parsers could interpret differently, to prevent request smuggling (RFC 9112, sections 6 and
+//! 11).
+
+use httparse::{EMPTY_HEADER, Header, Status};
+
+use crate::api::http::response::{ApiError, Code};
+use crate::limits::{HEAD_BYTES, MAX_HEADERS};
+
+/// The parts of an HTTP request line and headers that the API uses.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RequestHead {
+    /// The HTTP method, exactly as the client sent it.
+    pub method: String,
+    /// The request's path and query string, in printable ASCII.
+    pub target: String,
+    /// Whether the request uses HTTP/1.0, which does not support chunked encoding.
+    pub is_http_1_0: bool,
+    /// Whether the connection closes after this request.
+    pub closes_connection: bool,
+    pub length: BodyLength,
+    /// Whether the `Content-Type` header is `application/json`.
+    pub is_json: bool,
+    /// Whether the client waits for `100 Continue` before it sends the body.
+    pub expects_continue: bool,
+    /// Whether the client asked to upgrade the connection to a raw TCP stream.
+    pub wants_upgrade: bool,
+    /// Whether the `Origin` or `Sec-Pull-Site` header shows that a web page made the request.
+    pub is_from_web_page: bool,
+    pub host: Option<String>,
+    pub authorization: Option<String>,
+}
+
+/// How the length of a request body is determined.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BodyLength {
+    /// The body has exactly this many bytes.
+    Fixed(u64),
+    /// The body uses chunked transfer encoding.
+    Chunked,
+}
+
+/// Parses the request head at the start of `bytes` and returns it with its length in bytes, or
+/// `None` if it is still incomplete. Fails if the head is too large, malformed or ambiguous.
+pub fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, ApiError> {
+    let too_large = || {
+        let text = format!(
+            "request head exceeds the limit of {MAX_HEADERS} headers or {HEAD_BYTES} bytes"
+        );
+        ApiError::new(Code::HeadTooLarge, text)
+    };
+    let mut headers = [EMPTY_HEADER; MAX_HEADERS];
+    let mut request = httparse::Request::new(&mut headers);
+    let end = match request.parse(&bytes[..bytes.len().min(HEAD_BYTES)]) {
+        Ok(Status::Complete(end)) => end,
+        Ok(Status::Partial) if bytes.len() < HEAD_BYTES => return Ok(None),
+        Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => return Err(too_large()),
+        Err(error) => return Err(ApiError::invalid(format!("invalid HTTP/1.1 request: {error}"))),
+    };
+    let mut lines = bytes[..end].split_inclusive(|byte| *byte == b'\n');
+    if !lines.all(|header_line| header_line.ends_with(b"\r\n")) {
+        return Err(ApiError::invalid("each line of the request head must end in CRLF"));
+    }
+    let target = request.path.unwrap_or_default();
+    if !target.starts_with('/') || !target.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(ApiError::invalid("request target must be a percent-encoded path"));
+    }
+    let method = request.method.unwrap_or_default();
+    build_head(method, target, request.version == Some(0), request.headers)
+        .map(|head| Some((head, end)))
+}
+
+fn build_head(
+    method: &str,
+    target: &str,
+    is_http_1_0: bool,
+    headers: &[Header],
+) -> Result<RequestHead, ApiError> {
+    let header = |name| unique_header(headers, name);
+    let host = header("Host")?;
+    if host.is_none() && !is_http_1_0 {
+        return Err(ApiError::invalid("missing Host header"));
+    }
+    let length = length(header("Content-Length")?, header("Transfer-Encoding")?, is_http_1_0)?;
+    if length != BodyLength::Fixed(0) && matches!(method, "GET" | "HEAD" | "DELETE") {
+        return Err(ApiError::invalid(format!("a {method} request must not have a body")));
+    }
+    let has_token = |list: Option<&str>, token: &str| {
+        list.is_some_and(|list| {
+            list.split([',', ';']).any(|w| w.trim().eq_ignore_ascii_case(token))
+        })
+    };
+    let (connection, site) = (header("Connection")?, header("Sec-Fetch-Site")?);
+    Ok(RequestHead {
+        method: method.to_owned(),
+        target: target.to_owned(),
+        is_http_1_0,
+        closes_connection: is_http_1_0 || has_token(connection, "close"),
+        length,
+        is_json: has_token(header("Content-Type")?, "application/json"),
+        expects_continue: !is_http_1_0 && has_token(header("Expect")?, "100-continue"),
+        wants_upgrade: !is_http_1_0
+            && has_token(connection, "upgrade")
+            && has_token(header("Upgrade")?, "tcp"),
+        // `Sec-Pull-Site: none` means that the user typed the URL into the browser.
+        is_from_web_page: header("Origin")?.is_some() || site.is_some_and(|site| site != "none"),
+        host: host.map(str::to_owned),
+        authorization: header("Authorization")?.map(str::to_owned),
+    })
+}
+
+/// Returns the value of the header `name`, if present. Fails if the header is repeated or not
+/// ASCII.
+fn unique_header<'a>(headers: &[Header<'a>], name: &str) -> Result<Option<&'a str>, ApiError> {
+    let mut found = headers.iter().filter(|header| header.name.eq_ignore_ascii_case(name));
+    let Some(first) = found.next() else { return Ok(None) };
+    if found.next().is_some() {
+        return Err(ApiError::invalid(format!("duplicate {name} header")));
+    }
+    match std::str::from_utf8(first.value) {
+        Ok(value) if value.is_ascii() => Ok(Some(value)),
+        _ => Err(ApiError::invalid(format!("{name} header must be ASCII"))),
+    }
+}
+
+fn length(
+    length: Option<&str>,
+    coding: Option<&str>,
+    is_http_1_0: bool,
+) -> Result<BodyLength, ApiError> {
+    let message = match (length, coding) {
+        (None, None) => return Ok(BodyLength::Fixed(0)),
+        (None, Some(coding)) if coding.eq_ignore_ascii_case("chunked") && !is_http_1_0 => {
+            return Ok(BodyLength::Chunked);
+        }
+        (Some(digits), None)
+            if !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()) =>
+        {
+            return Ok(BodyLength::Fixed(digits.parse().unwrap_or(u64::MAX)));
+        }
+        (Some(_), None) => "Content-Length must contain only digits",
+        (None, Some(_)) => "Transfer-Encoding must be chunked and requires HTTP/1.1",
+        (Some(_), Some(_)) => "Content-Length and Transfer-Encoding are mutually exclusive",
+    };
+    Err(ApiError::invalid(message))
+}

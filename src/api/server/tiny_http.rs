@@ -1,0 +1,151 @@
+//! Runs tiny_http on a private Unix socket, along with the worker threads that handle its requests.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
+use tiny_http::{Header, Request, Response, Server};
+
+use crate::api::ThreadGuard;
+use crate::api::dispatch::handle;
+use crate::api::http::response::{ApiError, Reply};
+use crate::limits;
+use crate::os::{clock, unix_socket};
+
+const SOCKET: &str = "http.sock";
+
+/// The internal tiny_http server. Its accept loop exits permanently when the process runs out of
+/// file descriptors, so the server is recreated whenever it is found dead.
+pub(crate) struct TinyHttpServer {
+    socket: PathBuf,
+    /// The socket's directory, kept open and addressed through `/proc/self/fd` when its real path
+    /// is too long for a Unix socket address.
+    _directory: Option<File>,
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+struct State {
+    http: Option<Arc<Server>>,
+    is_stopped: bool,
+}
+
+impl TinyHttpServer {
+    /// Starts tiny_http on a socket in `directory`.
+    pub fn new(directory: &Path) -> io::Result<Self> {
+        let (mut socket, mut open) = (directory.join(SOCKET), None);
+        if !unix_socket::path_fits(&socket) {
+            let descriptor = open.insert(File::open(directory)?).as_raw_fd();
+            socket = format!("/proc/self/fd/{descriptor}/{SOCKET}").into();
+        }
+        let http = listen(&socket).map_err(|error| {
+            let path = directory.join(SOCKET);
+            io::Error::new(error.kind(), format!("failed to listen on {}: {error}", path.display()))
+        })?;
+        let state = Mutex::new(State { http: Some(http), is_stopped: false });
+        Ok(Self { socket, _directory: open, state, changed: Condvar::new() })
+    }
+
+    /// Opens a connection to tiny_http for one request, restarting the server if it has died.
+    pub fn connect(&self) -> io::Result<UnixStream> {
+        let connect = || {
+            unix_socket::connect(
+                &self.socket,
+                Some(Duration::from_millis(limits::PROXY_TIMEOUT_MS)),
+            )
+        };
+        let is_dead = |result: &io::Result<UnixStream>| {
+            let kind = result.as_ref().err().map(io::Error::kind);
+            matches!(kind, Some(io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound))
+        };
+        let result = connect();
+        if !is_dead(&result) {
+            return result;
+        }
+        let mut state = self.state.lock();
+        // Another thread may have restarted the server while this one waited for the lock.
+        let result = connect();
+        if state.is_stopped || !is_dead(&result) {
+            return result;
+        }
+        // Drop the old server first: dropping it unlinks the socket path, which would remove the
+        // new server's socket.
+        shut_down(state.http.take());
+        state.http = Some(listen(&self.socket)?);
+        self.changed.notify_all();
+        connect()
+    }
+
+    /// Makes each worker thread exit after it finishes its current request.
+    pub fn stop(&self) {
+        let mut state = self.state.lock();
+        state.is_stopped = true;
+        shut_down(state.http.take());
+        self.changed.notify_all();
+    }
+
+    /// Waits for the next request. Returns `None` once the server has stopped.
+    fn next_request(&self) -> Option<Request> {
+        loop {
+            let mut state = self.state.lock();
+            self.changed.wait_while(&mut state, |state| state.http.is_none() && !state.is_stopped);
+            let http = state.http.clone()?;
+            drop(state);
+            if let Ok(request) = http.recv() {
+                return Some(request);
+            }
+        }
+    }
+}
+
+fn listen(socket: &Path) -> io::Result<Arc<Server>> {
+    // Remove a stale socket left behind by an agent that was killed.
+    let _ = fs::remove_file(socket);
+    let listener = UnixListener::bind(socket)?;
+    Server::from_listener(listener, None).map(Arc::new).map_err(io::Error::other)
+}
+
+/// Unblocks the worker threads, waits briefly for them to release the tiny_http server, and drops
+/// it.
+fn shut_down(http: Option<Arc<Server>>) {
+    let Some(http) = http else { return };
+    (0..limits::API_THREADS).for_each(|_| http.unblock());
+    let deadline_ms = clock::boot_ms() + limits::CLIENT_POLL_INTERVAL_MS;
+    while Arc::strong_count(&http) > 1 && clock::boot_ms() < deadline_ms {
+        std::thread::park_timeout(Duration::from_millis(1));
+    }
+}
+
+/// Runs a worker thread: handles requests from tiny_http until the server stops.
+pub(crate) fn run_worker(guard: &ThreadGuard) {
+    while let Some(mut request) = guard.shared.http_server.next_request() {
+        let handled = catch_unwind(AssertUnwindSafe(|| handle(&mut request, &guard.shared)));
+        let reply = handled.unwrap_or_else(|_| {
+            Reply::from(&ApiError::bug(request.method().as_str(), request.url()))
+        });
+        if let Err(error) = respond(request, reply) {
+            log::debug!("API: failed to send response: {error}");
+        }
+    }
+}
+
+fn respond(request: Request, reply: Reply) -> io::Result<()> {
+    let mut response = Response::from_data(reply.body)
+        .with_status_code(reply.status)
+        .with_header(header("Content-Type", reply.content_type))
+        .with_chunked_threshold(usize::MAX);
+    for (name, value) in &reply.headers {
+        response.add_header(header(name, value));
+    }
+    request.respond(response)
+}
+
+fn header(name: &str, value: &str) -> Header {
+    Header::from_bytes(name, value).expect("API response headers should be ASCII")
+}

@@ -1,0 +1,279 @@
+//! Migration to another container engine, used when the config names a different engine than the
+//! one that has the containers.
+//!
+//! Workloads keep running on the old engine until the new one has all their images. Then all
+//! workloads are stopped, as in a drain, the store forgets their containers, the old containers are
+//! removed, and everything starts on the new engine.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::domain::gather::Gather;
+use crate::domain::ids::EngineKind;
+use crate::domain::protocol::commit::Write;
+use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::sources::directory::diff::format_names;
+use crate::domain::spec::engine_support;
+use crate::domain::spec::workload::{Image, MountSource, PullPolicy, RestartSpec};
+use crate::domain::status::node::NodeStatus;
+use crate::domain::status::state::State;
+use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::workload::restart::backoff;
+
+/// The persisted state of a migration from one container engine to another.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct EngineMigration {
+    /// Engines that are no longer used, each with the names of containers that may still need to be
+    /// removed from it.
+    pub old_engines: BTreeMap<EngineKind, Vec<String>>,
+    /// Images that the agent has pulled on the engine it is migrating to.
+    pub pulled_images: ManagedImages,
+}
+
+impl EngineMigration {
+    /// Encodes the migration state for the store: one line per old engine, and one line for the
+    /// pulled images.
+    pub fn to_text(&self) -> String {
+        let line = |(from, names): (&EngineKind, &Vec<String>)| {
+            format!("left {} {}\n", from.as_str(), names.join(" "))
+        };
+        let mut text: String = self.old_engines.iter().map(line).collect();
+        if self.pulled_images != ManagedImages::default() {
+            text.push_str(&format!("brought {}\n", self.pulled_images.to_text()));
+        }
+        text
+    }
+
+    /// Parses the output of [`EngineMigration::to_text`], skipping malformed lines.
+    pub fn parse(text: &str) -> Self {
+        let mut migration = Self::default();
+        for line in text.lines() {
+            if let Some(images) = line.strip_prefix("brought ") {
+                migration.pulled_images = ManagedImages::parse(images);
+            }
+            let mut words = line.split_whitespace();
+            let (keyword, engine) = (words.next(), words.next().and_then(EngineKind::parse));
+            if let (Some("left"), Some(from)) = (keyword, engine) {
+                migration.old_engines.insert(from, words.map(str::to_owned).collect());
+            }
+        }
+        migration
+    }
+
+    /// Returns the engine to use now and the engine to migrate to, if any. `configured` is the
+    /// engine named in the config, and `known` is the engine that has the containers.
+    pub fn select_engines(
+        &mut self,
+        configured: Option<EngineKind>,
+        known: Option<EngineKind>,
+        has_workloads: bool,
+    ) -> (Option<EngineKind>, Option<EngineKind>) {
+        let is_migration =
+            has_workloads && known.is_some() && configured.is_some() && configured != known;
+        let (active, to) =
+            if is_migration { (known, configured) } else { (configured.or(known), None) };
+        // Drop the cleanup list of the active engine, so that containers created there from now on
+        // are not mistaken for leftovers.
+        self.old_engines.retain(|left, _| Some(*left) != active);
+        (active, to)
+    }
+}
+
+/// An image that the migration's target engine does not have yet.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MissingImage {
+    /// Why the image is not available.
+    pub reason: String,
+    /// Number of failed attempts to get the image.
+    attempts: u32,
+    /// Earliest time of the next attempt to get the image.
+    retry_at: BootInstant,
+}
+
+impl MissingImage {
+    /// Records another failed attempt to get an image, adding to the attempts in `before`. A pull
+    /// uses the network and backs off exponentially; a check for a local image is repeated after
+    /// `retry`.
+    pub fn after_failure(
+        before: Option<&Self>,
+        reason: String,
+        is_pull: bool,
+        now: BootInstant,
+        retry: Millis,
+    ) -> Self {
+        let attempts = before.map_or(0, |before| before.attempts);
+        let pause = backoff::restart_delay(RestartSpec::default(), attempts);
+        let pause = if is_pull { pause } else { retry };
+        Self { reason, attempts: attempts + 1, retry_at: now + pause }
+    }
+}
+
+/// The inputs for deciding the next step of an engine migration, while the containers are still on
+/// the old engine.
+#[derive(Debug)]
+pub struct MigrationInputs<'a> {
+    /// The old engine, which has the containers now.
+    pub from: EngineKind,
+    /// The engine to migrate to.
+    pub to: EngineKind,
+    /// Status of the agent, which is still connected to the old engine.
+    pub status: &'a NodeStatus,
+    /// Status of every workload.
+    pub workloads: &'a [Arc<WorkloadStatus>],
+    /// For each image checked so far, whether the new engine has it, or why it does not.
+    pub images: &'a BTreeMap<Image, Result<(), MissingImage>>,
+    /// True if any container process is still alive, whether or not the old engine responds.
+    pub has_live_processes: bool,
+    /// When to try again, if the last migration attempt failed to stop all running containers.
+    pub retry_at: Option<BootInstant>,
+    /// The current time on the boot clock.
+    pub now: BootInstant,
+    /// How long to wait for the old engine when it is unreachable.
+    pub old_engine_wait: Millis,
+}
+
+/// The next step of an engine migration.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum MigrationDecision {
+    /// The migration cannot proceed yet, for the given reason.
+    Wait(String),
+    /// Wait, with the given message, until the user confirms that these named volumes stay on the
+    /// old engine.
+    AwaitConfirmation(String, BTreeSet<String>),
+    /// Make sure that the new engine has this image. The flag says whether the image may be pulled.
+    EnsureImage(Image, bool),
+    /// Stop all running containers, then switch to the new engine.
+    DrainAndSwitch,
+    /// Switch to the new engine without a drain, because the old engine is unreachable and none of
+    /// its containers run.
+    SwitchWithoutDrain,
+}
+
+/// Decides the next step of an engine migration. Call this only once the new engine responds.
+pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
+    let (from, to) = (inputs.from.as_str(), inputs.to.as_str());
+    let status = inputs.status;
+    if status.quiesced.is_some() {
+        return MigrationDecision::Wait(
+            "reconciliation is paused; run `bargee resume` to continue".to_owned(),
+        );
+    }
+    // Workloads that never ran on the old engine do not block the migration. The check uses the
+    // observed generation because some engines keep no container between two runs.
+    let must_migrate = |view: &&Arc<WorkloadStatus>| {
+        let should_run = view.desired == Desired::Running && view.state != State::SucceededOk;
+        should_run && view.observed_generation != 0
+    };
+    for view in inputs.workloads.iter().filter(must_migrate) {
+        let (key, spec) = (&view.manifest.key, &view.manifest.spec);
+        if let Some(row) = engine_support::unsupported(spec, inputs.to).next() {
+            return MigrationDecision::Wait(format!(
+                "{key}: {} {}",
+                row.field,
+                row.unsupported_message(inputs.to)
+            ));
+        }
+        if view.is_verifying_rollout || view.failed_update.is_some() {
+            return MigrationDecision::Wait(format!(
+                "{key}: its update is not stable yet, and the previous revision exists only on \
+                 {from}"
+            ));
+        }
+        match inputs.images.get(&spec.image_ref()) {
+            Some(Ok(())) => {}
+            Some(Err(missing)) if missing.retry_at > inputs.now => {
+                return MigrationDecision::Wait(format!("{key}: {}", missing.reason));
+            }
+            _ => {
+                return MigrationDecision::EnsureImage(
+                    spec.image_ref(),
+                    spec.pull != PullPolicy::Never,
+                );
+            }
+        }
+    }
+    let volumes: BTreeSet<String> =
+        inputs.workloads.iter().filter_map(|view| describe_volumes(view)).gather();
+    if !volumes.is_subset(&status.abandoned_volumes) {
+        let volume_names: Vec<String> = volumes.iter().cloned().collect();
+        let text = format!(
+            "named volumes and their data will stay on {from}: {}; copy any data you need, then \
+             run `bargee confirm engineChange` to migrate with empty volumes on {to}",
+            format_names(&volume_names)
+        );
+        return MigrationDecision::AwaitConfirmation(text, volumes);
+    }
+    if status.recovering.is_some() || status.conditions.contains_key("storeFailing") {
+        return MigrationDecision::Wait("the store is recovering or cannot be written".to_owned());
+    }
+    match status.unreachable_since {
+        None if inputs.retry_at.is_some_and(|at| at > inputs.now) => {
+            MigrationDecision::Wait(format!(
+                "failed to stop all containers on {from} (see the log); retrying within an hour, \
+                 or when the agent restarts"
+            ))
+        }
+        None if status.engine_up && status.listed => MigrationDecision::DrainAndSwitch,
+        Some(_) if inputs.has_live_processes => MigrationDecision::Wait(format!(
+            "{from} is unreachable but its containers are still running; start it so that they \
+             can be stopped"
+        )),
+        Some(since) if inputs.now.since(since) >= inputs.old_engine_wait => {
+            MigrationDecision::SwitchWithoutDrain
+        }
+        _ => MigrationDecision::Wait(format!(
+            "{from} is unreachable; waiting up to a minute for it to come back"
+        )),
+    }
+}
+
+/// Describes a workload's named volumes as `application/name (volume, ...)`. The volumes are listed
+/// even if the workload has no container, because they outlive both containers and workloads.
+fn describe_volumes(status: &WorkloadStatus) -> Option<String> {
+    let names = status.manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
+        MountSource::Volume(name) => Some(name.as_str()),
+        MountSource::Host { .. } => None,
+    });
+    let names: Vec<&str> = names.collect();
+    let is_left_behind = status.desired != Desired::Deleted && !names.is_empty();
+    is_left_behind.then(|| format!("{} ({})", status.manifest.key, names.join(", ")))
+}
+
+/// Returns the store writes that switch from engine `from` to engine `to`, after all containers on
+/// `from` have stopped. The writes detach each workload from its containers and list those
+/// containers for removal.
+pub fn switch_engine_writes(
+    records: Vec<WorkloadRecord>,
+    before: &EngineMigration,
+    from: EngineKind,
+    to: EngineKind,
+) -> Vec<Write> {
+    let containers = records.iter().flat_map(WorkloadRecord::containers);
+    let names = containers.map(|container| container.name.to_string()).collect();
+    let mut migration = before.clone();
+    migration.old_engines.insert(from, names);
+    migration.old_engines.remove(&to);
+    let rows = records.into_iter().map(|mut record| {
+        record.detach_containers();
+        Write::Update(Arc::new(record))
+    });
+    rows.chain([Write::SetEngineKind(to), Write::SetEngineMigration(migration)]).collect()
+}
+
+impl WorkloadRecord {
+    /// Forgets the record's containers. The current container's revision is kept to recreate it
+    /// from, so the migration does not count as a restart and finished jobs do not run again.
+    fn detach_containers(&mut self) {
+        if let Some(current) = &mut self.current {
+            current.id = None;
+            current.run = None;
+        }
+        self.next = None;
+        self.previous = None;
+        self.retired.clear();
+        self.stop_request = None;
+        self.engine_lost_since = None;
+    }
+}

@@ -1,0 +1,3 @@
+//! Decisions about the container engine as a whole.
+
+pub mod migration;

@@ -1,0 +1,268 @@
+//! Validated names and IDs of workloads, containers, stores and engines.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// A DNS label as in RFC 1123: 1 to 63 characters from `a-z`, `0-9` and `-`, not starting or ending
+/// with `-`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct DnsLabel(Arc<str>);
+
+impl DnsLabel {
+    /// Validates `text` as a DNS label. The error states the violated rule, phrased to follow a
+    /// field name.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        if text.is_empty() || text.len() > 63 {
+            return Err("must have 1 to 63 characters");
+        }
+        if !text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-') {
+            return Err("may only contain lowercase letters, digits and '-'");
+        }
+        if text.starts_with('-') || text.ends_with('-') {
+            return Err("must not start or end with '-'");
+        }
+        Ok(Self(text.into()))
+    }
+
+    /// Returns a placeholder that sorts before every valid label, for use as the start of a range.
+    pub fn lowest() -> Self {
+        Self("".into())
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for DnsLabel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// A workload's full name, `application/name`. Only one workload has a given key at a time.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct WorkloadKey {
+    /// The application: a group of workloads that share a network.
+    pub application: DnsLabel,
+    /// The workload's name within its application.
+    pub name: DnsLabel,
+}
+
+impl fmt::Display for WorkloadKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.application, self.name)
+    }
+}
+
+macro_rules! string_id {
+    ($(#[$doc:meta])* $name:ident) => {
+        $(#[$doc])*
+        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+        pub struct $name(Arc<str>);
+
+        impl $name {
+            /// Wraps `text` without validating it.
+            pub fn new(text: impl Into<Arc<str>>) -> Self {
+                Self(text.into())
+            }
+
+            pub fn as_str(&self) -> &str {
+                &self.0
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(&self.0)
+            }
+        }
+    };
+}
+
+string_id! {
+    /// A workload's unique ID, a lowercase UUID that does not change on updates.
+    Uid
+}
+string_id! {
+    /// The ID that the engine assigned to a container.
+    ContainerId
+}
+string_id! {
+    /// The name of a container created for a workload: `bargee-<name>-<8 hex digits>`.
+    ContainerName
+}
+string_id! {
+    /// The unique ID of a store. Every container created with that store carries it as a label.
+    StoreId
+}
+string_id! {
+    /// The kernel's ID of one boot of the device.
+    BootId
+}
+string_id! {
+    /// Identifies one engine installation by its self-reported ID and its data root. Containers and
+    /// volumes exist on only one installation.
+    EngineId
+}
+string_id! {
+    /// A hash of all settings that a container is created from, in the form `<version>-<hex>`.
+    SpecHash
+}
+
+impl Uid {
+    /// Builds a version 4 UUID from 16 random bytes.
+    pub fn from_random(mut bytes: [u8; 16]) -> Self {
+        bytes[6] = (bytes[6] & 0x0f) | 0x40;
+        bytes[8] = (bytes[8] & 0x3f) | 0x80;
+        let mut text = String::with_capacity(36);
+        for (i, byte) in bytes.iter().enumerate() {
+            if matches!(i, 4 | 6 | 8 | 10) {
+                text.push('-');
+            }
+            text.push_str(&format!("{byte:02x}"));
+        }
+        Self(text.into())
+    }
+}
+
+/// Generates container names with pseudo-random suffixes. The seed comes from outside, so that the
+/// domain code stays deterministic.
+#[derive(Debug)]
+pub struct NameGenerator(u64);
+
+impl NameGenerator {
+    /// Creates a generator. The same seed always gives the same sequence of names.
+    pub fn new(seed: u64) -> Self {
+        Self(seed)
+    }
+
+    /// Returns a new container name for the workload called `name`.
+    pub fn next_name(&mut self, name: &DnsLabel) -> ContainerName {
+        // SplitMix64 is good enough to make names distinct. The agent seeds it differently on each
+        // start, so names also differ across restarts.
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut z = self.0;
+        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        z ^= z >> 31;
+        let suffix = u32::try_from(z >> 32).unwrap_or(u32::MAX);
+        ContainerName::new(format!("bargee-{name}-{suffix:08x}"))
+    }
+}
+
+/// Where a workload's manifest came from.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Source {
+    /// The manifest was applied through the API, as with `bargee deploy`.
+    Local,
+    /// The manifest is a file in the manifests directory. Such workloads have the same reconcile
+    /// priority as local ones.
+    Directory,
+}
+
+impl Source {
+    /// Returns the name used in the API and in container labels.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::Directory => "directory",
+        }
+    }
+
+    /// Returns the source's order within a reconcile pass, lowest first. A remote controller would
+    /// come before the local sources.
+    pub fn reconcile_order(self) -> u8 {
+        match self {
+            Self::Local | Self::Directory => 0,
+        }
+    }
+
+    /// Parses a name produced by [`Source::as_str`].
+    pub fn parse(text: &str) -> Option<Self> {
+        [Self::Local, Self::Directory].into_iter().find(|source| source.as_str() == text)
+    }
+}
+
+/// The container engines that bargee supports.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum EngineKind {
+    Docker,
+    Podman,
+    /// containerd, accessed through its CRI API.
+    Containerd,
+}
+
+impl EngineKind {
+    /// All engines, in the order that the documentation uses.
+    pub const ALL: [Self; 3] = [Self::Docker, Self::Podman, Self::Containerd];
+
+    /// Returns the name used in the config and in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Docker => "docker",
+            Self::Podman => "podman",
+            Self::Containerd => "containerd",
+        }
+    }
+
+    /// Parses a name produced by [`EngineKind::as_str`].
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|engine| engine.as_str() == text)
+    }
+}
+
+/// Sequential ID of a store commit.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct CommitId(pub u64);
+
+/// Sequential ID of an engine operation.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct OperationId(pub u64);
+
+/// Sequential ID of an image pull.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct PullId(pub u64);
+
+/// Sequential ID of a container list request.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct ListId(pub u64);
+
+/// ID that routes the reconciler's response back to the client that sent the request.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct RequestId(pub u64);
+
+/// The ID of a task, unique within one agent process.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct TaskId(pub u64);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_follow_rfc_1123() {
+        for good in ["a", "web", "web-1", "0", &"a".repeat(63)] {
+            assert!(DnsLabel::parse(good).is_ok(), "{good}");
+        }
+        for bad in ["", "-a", "a-", "Web", "a.b", "a_b", "ä", &"a".repeat(64)] {
+            assert!(DnsLabel::parse(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn uids_are_version_4() {
+        let uid = Uid::from_random([0xff; 16]);
+        assert_eq!(uid.as_str(), "ffffffff-ffff-4fff-bfff-ffffffffffff");
+    }
+
+    #[test]
+    fn container_names_are_distinct_and_determined_by_seed() {
+        let name = DnsLabel::parse("web").unwrap();
+        let (mut a, mut b) = (NameGenerator::new(1), NameGenerator::new(1));
+        let first = a.next_name(&name);
+        assert_eq!(first, b.next_name(&name));
+        assert_ne!(first, a.next_name(&name));
+        assert_eq!(first.as_str().len(), "bargee-web-".len() + 8);
+    }
+}

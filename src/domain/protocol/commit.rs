@@ -1,0 +1,58 @@
+//! Transactions that the reconciler asks the store to commit.
+
+use std::sync::Arc;
+
+use crate::domain::engine::migration::EngineMigration;
+use crate::domain::ids::{CommitId, EngineId, EngineKind, Uid};
+use crate::domain::record::WorkloadRecord;
+use crate::domain::record::journal_entry::{Entry, Seq};
+use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::record::quiesce::Quiesce;
+use crate::domain::spec::registry::Registries;
+
+/// One store transaction.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Commit {
+    pub id: CommitId,
+    /// True if the commit changes desired state. The `workloads.json` snapshot is then rewritten
+    /// before the request is acknowledged.
+    pub changes_desired_state: bool,
+    pub writes: Vec<Write>,
+}
+
+/// One change to the store.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Write {
+    /// Insert the record of a new workload.
+    Insert(Arc<WorkloadRecord>),
+    /// Replace a workload's record. A deleted record is not inserted again, and an older generation
+    /// never overwrites a newer one.
+    Update(Arc<WorkloadRecord>),
+    /// Delete a workload's record.
+    Delete(Uid),
+    /// Append a journal entry, ahead of the engine operation that it describes.
+    JournalAppend(Entry),
+    /// Overwrite a journal entry, to take it over from an earlier agent process or to record
+    /// another replay attempt.
+    JournalClaim(Entry),
+    /// Delete a journal entry whose operation is resolved. The commit fails if the entry no longer
+    /// carries this process's token.
+    JournalResolve(Seq),
+    /// Delete a journal entry at the user's request, regardless of which process wrote it.
+    JournalDrop(Seq),
+    /// Mark the store as complete: all its containers were found, or the engine has no containers
+    /// from another store.
+    MarkComplete,
+    /// Record that reconciliation is paused, or with `None` that it has resumed.
+    Quiesce(Option<Quiesce>),
+    /// Record the ID of the engine that is believed to have all of this store's containers.
+    SetEngineId(EngineId),
+    /// Record the kind of engine that responded most recently.
+    SetEngineKind(EngineKind),
+    /// Replace the stored set of registries.
+    Registries(Arc<Registries>),
+    /// Replace the stored set of images that the agent pulled and has not removed.
+    PulledImages(Arc<ManagedImages>),
+    /// Store the state of a current or past engine migration.
+    SetEngineMigration(EngineMigration),
+}

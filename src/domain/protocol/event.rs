@@ -1,0 +1,119 @@
+//! The inputs of the reconciler: API requests, engine events, operation results and timers. A
+//! request carries an ID instead of a reply channel, which keeps the reconciler pure.
+
+use std::collections::BTreeSet;
+
+use crate::domain::ids::{
+    CommitId, ContainerId, EngineId, EngineKind, ListId, OperationId, PullId, RequestId, StoreId,
+    Uid,
+};
+use crate::domain::protocol::operation::OperationResult;
+use crate::domain::protocol::request::Request;
+use crate::domain::protocol::scan::{ManifestDirPath, Scan};
+use crate::domain::runtime::capabilities::EngineInfo;
+use crate::domain::runtime::container::ContainerSummary;
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::probe::ProbeResult;
+use crate::domain::status::workload::PullProgress;
+use crate::domain::time::Millis;
+
+/// An input to the reconciler.
+#[derive(Debug)]
+pub enum Event {
+    /// One of the reconciler's deadlines has passed.
+    Deadline,
+    /// The agent was told to shut down.
+    Stopping,
+    /// The agent must stop all workloads and then exit. The value is the grace period per
+    /// container; `None` uses each manifest's own.
+    Drain(Option<Millis>),
+    /// An API request arrived.
+    Request(RequestId, Request),
+    /// A store commit succeeded or failed.
+    Committed(CommitId, Result<(), String>),
+    /// The engine's event stream was opened. Carries the engine's description of itself.
+    StreamUp(EngineInfo),
+    /// The engine's event stream could not be opened, or has ended.
+    StreamDown(EngineError),
+    /// The engine's event stream ended, and the agent is checking the connection. Until that is
+    /// done, the engine may have been replaced by another one.
+    StreamLost,
+    /// The engine's ID, reported before the next container list. `None` if the engine does not
+    /// provide one.
+    Identity(Option<EngineId>),
+    /// A container event arrived on the engine's event stream.
+    Container(ContainerEvent),
+    /// Two consecutive checks did not find the process with this PID, which the engine reported for
+    /// this container.
+    ProcessGone(ContainerId, u32),
+    /// The health probes that the agent runs for this workload produced a different result than
+    /// before.
+    ProbeResult(Uid, ProbeResult),
+    /// The stores of other live agents on this device that own containers in the next container
+    /// list.
+    PeerAgents(BTreeSet<StoreId>),
+    /// A container list request completed.
+    ListDone(ListId, Result<Vec<ContainerSummary>, EngineError>),
+    /// An engine operation completed.
+    OperationDone(OperationId, Result<OperationResult, EngineError>),
+    /// An image pull made progress.
+    PullProgress(PullId, PullProgress),
+    /// A pull has downloaded the whole image, which is now being synced to disk.
+    PullSyncing(PullId),
+    /// A pull fetched an image that was not on the device under that name before. Carries the image
+    /// ID.
+    ImagePulled(PullId, String),
+    /// The image with this ID was removed at a user's request.
+    ImageRemoved(String),
+    /// An image pull succeeded or failed.
+    PullDone(PullId, Result<(), EngineError>),
+    /// A migration to another container engine reported progress.
+    Migration(MigrationProgress),
+    /// A scan of the manifests directory found changes.
+    Directory(Box<Scan>),
+    /// The config now names a different manifests directory. It is treated like a directory found
+    /// at agent startup.
+    DirectoryMoved(ManifestDirPath),
+}
+
+/// A progress report from a migration to another container engine.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum MigrationProgress {
+    /// The migration is waiting, for the given reason.
+    Waiting(String),
+    /// The migration is waiting for the user to confirm the switch to this engine without these
+    /// named volumes. The string is the message to show.
+    AwaitingConfirmation(String, EngineKind, BTreeSet<String>),
+    /// The new engine pulled an image that it did not have. Carries the image's ID on that engine.
+    ImagePulled(String),
+    /// All leftover containers were removed from this old engine.
+    CleanupDone(EngineKind),
+    /// Leftover containers could not be removed from an old engine yet, for the given reason.
+    CleanupFailed(String),
+}
+
+/// A container event from the engine's event stream. Events are only hints; decisions are based on
+/// an inspect or a container list.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ContainerEvent {
+    pub id: ContainerId,
+    /// The workload named in the container's labels.
+    pub uid: Uid,
+    pub action: ContainerAction,
+}
+
+/// The kinds of container events that the agent reacts to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ContainerAction {
+    /// The container's process started.
+    Started,
+    /// The container's process exited.
+    Died,
+    /// The kernel's OOM killer killed a process in the container.
+    OutOfMemory,
+    /// The container was removed.
+    Removed,
+    /// The container was paused, unpaused, renamed or updated, or its health changed, so it should
+    /// be inspected.
+    Changed,
+}

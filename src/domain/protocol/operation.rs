@@ -1,0 +1,127 @@
+//! Operations that the reconciler asks a worker to run on the container engine, and their results.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::domain::ids::{CommitId, ContainerId, ContainerName, OperationId};
+use crate::domain::record::resources::ResourceUpdate;
+use crate::domain::runtime::container::ContainerDetails;
+use crate::domain::spec::workload::{Port, WorkloadManifest};
+
+/// One engine operation for one workload.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Operation {
+    /// ID that matches the operation's result to the operation.
+    pub id: OperationId,
+    /// The store commit that must be durable before the operation runs, if any.
+    pub after: Option<CommitId>,
+    pub kind: OperationKind,
+}
+
+/// The operations that the reconciler can request from the container engine.
+#[derive(Clone, PartialEq, Debug)]
+pub enum OperationKind {
+    /// Inspect one container, by ID or by name.
+    Inspect(String),
+    /// Only check that the host paths in this manifest exist.
+    CheckPaths(Arc<WorkloadManifest>),
+    /// Check the preconditions of an update while the old container is still running: the host
+    /// paths exist, these ports are free, and the image is on the device.
+    Preflight(Arc<WorkloadManifest>, Vec<Port>),
+    /// Check the host paths and ports, create the network if it is missing, then create the
+    /// container.
+    Create(Box<NewContainer>),
+    /// Start a container and then inspect it. Beforehand, check the host paths in its manifest, if
+    /// that is known, and apply the resource update, if there is one.
+    Start(ContainerId, Option<Arc<WorkloadManifest>>, Option<Box<ResourceUpdate>>),
+    /// Change the resource limits of a running container.
+    Resize(ContainerId, Box<ResourceUpdate>),
+    /// Send the named signal to a container.
+    Signal(ContainerId, String),
+    /// Read the last lines of a container's output, redacting the secret values that its manifest
+    /// reads from files.
+    ReadOutput(ContainerId, Arc<WorkloadManifest>),
+    /// Force-remove a container and its anonymous volumes. Succeeds if the container does not
+    /// exist.
+    Remove(String),
+    /// Remove a network that the agent created. Succeeds if the network does not exist, and leaves
+    /// it alone if it is in use.
+    RemoveNetwork(String),
+}
+
+impl OperationKind {
+    /// Returns the resource limits that this operation applies to a container, if any.
+    pub fn resource_update(&self) -> Option<&ResourceUpdate> {
+        match self {
+            Self::Start(_, _, limits) => limits.as_deref(),
+            Self::Resize(_, limits) => Some(limits),
+            _ => None,
+        }
+    }
+}
+
+/// Everything that the engine needs to create a container.
+#[derive(Clone, PartialEq, Debug)]
+pub struct NewContainer {
+    /// The container name that was reserved for this create.
+    pub name: ContainerName,
+    pub manifest: Arc<WorkloadManifest>,
+    /// ID of the image that an earlier container of this revision used. It takes precedence while
+    /// the image exists. With `None`, the manifest's image reference is used.
+    pub image_id: Option<String>,
+    /// The container's labels, both the agent's and the user's.
+    pub labels: BTreeMap<String, String>,
+    /// The container's environment, including the variables that the agent injects.
+    pub env: BTreeMap<String, String>,
+    /// The network to join and the container's aliases on it. `None` for host networking or no
+    /// network.
+    pub network: Option<AppNetwork>,
+    /// Prefix that turns a volume's name in the manifest into its name on the engine.
+    pub volume_prefix: String,
+    /// Host ports that an update needs and the old container does not already use. They are checked
+    /// before the create, because engines only detect a conflict at start, when the old container
+    /// is already stopped.
+    pub ports_to_check: Vec<Port>,
+}
+
+/// The network that a container joins: its application's network or an external one.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AppNetwork {
+    /// The network's name on the engine.
+    pub name: String,
+    /// Labels to create the network with. `None` for an external network, which the agent never
+    /// creates.
+    pub labels: Option<BTreeMap<String, String>>,
+    /// The workload's DNS names on the network.
+    pub aliases: Vec<String>,
+}
+
+/// The result of a successful engine operation.
+#[derive(Clone, PartialEq, Debug)]
+pub enum OperationResult {
+    /// An inspect found the container.
+    Found(Box<ContainerDetails>),
+    /// An inspect found that the container does not exist.
+    NotFound,
+    /// All host paths that the container needs exist.
+    HostPathsOk,
+    /// All preconditions of the update are met.
+    PreflightOk,
+    /// The container was created with this ID.
+    Created(ContainerId),
+    /// The container was started. Carries the result of an inspect right after the start.
+    Started(Box<ContainerDetails>),
+    /// The container was started, but the engine rejected the new resource limits that were sent
+    /// with the start.
+    StartedWithOldResources(Box<ContainerDetails>),
+    /// The signal was sent to the container.
+    Signaled,
+    /// The container has its new resource limits.
+    Resized,
+    /// The last lines of the container's output.
+    Output(String),
+    /// The container no longer exists.
+    Removed,
+    /// The network no longer exists, or was left alone because it is still in use.
+    NetworkRemoved,
+}

@@ -1,0 +1,106 @@
+//! API requests that the reconciler handles.
+
+use std::sync::Arc;
+
+use crate::domain::ids::{DnsLabel, Source, Uid};
+use crate::domain::record::journal_entry::Seq;
+use crate::domain::record::one_off::OneOffRun;
+use crate::domain::spec::registry::Registry;
+use crate::domain::spec::workload::{Image, WorkloadManifest};
+use crate::domain::time::Millis;
+
+/// A request from the API to the reconciler.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Request {
+    /// Apply a set of manifests atomically.
+    Apply(Apply),
+    /// Replace the given generation of a workload with a manifest that differs only in its resource
+    /// limits. If the engine rejects the limits, the previous manifest is restored.
+    SetResources(Uid, u64, Arc<WorkloadManifest>),
+    /// Apply these workloads' resource limits to their containers again, because the limits were
+    /// changed outside the agent.
+    ReapplyResources(Vec<Uid>),
+    /// Create a one-off workload (`bargee run`) with the given UID.
+    Run(Arc<WorkloadManifest>, Uid, OneOffRun),
+    /// Perform an action, such as stop or restart, on one workload.
+    Action(WorkloadAction, Uid),
+    /// Perform an action on a workload and on all its dependents, which are stopped or removed
+    /// first.
+    Cascade(WorkloadAction, Uid),
+    /// Replay this journal entry now. `None` replays all failed entries.
+    Replay(Option<Seq>),
+    /// Delete this journal entry without replaying it.
+    DropEntry(Seq),
+    /// Let a new store adopt containers that were created with another store, even if their spec
+    /// differs. Applies to one workload, or with `None` to all that are blocked by such a
+    /// container.
+    Adopt(Option<Uid>),
+    /// Acknowledge the named condition that blocks reconciliation. `None` means the only condition
+    /// that is waiting for confirmation.
+    Confirm(Option<String>),
+    /// Remove a registry definition.
+    RemoveRegistry(DnsLabel),
+    /// Pull an image for the client, independently of any workload.
+    Pull(Image),
+    /// Cancel the pulls of this image that clients requested.
+    CancelPull(String),
+    /// Pause reconciliation for this long, starting now.
+    Quiesce(Millis),
+    /// Resume reconciliation.
+    Resume,
+}
+
+/// A request to apply a set of workload and registry manifests.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Apply {
+    /// Where the manifests come from.
+    pub source: Source,
+    /// The workload manifests. Their keys are unique.
+    pub manifests: Vec<Arc<WorkloadManifest>>,
+    /// The registries to apply along with the workloads. Their names are unique.
+    pub registries: Vec<Registry>,
+    /// Newly generated UIDs, one per manifest. A UID is only used if its workload is new.
+    pub uids: Vec<Uid>,
+    /// If true, report what would change without changing anything.
+    pub dry_run: bool,
+    /// If true, remove workloads of the same source and applications that are not in this apply.
+    pub prune: bool,
+    /// If true, start any of the applied workloads whose desired state is stopped.
+    pub start: bool,
+    /// If true, allow the workloads to reserve more memory in total than is available for
+    /// workloads.
+    pub overcommit: bool,
+}
+
+/// An action that a user can request for one workload.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum WorkloadAction {
+    /// Set the desired state to running.
+    Start,
+    /// Set the desired state to stopped.
+    Stop,
+    /// Stop the container and start it again.
+    Restart,
+    /// Pull the image again and recreate the container.
+    Rebuild,
+    /// Send the named signal to the container.
+    Kill(String),
+    /// Remove the workload and its containers.
+    Remove,
+    /// Remove the workload without waiting for its dependents.
+    RemoveNow,
+}
+
+impl WorkloadAction {
+    /// Returns the action's name as shown in tasks.
+    pub fn as_str(&self) -> &'static str {
+        match self {
+            Self::Start => "start",
+            Self::Stop => "stop",
+            Self::Restart => "restart",
+            Self::Rebuild => "rebuild",
+            Self::Kill(_) => "kill",
+            Self::Remove | Self::RemoveNow => "rm",
+        }
+    }
+}

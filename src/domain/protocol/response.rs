@@ -1,0 +1,82 @@
+//! Responses of the reconciler to API requests, and its reasons for rejecting one.
+
+use crate::domain::ids::{DnsLabel, TaskId, Uid, WorkloadKey};
+
+/// The reconciler's response to an API request.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Response {
+    /// The result of an apply, for each workload and each registry.
+    Applied(Vec<Applied>, Vec<AppliedRegistry>),
+    /// The result of a request that concerns the agent itself, as a one-sentence message.
+    Done(String),
+    /// A workload action was accepted, and this task will carry it out.
+    Accepted(TaskId),
+    /// The request was rejected.
+    Rejected(Rejection),
+}
+
+/// The effect of an apply, or of a dry run, on one workload.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Applied {
+    pub key: WorkloadKey,
+    pub uid: Uid,
+    /// The workload's generation after the apply.
+    pub generation: u64,
+    pub change: Change,
+}
+
+/// The effect of an apply, or of a dry run, on one registry.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AppliedRegistry {
+    pub name: DnsLabel,
+    pub change: Change,
+}
+
+/// The kind of change that an apply made, or that a dry run would make.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// The workload or registry is new.
+    Created,
+    /// The workload has a new generation that replaces its container.
+    Replaced,
+    /// The workload has a new generation that keeps its container.
+    UpdatedInPlace,
+    /// The manifest is identical to the stored one.
+    Unchanged,
+    /// The manifest is unchanged, but the workload's desired state was set back to running.
+    Started,
+    /// The workload is being removed.
+    Removed,
+}
+
+impl Change {
+    /// Returns the name used in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Created => "created",
+            Self::Replaced => "replaced",
+            Self::UpdatedInPlace => "updated",
+            Self::Unchanged => "unchanged",
+            Self::Started => "started",
+            Self::Removed => "removed",
+        }
+    }
+}
+
+/// Why the reconciler rejected an API request.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Rejection {
+    /// The workload does not exist, or no longer exists.
+    NotFound(String),
+    /// The manifest is invalid in combination with the other workloads.
+    Manifest(String),
+    /// The request conflicts with the workload's state, or with another source that owns the
+    /// workload.
+    Conflict(String),
+    /// Too many requests are already queued.
+    Busy(String),
+    /// The store failed to persist the request, so nothing changed.
+    Store(String),
+    /// The agent is shutting down.
+    ShuttingDown(String),
+}

@@ -1,0 +1,248 @@
+//! Checks that workloads fit the node's CPUs and memory, and assigns CPUs to workloads. Usage is
+//! never stored, because it follows from the specs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Reconciler;
+use super::requests::PendingChange;
+use crate::domain::ids::Uid;
+use crate::domain::protocol::request::WorkloadAction;
+use crate::domain::protocol::response::Rejection;
+use crate::domain::record::Desired;
+use crate::domain::resources::cpuset::{self, ExclusiveCpuRequest};
+use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::workload::Workload;
+
+/// The node condition that there are too few CPUs to give the workloads with `cpuBind` their
+/// exclusive CPUs.
+const INSUFFICIENT_CPU_CONDITION: &str = "processorsShort";
+
+/// The CPUs and memory that the node offers to workloads.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Capacity {
+    /// The IDs of the node's CPUs.
+    pub cpus: Vec<u32>,
+    /// The total memory in bytes that workloads may reserve.
+    pub memory_bytes: u64,
+}
+
+impl Reconciler {
+    /// Checks that the node has enough CPUs and memory for the desired state after `changes`. On a
+    /// node that is already overcommitted, changes that ask for nothing more are still accepted.
+    pub(super) fn check_capacity(
+        &self,
+        changes: &[PendingChange],
+        overcommit: bool,
+    ) -> Result<(), Rejection> {
+        let before = self.active_manifests();
+        let mut after = before.clone();
+        for change in changes {
+            match change {
+                PendingChange::Insert(record) => {
+                    after.insert(&record.uid, &record.manifest);
+                }
+                PendingChange::UpdateSpec(uid, manifest, _)
+                | PendingChange::SetResources(uid, manifest) => {
+                    after.insert(uid, manifest);
+                }
+                PendingChange::Action(uid, WorkloadAction::Remove | WorkloadAction::RemoveNow) => {
+                    after.remove(uid);
+                }
+                _ => {}
+            }
+        }
+        if after == before {
+            return Ok(());
+        }
+        let is_new = |(uid, manifest): &(&&Uid, &&Arc<WorkloadManifest>)| {
+            before.get(**uid) != Some(manifest)
+        };
+        after.iter().filter(is_new).try_for_each(|(_, manifest)| self.check_cpus(manifest))?;
+        if !overcommit {
+            self.check_memory(total_reserved_memory(&before), total_reserved_memory(&after))?;
+        }
+        self.check_exclusive_cpus(&before, &after)
+    }
+
+    fn check_cpus(&self, manifest: &WorkloadManifest) -> Result<(), Rejection> {
+        let resources = &manifest.spec.resources;
+        let requested = cpuset::parse(resources.cpuset.as_deref().unwrap_or_default());
+        if requested.iter().any(|cpu| !self.capacity.cpus.contains(cpu)) {
+            let (key, available) = (&manifest.key, cpuset::format_cpuset(&self.capacity.cpus));
+            let requested = cpuset::format_cpuset(&requested);
+            return Err(Rejection::Manifest(format!(
+                "{key}: spec.resources.cpuset is {requested}, but this node only has CPUs \
+                 {available}"
+            )));
+        }
+        let (available, requested) = (self.capacity.cpus.len(), resources.cpus_milli);
+        if requested.is_none_or(|milli| milli.div_ceil(1_000) as usize <= available) {
+            return Ok(());
+        }
+        let requested = f64::from(requested.unwrap_or_default()) / 1_000.0;
+        let key = &manifest.key;
+        Err(Rejection::Manifest(format!(
+            "{key}: spec.resources.cpus is {requested}, but this node only has {available} CPUs"
+        )))
+    }
+
+    fn check_memory(&self, before: u64, after: u64) -> Result<(), Rejection> {
+        let available = self.capacity.memory_bytes;
+        if after <= available || after <= before {
+            return Ok(());
+        }
+        let [after, before, available] =
+            [after, before, available].map(|bytes| bytes.div_ceil(1 << 20));
+        Err(Rejection::Conflict(format!(
+            "the total memoryReservation would be {after}Mi, but only {available}Mi is available \
+             to workloads ({before}Mi is reserved now); reserve less, or use `bargee deploy \
+             --overcommit`"
+        )))
+    }
+
+    fn check_exclusive_cpus(
+        &self,
+        before: &BTreeMap<&Uid, &Arc<WorkloadManifest>>,
+        after: &BTreeMap<&Uid, &Arc<WorkloadManifest>>,
+    ) -> Result<(), Rejection> {
+        let cpu_requests = |all: &BTreeMap<&Uid, &Arc<WorkloadManifest>>| {
+            let all = all
+                .iter()
+                .filter_map(|(uid, manifest)| exclusive_millicpus(manifest).zip(Some(*uid)));
+            all.map(|(milli, uid)| ExclusiveCpuRequest {
+                key: uid.clone(),
+                cpus_milli: milli,
+                current_cpuset: self.exclusive_cpuset(uid),
+            })
+            .collect::<Vec<_>>()
+        };
+        let requested = cpu_requests(after);
+        if requested.is_empty() || requested == cpu_requests(before) {
+            return Ok(());
+        }
+        if cpuset::assign(&self.capacity.cpus, &[], &requested).is_some() {
+            return Ok(());
+        }
+        let sum = |all: &[ExclusiveCpuRequest<'_, Uid>]| {
+            let milli: u64 = all.iter().map(|request| u64::from(request.cpus_milli)).sum();
+            milli as f64 / 1_000.0
+        };
+        let (requested, available) = (sum(&requested), self.capacity.cpus.len());
+        let names = after.values().filter(|manifest| exclusive_millicpus(manifest).is_some());
+        let names = names.map(|manifest| manifest.key.to_string()).collect::<Vec<_>>().join(", ");
+        Err(Rejection::Conflict(format!(
+            "workloads with cpuBind ({names}) would take {requested} of {available} CPUs \
+             exclusively; a partly bound CPU cannot be shared, and one CPU must remain for other \
+             workloads; lower their cpus, or use cpuBind on fewer workloads"
+        )))
+    }
+
+    /// Returns the manifests of all workloads that are not being removed.
+    fn active_manifests(&self) -> BTreeMap<&Uid, &Arc<WorkloadManifest>> {
+        let kept = self
+            .workloads
+            .iter()
+            .filter(|(_, workload)| workload.record.desired != Desired::Deleted);
+        kept.map(|(uid, workload)| (uid, &workload.record.manifest)).collect()
+    }
+
+    /// Returns the CPUs currently assigned to a workload with `cpuBind`.
+    fn exclusive_cpuset(&self, uid: &Uid) -> Option<&str> {
+        let workload =
+            self.workloads.get(uid).filter(|workload| workload.wants_exclusive_cpus())?;
+        let applied = workload
+            .record
+            .current
+            .as_ref()
+            .and_then(|current| current.resources.limits.cpuset.as_deref());
+        workload.dependencies.assigned_cpus.as_deref().or(applied)
+    }
+
+    /// Returns the CPUs that manifests list explicitly in `cpuset`.
+    fn explicit_cpus(&self) -> Vec<u32> {
+        let all = self.workloads.values().map(|workload| &workload.record.manifest.spec.resources);
+        all.filter_map(|resources| resources.cpuset.as_deref()).flat_map(cpuset::parse).collect()
+    }
+
+    /// Assigns CPUs to every workload, and marks as due those whose assignment changed.
+    pub(super) fn assign_cpus(&mut self) {
+        let all: Vec<_> =
+            self.workloads.iter().filter(|(_, workload)| workload.wants_exclusive_cpus()).collect();
+        if all.is_empty() && !self.has_exclusive_cpus {
+            self.conditions.remove(INSUFFICIENT_CPU_CONDITION);
+            return;
+        }
+        let cpu_requests = |include_deleted: bool| {
+            let all = all.iter().filter(|(_, workload)| {
+                include_deleted || workload.record.desired != Desired::Deleted
+            });
+            let all = all.filter_map(|(uid, workload)| {
+                exclusive_millicpus(&workload.record.manifest).zip(Some(*uid))
+            });
+            all.map(|(milli, uid)| ExclusiveCpuRequest {
+                key: uid.clone(),
+                cpus_milli: milli,
+                current_cpuset: self.exclusive_cpuset(uid),
+            })
+            .collect::<Vec<_>>()
+        };
+        // A workload that is being removed keeps its exclusive CPUs until it is gone, unless others
+        // need them. If there are still too few, for example because CPUs went offline, no workload
+        // gets exclusive CPUs.
+        let named = self.explicit_cpus();
+        let try_assign = |include_deleted| {
+            cpuset::assign(&self.capacity.cpus, &named, &cpu_requests(include_deleted))
+        };
+        let assignment = try_assign(true).or_else(|| try_assign(false));
+        let assignment = assignment.filter(|_| !all.is_empty());
+        self.has_exclusive_cpus = assignment.is_some();
+        if self.has_exclusive_cpus || all.is_empty() {
+            self.conditions.remove(INSUFFICIENT_CPU_CONDITION);
+        } else {
+            let text = "workloads with cpuBind request more exclusive CPUs than are available, so \
+                     none of them has exclusive CPUs; `bargee node resources` lists them";
+            self.conditions.insert(INSUFFICIENT_CPU_CONDITION, text.to_owned());
+        }
+        let pool: Option<Arc<str>> =
+            assignment.as_ref().map(|assignment| assignment.pool.as_str().into());
+        let exclusive = assignment.map(|assignment| assignment.exclusive).unwrap_or_default();
+        let mut changed = Vec::new();
+        let all_cpus: Arc<str> = cpuset::format_cpuset(&self.capacity.cpus).into();
+        for (uid, workload) in &mut self.workloads {
+            let cores = exclusive
+                .get(uid)
+                .map(|exclusive| exclusive.as_str().into())
+                .or_else(|| pool.clone());
+            // Without exclusive CPUs, the desired revision may run on any CPU again. A container of
+            // an older revision keeps its own recorded limits, including its CPU restriction, so it
+            // is given all CPUs explicitly.
+            let current = workload.record.current.as_ref();
+            let is_older =
+                current.is_some_and(|current| current.spec_hash != workload.desired_hash);
+            let cores = cores.or_else(|| is_older.then(|| all_cpus.clone()));
+            if workload.dependencies.assigned_cpus != cores {
+                workload.dependencies.assigned_cpus = cores;
+                changed.push(uid.clone());
+            }
+        }
+        changed.iter().for_each(|uid| self.mark(uid));
+    }
+}
+
+impl Workload {
+    /// Returns true if the workload requests exclusive CPUs with `cpuBind`.
+    pub fn wants_exclusive_cpus(&self) -> bool {
+        exclusive_millicpus(&self.record.manifest).is_some()
+    }
+}
+
+fn exclusive_millicpus(manifest: &WorkloadManifest) -> Option<u32> {
+    let resources = &manifest.spec.resources;
+    resources.cpus_milli.filter(|_| resources.cpu_bind)
+}
+
+fn total_reserved_memory(all: &BTreeMap<&Uid, &Arc<WorkloadManifest>>) -> u64 {
+    let each = all.values().filter_map(|manifest| manifest.spec.resources.memory_reservation_bytes);
+    each.fold(0, u64::saturating_add)
+}

@@ -1,0 +1,311 @@
+//! Enforces dependencies between workloads. Keeps an index from each workload to its dependents, so
+//! that a change costs only as much as the edges it touches. This module delays starts; its
+//! submodules order removals, updates and drains.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Reconciler;
+use super::start_limiter::QueueKey;
+use crate::domain::ids::{Uid, WorkloadKey};
+use crate::domain::reconcile::plan::{self, Decision, DependencyGate};
+use crate::domain::record::Desired;
+use crate::domain::spec::dependency::{Dependency, OnUpdate, UnmetDependency};
+use crate::domain::status::state::State;
+use crate::domain::workload::dependency_state::Readiness;
+use crate::domain::workload::{Slot, Workload};
+
+mod admission;
+mod removal;
+mod stop_order;
+mod update;
+
+/// An index from a workload key to the workloads that depend on it, whether or not a workload with
+/// that key exists. Only current manifests count, not those of older revisions.
+#[derive(Debug, Default)]
+pub(super) struct Dependents(BTreeMap<WorkloadKey, BTreeSet<Uid>>);
+
+impl Dependents {
+    fn of(&self, key: &WorkloadKey) -> impl Iterator<Item = &Uid> {
+        self.0.get(key).into_iter().flatten()
+    }
+
+    fn add(&mut self, workload: &Workload) {
+        for key in workload.record.manifest.spec.depends_on.keys() {
+            self.0.entry(key.clone()).or_default().insert(workload.record.uid.clone());
+        }
+    }
+
+    fn remove(&mut self, workload: &Workload) {
+        for key in workload.record.manifest.spec.depends_on.keys() {
+            if let Some(uids) = self.0.get_mut(key) {
+                uids.remove(&workload.record.uid);
+                if uids.is_empty() {
+                    self.0.remove(key);
+                }
+            }
+        }
+    }
+}
+
+impl Reconciler {
+    /// Adds a new or changed workload to the dependency index. Marks its dependencies as due,
+    /// because their readiness is only tracked while they have dependents.
+    pub(super) fn index_dependencies(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        self.dependents.add(workload);
+        let own_key = workload.record.manifest.key.clone();
+        let others = self.dependencies(workload);
+        others.iter().for_each(|other| self.mark(other));
+        // A blocked removal of an older workload with the same key must not keep the new one
+        // waiting, so plan it again.
+        let previous = self.removals.get(&own_key);
+        let previous: Vec<Uid> = previous.into_iter().flatten().cloned().collect();
+        previous.iter().for_each(|other| self.mark(other));
+    }
+
+    /// Returns the existing workloads that `workload` depends on, including those being removed.
+    fn dependencies(&self, workload: &Workload) -> Vec<Uid> {
+        let keys = workload.record.manifest.spec.depends_on.keys();
+        let removed = keys.clone().filter_map(|key| self.removals.get(key)).flatten();
+        removed.chain(keys.filter_map(|key| self.by_key.get(key))).cloned().collect()
+    }
+
+    /// Removes a workload from the dependency index before it is deleted or its spec changes. Marks
+    /// as due the workloads whose stop or removal it may have blocked.
+    pub(super) fn unindex_dependencies(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let blocked = self.blocked_dependencies(workload);
+        self.dependents.remove(workload);
+        blocked.iter().for_each(|other| self.mark(other));
+    }
+
+    /// Reconciles `uid` after any of its dependencies that are due, so that its start is decided on
+    /// their current state.
+    pub(super) fn reconcile_in_order(&mut self, uid: Uid) {
+        let mut path = vec![uid];
+        while let Some(last) = path.last() {
+            let first =
+                self.workloads.get(last).and_then(|workload| self.first_due_dependency(workload));
+            match first {
+                Some(queue_key) => {
+                    self.due.remove(&queue_key);
+                    path.push(queue_key.uid);
+                }
+                None => {
+                    if let Some(uid) = path.pop() {
+                        self.reconcile_workload(&uid);
+                    }
+                }
+            }
+        }
+    }
+
+    fn first_due_dependency(&self, workload: &Workload) -> Option<QueueKey> {
+        if workload.is_admitted() {
+            return None;
+        }
+        let keys = workload.record.manifest.spec.depends_on.keys();
+        let others = keys.filter_map(|key| self.workloads.get(self.by_key.get(key)?));
+        others.map(|other| QueueKey::of(other)).find(|queue_key| self.due.contains(queue_key))
+    }
+
+    /// Returns how the workload's dependencies and dependents currently restrict it.
+    pub(super) fn dependency_gate(&self, workload: &Workload) -> DependencyGate {
+        match workload.record.desired {
+            Desired::Running if !workload.dependencies.stopped_for.is_empty() => {
+                DependencyGate::StopForDependencyUpdate
+            }
+            Desired::Running if self.unmet_dependencies(workload).next().is_some() => {
+                DependencyGate::WaitingForDependency
+            }
+            Desired::Stopped | Desired::Deleted if self.is_blocked_by_dependents(workload) => {
+                DependencyGate::WaitingForDependents
+            }
+            _ => DependencyGate::Open,
+        }
+    }
+
+    /// Records whether the workload's old revision should keep being restarted while its new
+    /// revision waits for dependencies.
+    pub(super) fn update_old_revision_active(&mut self, uid: &Uid) {
+        let now = self.now.instant;
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        workload.dependencies.wait_expires_at =
+            workload.dependencies.wait_expires_at.filter(|at| *at > now);
+        if workload.in_flight.is_some() {
+            return;
+        }
+        workload.dependencies.old_revision_active = false;
+        let is_eligible = workload.is_on_old_revision()
+            && !workload.dependencies.waits_after_dependency_update()
+            && !workload.has_finished()
+            && !workload.is_alive()
+            && workload.needs_update()
+            && !workload.rebuild_pending();
+        if is_eligible && let Some(workload) = self.workloads.get(uid) {
+            let is_active = self.will_start(workload)
+                && self.dependency_gate(workload) == DependencyGate::WaitingForDependency;
+            self.with_workload(uid, |workload, _| {
+                workload.dependencies.old_revision_active = is_active
+            });
+        }
+    }
+
+    /// Returns the dependency conditions that currently keep the workload from starting.
+    fn unmet_dependencies<'a>(
+        &'a self,
+        workload: &'a Workload,
+    ) -> impl Iterator<Item = UnmetDependency> + 'a {
+        let is_waiting = workload.record.desired == Desired::Running && !workload.is_admitted();
+        let all = workload.record.manifest.spec.depends_on.iter().filter(move |_| is_waiting);
+        all.filter_map(|(key, dependency)| self.check_dependency(workload, key, *dependency))
+    }
+
+    fn check_dependency(
+        &self,
+        workload: &Workload,
+        key: &WorkloadKey,
+        dependency: Dependency,
+    ) -> Option<UnmetDependency> {
+        let Dependency { condition, on_update } = dependency;
+        let other = self.by_key.get(key).and_then(|uid| self.workloads.get(uid));
+        let readiness = other.map(|other| other.dependencies.readiness).unwrap_or_default();
+        // If a running workload and its dependency are both being updated, wait for the
+        // dependency's update, so that the workload is replaced only once.
+        let updates_together =
+            on_update != OnUpdate::Ignore && readiness.update_pending && workload.is_alive();
+        let is_replaced = updates_together && readiness.meets(condition);
+        let is_met = readiness.meets(condition) && !is_replaced;
+        (!is_met).then(|| UnmetDependency {
+            key: key.clone(),
+            condition,
+            is_being_replaced: is_replaced,
+        })
+    }
+
+    /// Returns true if the workload waits for a dependency that no pending update will satisfy, so
+    /// that the wait may never end.
+    fn may_wait_indefinitely(&self, workload: &Workload) -> bool {
+        workload.dependencies.unmet.iter().any(|unmet| {
+            let other = self.by_key.get(&unmet.key).and_then(|uid| self.workloads.get(uid));
+            !unmet.is_being_replaced
+                && !other.is_some_and(|other| other.dependencies.readiness.update_pending)
+        })
+    }
+
+    /// Returns true if the workload's dependents allow it to execute `decision` now. Also records
+    /// that the workload was admitted to start, so that its later restarts do not wait for
+    /// dependencies again.
+    pub(super) fn dependencies_allow(&mut self, uid: &Uid, decision: &Decision) -> bool {
+        if !self.stop_dependents_for_update(uid, decision) {
+            return false;
+        }
+        let Some(workload) = self.workloads.get_mut(uid) else { return false };
+        if plan::begins_new_run(workload, decision) {
+            workload.dependencies.unmet.clear();
+        }
+        if workload.record.desired != Desired::Running {
+            workload.dependencies.blocking_dependents.clear();
+        }
+        // A workload that was stopped for a dependency's update is not admitted yet. It must wait
+        // before it starts again.
+        if plan::leads_to_start(workload, decision) && workload.dependencies.stopped_for.is_empty()
+        {
+            let current = workload.record.current.as_ref();
+            let is_desired_revision = *decision != Decision::Start(Slot::Current)
+                || current.is_some_and(|current| current.spec_hash == workload.desired_hash);
+            if is_desired_revision {
+                workload.dependencies.admit(workload.record.generation);
+            }
+            workload.dependencies.wait_expires_at = None;
+        }
+        true
+    }
+
+    /// Records which workloads this workload is waiting for, for its status. `is_waiting` is true
+    /// if it has work to do but is blocked by dependencies or dependents.
+    pub(super) fn record_dependency_waits(&mut self, uid: &Uid, is_waiting: bool) {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let is_state_known = workload.in_flight.is_none() && self.engine_is_ready();
+        let is_stopped_for_update = !workload.dependencies.stopped_for.is_empty()
+            && !workload.is_alive()
+            && self.will_start(workload);
+        if !is_waiting && !workload.pulling && !is_state_known && !is_stopped_for_update {
+            // Keep the recorded waits until the in-flight operation has finished and the engine is
+            // ready.
+            return;
+        }
+        let wants_start = workload.record.desired == Desired::Running
+            && (is_waiting || workload.pulling || is_stopped_for_update);
+        let waits_for = match wants_start {
+            true if workload.dependencies.stopped_for.is_empty() => {
+                self.unmet_dependencies(workload).collect()
+            }
+            true => self.awaited_updates(workload),
+            false => Vec::new(),
+        };
+        let blockers =
+            if is_waiting { self.find_blocking_dependents(workload) } else { Vec::new() };
+        let should_run = workload.record.desired == Desired::Running;
+        // While the update itself waits for dependencies, its dependents are not kept stopped for
+        // it.
+        let is_updating = waits_for.is_empty()
+            && (is_waiting && should_run
+                || workload.dependencies.awaits_start_slot
+                || workload.is_being_replaced());
+        self.with_workload(uid, |workload, _| {
+            (workload.dependencies.unmet, workload.dependencies.blocking_dependents) =
+                (waits_for, blockers)
+        });
+        if is_state_known && !is_updating {
+            self.release_affected_dependents(uid);
+        }
+    }
+
+    /// Recomputes the workload's readiness as its dependents see it. If it changed, marks the
+    /// workloads that wait on it as due.
+    pub(super) fn notify_dependents(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let Some(status) = &workload.status else { return };
+        let is_running = status.state == State::RunningOk;
+        let is_desired_revision = workload.record.observed_generation == workload.record.generation;
+        let key = &workload.record.manifest.key;
+        let has_no_edges = workload.record.manifest.spec.depends_on.is_empty()
+            && self.dependents.of(key).next().is_none();
+        if has_no_edges {
+            return;
+        }
+        let readiness = Readiness::new(
+            workload,
+            status,
+            self.needs_dependencies(workload),
+            self.may_wait_indefinitely(workload),
+        );
+        let previous = workload.dependencies.readiness;
+        self.with_workload(uid, |workload, _| {
+            workload.dependencies.readiness = readiness;
+            if is_running {
+                let current = workload.record.current.as_ref();
+                workload.dependencies.last_running_revision =
+                    current.map(|current| current.spec_hash.clone());
+            }
+            if is_running && is_desired_revision {
+                workload.dependencies.admit(workload.record.generation);
+            }
+        });
+        let Some(workload) = self.workloads.get(uid).filter(|_| readiness != previous) else {
+            return;
+        };
+        let key = &workload.record.manifest.key;
+        let blocking_changed =
+            readiness.update_blocking_flags() != previous.update_blocking_flags();
+        let updating_dependencies =
+            workload.dependencies.affected_by.iter().filter(|_| blocking_changed);
+        let mut to_mark: Vec<Uid> = updating_dependencies.cloned().collect();
+        let dependents = self.dependents.of(key).filter_map(|uid| self.workloads.get(uid));
+        let waiting = dependents.filter(|workload| !workload.dependencies.unmet.is_empty());
+        to_mark.extend(waiting.map(|workload| workload.record.uid.clone()));
+        to_mark.extend(self.blocked_dependencies(workload));
+        to_mark.iter().for_each(|other| self.mark(other));
+    }
+}

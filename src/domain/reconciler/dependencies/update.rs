@@ -1,0 +1,208 @@
+//! Coordinates the update of a workload that others depend on. Dependents that request it are
+//! stopped before the update, outermost first, and are started again afterward.
+
+use std::collections::BTreeSet;
+
+use crate::domain::ids::Uid;
+use crate::domain::reconcile::plan::Decision;
+use crate::domain::reconciler::Reconciler;
+use crate::domain::record::Desired;
+use crate::domain::spec::dependency::{Condition, OnUpdate, UnmetDependency};
+use crate::domain::spec::workload::RestartPolicy;
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::workload::{Slot, Workload};
+use crate::limits;
+
+/// Returns true if `decision` takes down the workload's current revision for an update, so that
+/// dependents must be handled first according to their `onUpdate` setting.
+fn replaces_running_revision(workload: &Workload, decision: &Decision) -> bool {
+    let is_replacement = matches!(
+        decision,
+        Decision::Stop(Slot::Current) | Decision::Start(Slot::Next) | Decision::RetireForUpdate
+    );
+    // Do not wait for dependents in urgent cases. A container that has exited is of no use to them.
+    // A container that goes down regardless (restart, rebuild or failed health check) is back
+    // soonest without waiting. A rollback must not be delayed either.
+    let has_exited = !workload.may_be_running(Slot::Current);
+    let is_requested = workload.rebuild_pending()
+        || workload.record.restarts_requested != workload.record.restarts_completed;
+    let is_urgent = has_exited
+        || is_requested
+        || workload.must_stop_for_health()
+        || workload.previous_matches_desired();
+    let is_update = workload.needs_update() && workload.record.desired == Desired::Running;
+    is_replacement && is_update && !is_urgent
+}
+
+/// The dependents that must stop or finish before a workload can be updated.
+#[derive(Default)]
+struct AffectedDependents {
+    all: BTreeSet<Uid>,
+    /// True if the update must wait for a dependent that it may not stop, until that dependent
+    /// exits or the user stops it.
+    must_wait: bool,
+    /// The earliest time at which the update stops waiting for one of the dependents.
+    until: Option<BootInstant>,
+}
+
+impl Reconciler {
+    /// Returns true if no dependent blocks `decision`. Otherwise marks the blocking dependents that
+    /// may be stopped, so that they stop for the update.
+    pub(super) fn stop_dependents_for_update(&mut self, uid: &Uid, decision: &Decision) -> bool {
+        let Some(workload) = self.workloads.get(uid) else { return false };
+        if !replaces_running_revision(workload, decision) {
+            return true;
+        }
+        let previous = workload.dependencies.affected_dependents.clone();
+        let AffectedDependents { all, must_wait, until } = self.find_affected_dependents(uid);
+        let alive =
+            |uid: &&Uid| self.workloads.get(uid).is_some_and(|workload| workload.is_alive());
+        let running: BTreeSet<Uid> = all.iter().filter(alive).cloned().collect();
+        // Release the dependents that no longer depend on this workload. If the update must wait
+        // for some dependent, release all of them, so that they are not down during that wait.
+        previous
+            .iter()
+            .filter(|o| must_wait || !all.contains(o))
+            .for_each(|o| self.release_from_update(o, uid));
+        for other in previous.symmetric_difference(&all) {
+            self.with_workload(other, |workload, _| {
+                if !workload.dependencies.affected_by.remove(uid) {
+                    workload.dependencies.affected_by.insert(uid.clone());
+                }
+            });
+        }
+        let may_stop =
+            all.iter().filter(|other| !must_wait && !self.has_running_dependent(other, &running));
+        let to_stop: Vec<Uid> =
+            may_stop.filter(|other| !self.is_stopped_for_update_of(other, uid)).cloned().collect();
+        for other in &to_stop {
+            self.with_workload(other, |workload, _| {
+                workload.dependencies.stopped_for.insert(uid.clone());
+            });
+            self.mark(other);
+        }
+        self.with_workload(uid, |workload, _| {
+            (
+                workload.dependencies.affected_dependents,
+                workload.dependencies.dependents_wait_deadline,
+            ) = (all, until)
+        });
+        running.is_empty() && !must_wait
+    }
+
+    fn is_stopped_for_update_of(&self, uid: &Uid, other: &Uid) -> bool {
+        self.workloads
+            .get(uid)
+            .is_some_and(|workload| workload.dependencies.stopped_for.contains(other))
+    }
+
+    /// Returns true if one of the `running` workloads depends on `uid` and therefore has to be
+    /// stopped first.
+    fn has_running_dependent(&self, uid: &Uid, running: &BTreeSet<Uid>) -> bool {
+        let Some(workload) = self.workloads.get(uid) else { return false };
+        self.dependents.of(&workload.record.manifest.key).any(|other| running.contains(other))
+    }
+
+    /// Finds all direct and transitive dependents that must stop or finish before `uid` is updated.
+    fn find_affected_dependents(&self, uid: &Uid) -> AffectedDependents {
+        let mut found = AffectedDependents::default();
+        let mut stack = vec![uid.clone()];
+        while let Some(uid) = stack.pop() {
+            let Some(key) = self.workloads.get(&uid).map(|workload| &workload.record.manifest.key)
+            else {
+                continue;
+            };
+            for other in self.dependents.of(key) {
+                let Some(workload) = self.workloads.get(other) else { continue };
+                let Some(edge) = workload.record.manifest.spec.depends_on.get(key) else {
+                    continue;
+                };
+                let is_blocked = workload.record.desired != Desired::Running
+                    && !workload.dependencies.blocking_dependents.is_empty();
+                if is_blocked || !workload.is_alive() && !self.will_start(workload) {
+                    // Skip a dependent that is not running and will not start, since neither it nor
+                    // its own dependents use the workload. Also skip one whose own stop or removal
+                    // is blocked by its dependents; it is not stopped for any other reason.
+                    continue;
+                }
+                let restarts = match edge.on_update {
+                    OnUpdate::Ignore => continue,
+                    OnUpdate::Restart => true,
+                    // The dependent is about to be replaced anyway, so it can be stopped.
+                    OnUpdate::Wait => workload.dependencies.readiness.update_pending,
+                };
+                // A dependent with its own pending update is not stopped until that update is
+                // ready, so that it is stopped only once.
+                let (is_job, until) = self.is_running_job(workload);
+                found.until = found.until.into_iter().chain(until).min();
+                let should_run = workload.record.desired == Desired::Running;
+                found.must_wait |= match restarts && should_run {
+                    true => is_job || workload.dependencies.readiness.preparing_update,
+                    false => self.needs_dependencies(workload),
+                };
+                if found.all.insert(other.clone()) && restarts {
+                    stack.push(other.clone());
+                }
+            }
+        }
+        found
+    }
+
+    /// Returns whether the workload is a running job, which would have to start over if it were
+    /// stopped for an update, and until when. A workload that restarts only on failure may also be
+    /// a service, so it counts as a job only for its first 10 minutes.
+    fn is_running_job(&self, workload: &Workload) -> (bool, Option<BootInstant>) {
+        let policy = workload.record.manifest.spec.restart.policy;
+        if policy == RestartPolicy::Always
+            || workload.dependencies.readiness.update_pending
+            || !workload.is_alive()
+        {
+            return (false, None);
+        }
+        if policy == RestartPolicy::Never {
+            return (true, None);
+        }
+        let since = workload.running_since(self.context()).unwrap_or(self.now.instant);
+        let until = since + Millis(limits::JOB_MS);
+        if until > self.now.instant { (true, Some(until)) } else { (false, None) }
+    }
+
+    /// Releases the dependents that were stopped for this workload's update, because the update has
+    /// finished or is postponed. Each starts again when its dependencies are met, or after a
+    /// minute.
+    pub(in crate::domain::reconciler) fn release_affected_dependents(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let affected = std::mem::take(&mut workload.dependencies.affected_dependents);
+        for other in affected {
+            self.with_workload(&other, |workload, _| {
+                workload.dependencies.affected_by.remove(uid);
+            });
+            self.release_from_update(&other, uid);
+        }
+    }
+
+    /// Records that workload `uid` no longer has to stay stopped for the update of workload
+    /// `other`.
+    fn release_from_update(&mut self, uid: &Uid, other: &Uid) {
+        let wait_expires_at = self.deadline_in(limits::DEPENDENTS_WAIT_MS);
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        if workload.dependencies.stopped_for.remove(other)
+            && workload.dependencies.stopped_for.is_empty()
+        {
+            workload.dependencies.wait_expires_at = Some(wait_expires_at);
+            self.mark(uid);
+        }
+    }
+
+    /// Returns the updates for which `workload` is stopped, as unmet dependencies for its status.
+    pub(super) fn awaited_updates(&self, workload: &Workload) -> Vec<UnmetDependency> {
+        let updated =
+            workload.dependencies.stopped_for.iter().filter_map(|uid| self.workloads.get(uid));
+        let unmet = updated.map(|other| UnmetDependency {
+            key: other.record.manifest.key.clone(),
+            condition: Condition::Running,
+            is_being_replaced: true,
+        });
+        unmet.collect()
+    }
+}

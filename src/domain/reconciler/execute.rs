@@ -1,0 +1,524 @@
+//! Executes the planner's decision for a workload: updates its record and sends at most one engine
+//! operation.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Reconciler;
+use super::commits::CommitKind;
+use super::drain::Drain;
+use super::journal::{JournalDelta, WriteAhead};
+use crate::domain::gather::Gather;
+use crate::domain::ids::{ContainerName, EngineKind, Uid, WorkloadKey};
+use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::effect::Effect;
+use crate::domain::protocol::operation::{AppNetwork, NewContainer, Operation, OperationKind};
+use crate::domain::reconcile::plan::Decision;
+use crate::domain::record::container::{ContainerRecord, StopRequest};
+use crate::domain::record::journal_entry::Intent;
+use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::runtime::container::{Observation, app_network_name, label};
+use crate::domain::runtime::inventory::volume_prefix;
+use crate::domain::runtime::redact::secret_names;
+use crate::domain::spec::hash::{is_comparable, spec_hash};
+use crate::domain::spec::workload::{Network, WorkloadManifest};
+use crate::domain::status::task::TaskState;
+use crate::domain::workload::timeouts::LastTimeout;
+use crate::domain::workload::{
+    BlockedOn, Context, Dispatch, InFlight, InFlightKind, Slot, Workload,
+};
+use crate::limits;
+
+/// The stop signal used when neither the manifest nor the image specifies one. Matches the engines'
+/// default.
+pub(super) const DEFAULT_STOP_SIGNAL: &str = "SIGTERM";
+
+impl Reconciler {
+    pub(super) fn execute(&mut self, uid: &Uid, decision: Decision) {
+        match decision {
+            Decision::Nothing | Decision::Quiesced | Decision::WaitForDependencies => {}
+            Decision::Inspect(slot) => self.inspect(uid, slot),
+            Decision::Block(blocked_on) => self.block(uid, blocked_on),
+            Decision::Pull => self.begin_pull(uid),
+            Decision::Preflight => self.check_update(uid),
+            Decision::Create => self.create(uid),
+            Decision::Start(slot) => self.start(uid, slot),
+            Decision::Stop(slot @ (Slot::Retired | Slot::Previous)) => {
+                self.stop_extra_container(uid, slot)
+            }
+            Decision::Stop(slot) => self.stop(uid, slot),
+            Decision::Kill(slot) => self.kill(uid, slot),
+            Decision::Resize => self.resize(uid),
+            Decision::OperatorKill => self.send_user_signal(uid),
+            Decision::ReadOutput => self.read_output(uid),
+            Decision::Remove => self.remove_retired(uid),
+            Decision::Retire(slot) => self.modify_workload(uid, |workload| {
+                if slot == Slot::Current && workload.needs_update() {
+                    // The old revision's restart backoff does not apply to the new revision.
+                    workload.record.backoff_until = None;
+                }
+                workload.retire_slot(slot);
+                workload.promote_if_created();
+            }),
+            Decision::AdoptRollback => {
+                let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
+                if let Some(workload) = self.workloads.get_mut(uid) {
+                    workload.adopt_rollback(context);
+                }
+            }
+            Decision::RetireForRestart => self.modify_workload(uid, Workload::retire_for_restart),
+            Decision::RetireForUpdate => self.modify_workload(uid, Workload::retire_for_update),
+            Decision::RollBack => self.modify_workload(uid, Workload::roll_back),
+            Decision::Recreate => self.modify_workload(uid, |workload| {
+                workload.record.current = None;
+                workload.set_observation(Slot::Current, Observation::Unknown);
+                workload.dirty = true;
+            }),
+            Decision::RestartDone => self.modify_workload(uid, |workload| {
+                workload.record.restarts_completed = workload.record.restarts_requested;
+                workload.dirty = true;
+            }),
+            Decision::RemoveNetwork => self.remove_network(uid),
+            Decision::DeleteRecord => self.delete_record(uid),
+        }
+    }
+
+    fn modify_workload(&mut self, uid: &Uid, change: impl FnOnce(&mut Workload)) {
+        if let Some(workload) = self.workloads.get_mut(uid) {
+            change(workload);
+        }
+    }
+
+    fn block(&mut self, uid: &Uid, blocked_on: BlockedOn) {
+        self.modify_workload(uid, |workload| workload.blocked_on = Some(blocked_on));
+    }
+
+    /// Sends an engine operation for a workload. If `write_ahead` requires a commit, the operation
+    /// runs only after that commit is durable.
+    fn send_operation(
+        &mut self,
+        uid: &Uid,
+        kind: InFlightKind,
+        op: OperationKind,
+        write_ahead: WriteAhead,
+    ) {
+        let id = self.next_operation_id();
+        self.activity_seq += 1;
+        let activity_seq = self.activity_seq;
+        let dispatch = match (&write_ahead, kind) {
+            (WriteAhead::Nothing, _) => Dispatch::Sent,
+            (_, InFlightKind::Start(_)) => {
+                Dispatch::AfterCommitOr(self.deadline_in(limits::START_COMMIT_WAIT_MS))
+            }
+            _ => Dispatch::AfterCommit,
+        };
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let limits = op.resource_update().cloned();
+        workload.in_flight = Some(InFlight { id, kind, dispatch, resource_update: limits });
+        workload.last_activity_seq = activity_seq;
+        if !matches!(workload.blocked_on, Some(BlockedOn::HostPath(_))) {
+            workload.blocked_on = None;
+        }
+        if workload.last_timeout != LastTimeout::None {
+            self.slow_operation = Some(id);
+        }
+        self.start_limiter.begin(id, kind, workload);
+        let commit_kind = CommitKind::BeforeOperation(uid.clone(), id);
+        let after = match write_ahead {
+            WriteAhead::Nothing => None,
+            WriteAhead::Record => self.persist_record(uid, commit_kind, None),
+            WriteAhead::Intent(intent) => self.persist_record(uid, commit_kind, Some(intent)),
+        };
+        self.operations.insert(id, uid.clone());
+        self.start_tasks(uid);
+        self.effects.push(Effect::Run(Operation { id, after, kind: op }));
+    }
+
+    fn inspect(&mut self, uid: &Uid, slot: Slot) {
+        let Some(container_record) =
+            self.workloads.get(uid).and_then(|workload| workload.container(slot))
+        else {
+            return;
+        };
+        let op = OperationKind::Inspect(name_or_id(container_record));
+        let name = container_record.name.clone();
+        self.start_replay_timer(&name);
+        self.send_operation(uid, InFlightKind::Inspect(slot), op, WriteAhead::Nothing);
+    }
+
+    fn check_update(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let op =
+            OperationKind::Preflight(workload.record.manifest.clone(), workload.ports_to_check());
+        let kind = InFlightKind::Preflight(workload.record.generation);
+        self.send_operation(uid, kind, op, WriteAhead::Nothing);
+    }
+
+    fn create(&mut self, uid: &Uid) {
+        let boot = self.boot.clone();
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        if matches!(workload.blocked_on, Some(BlockedOn::HostPath(_))) {
+            // A missing host path is polled every few seconds, possibly for weeks, so use a check
+            // that writes nothing to the store.
+            let op = OperationKind::CheckPaths(workload.next_manifest().clone());
+            return self.send_operation(uid, InFlightKind::CheckPaths, op, WriteAhead::Nothing);
+        }
+        if workload.record.next.is_none() {
+            let name = self.name_generator.next_name(&workload.record.manifest.key.name);
+            workload.record.next = Some(workload.new_container_record(name));
+            // The name was just generated, so no container can have it yet.
+            workload.set_observation(Slot::Next, Observation::Absent);
+            workload.dirty = true;
+        }
+        let Some(name) = workload.record.next.as_ref().map(|next| next.name.clone()) else {
+            return;
+        };
+        let ContainerRecord { generation, image_id, resources, .. } =
+            workload.new_container_record(name.clone());
+        let Some(next) = &mut workload.record.next else { return };
+        workload.dirty |=
+            workload.record.boot.as_ref() != Some(&boot) || next.generation != generation;
+        workload.record.boot = Some(boot);
+        (next.generation, next.image_id, next.resources) =
+            (generation, image_id.clone(), resources);
+        // The container name is being used again, so its journal entry must not be resolved.
+        workload.resolved_names.retain(|resolved_name| *resolved_name != name);
+        let dirty = workload.dirty;
+        let ports_to_check = workload.ports_to_check();
+        let mut manifest = workload.next_manifest().clone();
+        if workload.dependencies.assigned_cpus.is_some() {
+            let limits = workload.with_assigned_cpus(&manifest.spec.resources);
+            Arc::make_mut(&mut manifest).spec.resources = limits;
+        }
+        let record = WorkloadRecord { manifest, generation, ..workload.record.clone() };
+        // If the store is failing, create the container without a journal entry. Its labels are
+        // enough to find it later.
+        let write_ahead = match (self.is_store_writable(), self.journal.has_entry_for(&name)) {
+            (false, _) => WriteAhead::Nothing,
+            (true, false) => WriteAhead::Intent(Intent::Create {
+                uid: uid.clone(),
+                container_name: name.clone(),
+            }),
+            (true, true) if dirty => WriteAhead::Record,
+            (true, true) => WriteAhead::Nothing,
+        };
+        let new = NewContainer { image_id, ports_to_check, ..self.new_container(&record, name) };
+        let op = OperationKind::Create(Box::new(new));
+        self.send_operation(uid, InFlightKind::Create, op, write_ahead);
+    }
+
+    /// Returns true unless the last commit to the store failed. A full disk must not keep a
+    /// workload from running, so operations that cannot be recorded still proceed, unless they stop
+    /// or remove something.
+    pub(super) fn is_store_writable(&self) -> bool {
+        !self.conditions.contains_key("storeFailing")
+    }
+
+    fn start(&mut self, uid: &Uid, slot: Slot) {
+        let boot = self.boot.clone();
+        // If the store is stalled, only the first start waits for its commit. Later starts add
+        // nothing to the store's queue.
+        let can_write = self.is_store_writable() && !self.has_write_ahead_in_flight(uid);
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(container_record) = workload.container(slot) else { return };
+        let (Some(id), has_run) = (container_record.id.clone(), container_record.run.is_some())
+        else {
+            return;
+        };
+        // A container that a failed update did not replace was created from an older manifest.
+        let hash = &container_record.spec_hash;
+        let is_old_revision = is_comparable(hash) && *hash != workload.desired_hash;
+        let manifest = if is_old_revision {
+            container_record.manifest.clone()
+        } else {
+            Some(workload.record.manifest.clone())
+        };
+        if workload.record.boot.as_ref() != Some(&boot) {
+            workload.record.boot = Some(boot);
+            workload.dirty = true;
+        }
+        workload.start_event_received = false;
+        workload.last_seen_running = Some(id.clone());
+        // Persist the exit of the container's previous run first, so that a restarted agent does
+        // not mistake the new run for the old one.
+        let limits = workload.limits_for_start(slot);
+        if let Some(limits) = &limits {
+            workload.mark_limits_unconfirmed(slot, limits.to.clone());
+        }
+        let write_ahead = if workload.dirty && has_run && can_write {
+            WriteAhead::Record
+        } else {
+            WriteAhead::Nothing
+        };
+        let op = OperationKind::Start(id, manifest, limits.map(Box::new));
+        self.send_operation(uid, InFlightKind::Start(slot), op, write_ahead);
+    }
+
+    /// Sends the stop signal to the container in `slot`. The stop is persisted first, so that the
+    /// resulting exit is never mistaken for a crash.
+    fn stop(&mut self, uid: &Uid, slot: Slot) {
+        let now = self.now.instant;
+        let drain = self.drain.as_ref();
+        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let unhealthy = drain.is_none() && slot == Slot::Current && workload.stop_is_for_health();
+        if unhealthy {
+            workload.record_unhealthy_stop(context);
+        }
+        let Some(details) = workload.observation(slot).details() else { return };
+        let id = details.id.clone();
+        let started_at_ns = details.started_at_ns;
+        let stop_request = StopRequest { container: id.clone(), started_at_ns, unhealthy };
+        let stop_spec = &workload.record.manifest.spec.stop;
+        let signal = stop_spec.signal.clone().or_else(|| details.stop_signal.clone());
+        let forced_signal = drain.is_some_and(Drain::is_timed_out).then(|| "SIGKILL".to_owned());
+        let signal = forced_signal.or(signal).unwrap_or_else(|| DEFAULT_STOP_SIGNAL.to_owned());
+        let grace = drain.map_or(stop_spec.grace, |drain| drain.grace(stop_spec.grace));
+        workload.stop_deadline = Some(now + grace);
+        workload.stop_is_repeated = workload.stop_is_recorded(slot);
+        workload.record.stop_request = Some(stop_request);
+        workload.record.removal_unblocked = workload.record.desired == Desired::Deleted;
+        self.send_operation(
+            uid,
+            InFlightKind::Signal(slot),
+            OperationKind::Signal(id, signal),
+            WriteAhead::Record,
+        );
+    }
+
+    /// Sends the stop signal to a retired or previous container that is running alongside the
+    /// workload's current container.
+    fn stop_extra_container(&mut self, uid: &Uid, slot: Slot) {
+        let now = self.now.instant;
+        let drain = self.drain.as_ref();
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(details) = workload.observation(slot).details() else { return };
+        let id = details.id.clone();
+        let forced_signal = drain.is_some_and(Drain::is_timed_out).then(|| "SIGKILL".to_owned());
+        let signal = forced_signal.or_else(|| details.stop_signal.clone());
+        let signal = signal.unwrap_or_else(|| DEFAULT_STOP_SIGNAL.to_owned());
+        let grace = workload.record.manifest.spec.stop.grace;
+        let deadline = Some(now + drain.map_or(grace, |drain| drain.grace(grace)));
+        match slot {
+            Slot::Previous => workload.previous_deadline = deadline,
+            _ => workload.retired_deadline = deadline,
+        }
+        self.send_operation(
+            uid,
+            InFlightKind::Signal(slot),
+            OperationKind::Signal(id, signal),
+            WriteAhead::Nothing,
+        );
+    }
+
+    fn kill(&mut self, uid: &Uid, slot: Slot) {
+        let next_kill_at = self.deadline_in(limits::KILL_RETRY_MS);
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(id) = workload.observation(slot).details().map(|details| details.id.clone())
+        else {
+            return;
+        };
+        match slot {
+            Slot::Previous => workload.previous_deadline = Some(next_kill_at),
+            _ => {
+                workload.stop_deadline = Some(next_kill_at);
+                workload.killed.clone_from(&workload.record.stop_request);
+            }
+        }
+        let op = OperationKind::Signal(id, "SIGKILL".to_owned());
+        self.send_operation(uid, InFlightKind::Signal(slot), op, WriteAhead::Nothing);
+    }
+
+    /// Applies new resource limits to the running container. The attempt is persisted first,
+    /// because the container's actual limits are unconfirmed until the engine responds.
+    fn resize(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(limits) = workload.pending_resize(Slot::Current) else { return };
+        let Some(id) = workload.observed.details().map(|details| details.id.clone()) else {
+            return;
+        };
+        workload.mark_limits_unconfirmed(Slot::Current, limits.to.clone());
+        let op = OperationKind::Resize(id, Box::new(limits));
+        self.send_operation(uid, InFlightKind::Resize, op, WriteAhead::Record);
+    }
+
+    fn send_user_signal(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some((task, signal)) = workload.pending_kill.take() else { return };
+        let running = workload.observed.details().filter(|details| details.state.is_live());
+        match running.map(|details| details.id.clone()) {
+            Some(id) => {
+                let op = OperationKind::Signal(id, signal);
+                self.send_operation(uid, InFlightKind::Kill(task), op, WriteAhead::Nothing);
+            }
+            None => {
+                let text = format!("{} is not running", workload.record.manifest.key);
+                self.end_task(task, TaskState::Failed, text);
+            }
+        }
+    }
+
+    fn read_output(&mut self, uid: &Uid) {
+        let until = self.deadline_in(limits::FAILED_OUTPUT_MS);
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let Some(id) = workload.pending_output_container().cloned() else { return };
+        let op = OperationKind::ReadOutput(id, workload.record.manifest.clone());
+        self.send_operation(uid, InFlightKind::ReadOutput(until), op, WriteAhead::Nothing);
+    }
+
+    fn remove_retired(&mut self, uid: &Uid) {
+        let (can_write, retry_at) =
+            (self.is_store_writable(), self.now.instant + self.timing.row_write);
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(container_record) = workload.record.retired.first().cloned() else { return };
+        if !can_write && !self.journal.has_entry_for(&container_record.name) {
+            // The removal cannot be journaled now, so retry it later without blocking the
+            // workload's other operations. Marking the record dirty causes a write, which shows
+            // when the store has recovered.
+            workload.removal_retry_at = Some(retry_at);
+            workload.dirty = true;
+            return;
+        }
+        workload.resolved_names.retain(|resolved_name| *resolved_name != container_record.name);
+        let replaced_by = workload.replaced_by(&container_record).cloned();
+        let (name, container) = (container_record.name.clone(), container_record.id.clone());
+        let write_ahead = match replaced_by {
+            _ if self.journal.has_entry_for(&name) => WriteAhead::Nothing,
+            Some(new) => {
+                WriteAhead::Intent(Intent::Replace { uid: uid.clone(), old: name, container, new })
+            }
+            None => WriteAhead::Intent(Intent::Remove {
+                uid: uid.clone(),
+                container_name: name,
+                container,
+            }),
+        };
+        self.start_replay_timer(&container_record.name);
+        self.send_operation(
+            uid,
+            InFlightKind::Remove,
+            OperationKind::Remove(name_or_id(&container_record)),
+            write_ahead,
+        );
+    }
+
+    fn remove_network(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let application = workload.record.manifest.key.application.clone();
+        let name = app_network_name(&self.store, &application);
+        self.networks_being_removed.insert(application);
+        let op = OperationKind::RemoveNetwork(name);
+        self.send_operation(uid, InFlightKind::RemoveNetwork, op, WriteAhead::Nothing);
+    }
+
+    fn delete_record(&mut self, uid: &Uid) {
+        let mut writes = vec![Write::Delete(uid.clone())];
+        let resolved = self.collect_resolutions(uid, &mut writes);
+        let commit = self.persist(CommitKind::DeleteRecord(uid.clone()), true, writes);
+        self.attach_to_commit(commit, JournalDelta::resolving(resolved));
+        let operation = self.next_operation_id();
+        self.store_state.dirty.remove(uid);
+        self.modify_workload(uid, |workload| {
+            workload.dirty = false;
+            let kind = InFlightKind::DeleteRecord(commit);
+            workload.in_flight = Some(InFlight {
+                id: operation,
+                kind,
+                dispatch: Dispatch::Sent,
+                resource_update: None,
+            });
+        });
+    }
+
+    // --- container configuration ---
+
+    fn network_labels(&self, key: &WorkloadKey) -> BTreeMap<String, String> {
+        [
+            (label::STORE.to_owned(), self.store.to_string()),
+            (label::NODE.to_owned(), self.node.clone()),
+            (label::APPLICATION.to_owned(), key.application.to_string()),
+        ]
+        .into_iter()
+        .gather()
+    }
+
+    fn new_container(&self, record: &WorkloadRecord, name: ContainerName) -> NewContainer {
+        let manifest = &record.manifest;
+        let key = &manifest.key;
+        let (network_name, labels) = match &manifest.spec.network {
+            Network::Bridge => {
+                let name = app_network_name(&self.store, &key.application);
+                (Some(name), Some(self.network_labels(key)))
+            }
+            Network::Named(name) => (Some(name.clone()), None),
+            Network::Host | Network::None => (None, None),
+        };
+        let network = network_name.map(|name| AppNetwork {
+            name,
+            labels,
+            aliases: vec![key.name.to_string(), format!("{}.{}", key.name, key.application)],
+        });
+        let mut labels = self.labels(record, &name);
+        labels.extend(secret_names(&manifest.spec).map(|names| (label::SECRETS.to_owned(), names)));
+        NewContainer {
+            labels,
+            env: self.environment(record, manifest),
+            name,
+            manifest: manifest.clone(),
+            image_id: None,
+            network,
+            volume_prefix: volume_prefix(&key.application),
+            ports_to_check: Vec::new(),
+        }
+    }
+
+    fn labels(&self, record: &WorkloadRecord, name: &ContainerName) -> BTreeMap<String, String> {
+        let key = &record.manifest.key;
+        let hash = spec_hash(&record.manifest);
+        let mut labels = record.manifest.labels.clone();
+        labels.extend(
+            [
+                (label::UID, record.uid.to_string()),
+                (label::APPLICATION, key.application.to_string()),
+                (label::NAME, key.name.to_string()),
+                (label::INSTANCE, name.to_string()),
+                (label::GENERATION, record.generation.to_string()),
+                (label::SPEC_HASH, hash.to_string()),
+                (label::STORE, self.store.to_string()),
+                (label::NODE, self.node.clone()),
+                (label::SOURCE, record.source.as_str().to_owned()),
+            ]
+            .map(|(name, value)| (name.to_owned(), value)),
+        );
+        labels
+    }
+
+    fn environment(
+        &self,
+        record: &WorkloadRecord,
+        manifest: &WorkloadManifest,
+    ) -> BTreeMap<String, String> {
+        let key = &manifest.key;
+        let engine = self.engine_identity.engine_kind().map_or("", EngineKind::as_str);
+        let mut env = manifest.spec.env.clone();
+        env.extend(
+            [
+                ("BARGEE_UID", record.uid.to_string()),
+                ("BARGEE_NAME", key.name.to_string()),
+                ("BARGEE_APPLICATION", key.application.to_string()),
+                ("BARGEE_NODE", self.node.clone()),
+                ("BARGEE_SOURCE", record.source.as_str().to_owned()),
+                ("BARGEE_ENGINE", engine.to_owned()),
+            ]
+            .map(|(name, value)| (name.to_owned(), value)),
+        );
+        env
+    }
+}
+
+fn name_or_id(container_record: &ContainerRecord) -> String {
+    container_record
+        .id
+        .as_ref()
+        .map_or_else(|| container_record.name.to_string(), ToString::to_string)
+}

@@ -1,0 +1,346 @@
+//! Maintains the write-ahead journal. An entry is made durable before the risky engine operation it
+//! describes, and is deleted in the same commit as the record change that resolves it.
+//!
+//! Entries left by an earlier agent process are replayed at startup. Each entry names one
+//! container, which is removed unless the workload's record says that it owns the container.
+//! `OrphanCleanup` removes the containers that belong to no workload.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use super::Reconciler;
+use super::commits::CommitKind;
+use crate::domain::ids::{CommitId, ContainerId, ContainerName, Uid};
+use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::effect::{Effect, Level};
+use crate::domain::record::Desired;
+use crate::domain::record::journal_entry::{Entry, Intent, Seq};
+use crate::domain::time::BootInstant;
+
+mod orphans;
+mod replay;
+mod requests;
+
+/// The reconciler's in-memory view of the write-ahead journal.
+#[derive(Debug, Default)]
+pub(super) struct Journal {
+    /// The token that identifies this agent process as the owner of a journal entry.
+    token: String,
+    /// The highest journal sequence number ever used.
+    last_seq: u64,
+    /// All journal entries that are durable or being committed.
+    entries: BTreeMap<Seq, Arc<Entry>>,
+    /// The journal entries that failed or cannot be read.
+    failing: BTreeSet<Seq>,
+    /// The journal entry for each container name, until the commit that resolves it is sent.
+    by_container_name: HashMap<ContainerName, Seq>,
+    /// The journal changes contained in each commit that is in flight.
+    deltas: BTreeMap<CommitId, JournalDelta>,
+    /// Journal entries to resolve with each workload's next commit, because an earlier attempt to
+    /// resolve them failed.
+    pending_resolutions: BTreeMap<Uid, Vec<Seq>>,
+    /// Journal entries whose stored copy may be out of date or may still carry the token of an
+    /// earlier agent process.
+    unclaimed: BTreeSet<Seq>,
+    /// Journal entries that are being dropped at the user's request. No further writes are made for
+    /// them.
+    dropping: BTreeSet<Seq>,
+    /// When to retry failed claims, and failed resolutions that no workload record will carry.
+    retry_at: Option<BootInstant>,
+    replay: replay::Replay,
+    orphan_cleanup: orphans::OrphanCleanup,
+    /// Containers of this store that no record knows, each with the time it was first listed.
+    orphan_candidates: BTreeMap<ContainerId, BootInstant>,
+}
+
+/// The journal changes contained in one commit.
+#[derive(Debug, Default)]
+pub(super) struct JournalDelta {
+    appended: Option<Seq>,
+    resolved: Vec<Seq>,
+    claimed: Vec<Seq>,
+}
+
+impl JournalDelta {
+    /// Returns the delta of a commit that resolves the given journal entries.
+    pub(super) fn resolving(resolved: Vec<Seq>) -> Self {
+        Self { resolved, ..Self::default() }
+    }
+}
+
+/// The data that must be durable before an engine operation is sent.
+#[derive(Debug)]
+pub(super) enum WriteAhead {
+    /// No write is needed, because the operation's effect can be observed again after a crash.
+    Nothing,
+    /// The workload's record.
+    Record,
+    /// The workload's record, and a journal entry that describes the operation.
+    Intent(Intent),
+}
+
+impl Journal {
+    pub(super) fn new(token: String, next: Seq) -> Self {
+        Self { token, last_seq: next.0.saturating_sub(1), ..Self::default() }
+    }
+
+    /// Returns the number of journal entries, and how many of them failed or cannot be read.
+    pub(super) fn counts(&self) -> (usize, usize) {
+        (self.entries.len(), self.failing.len())
+    }
+
+    /// Returns true if there is a journal entry for this container name that is not already being
+    /// resolved.
+    pub(super) fn has_entry_for(&self, instance: &ContainerName) -> bool {
+        self.by_container_name.contains_key(instance)
+    }
+
+    /// Returns the journal's next timer. Orphan cleanup timers count only if `engine_available` is
+    /// true.
+    pub(super) fn next_deadline(&self, engine_available: bool) -> Option<BootInstant> {
+        let cleanup = self.orphan_cleanup.next_deadline().filter(|_| engine_available);
+        [self.replay.next_deadline(), cleanup, self.retry_at].into_iter().flatten().min()
+    }
+
+    /// Appends the writes that resolve a journal entry. The entry is claimed first if necessary,
+    /// because only the process whose token it carries may resolve it.
+    fn push_resolution(&self, seq: Seq, writes: &mut Vec<Write>) {
+        let entry = self.entries.get(&seq).filter(|_| self.unclaimed.contains(&seq));
+        writes.extend(entry.map(|entry| Write::JournalClaim((**entry).clone())));
+        writes.push(Write::JournalResolve(seq));
+    }
+
+    /// Returns true if the journal entry exists and is not being resolved.
+    fn is_unresolved(&self, seq: Seq) -> bool {
+        let instance = self.entries.get(&seq).and_then(|entry| entry.intent.container_name());
+        instance.is_some_and(|instance| self.by_container_name.get(instance) == Some(&seq))
+    }
+
+    /// Removes a journal entry from memory and from all indexes.
+    fn remove_entry(&mut self, seq: Seq) -> Option<Arc<Entry>> {
+        let entry = self.entries.remove(&seq)?;
+        if let Some(instance) = entry.intent.container_name()
+            && self.by_container_name.get(instance) == Some(&seq)
+        {
+            self.by_container_name.remove(instance);
+        }
+        self.failing.remove(&seq);
+        self.unclaimed.remove(&seq);
+        self.replay.remove(seq);
+        Some(entry)
+    }
+}
+
+impl Reconciler {
+    // --- writing -------------------------------------------------------------------------------
+
+    /// Creates a journal entry and adds its write to `writes`. The entry is published once it is
+    /// durable.
+    fn append_entry(&mut self, intent: Intent, writes: &mut Vec<Write>) -> Seq {
+        self.journal.last_seq += 1;
+        let seq = Seq(self.journal.last_seq);
+        if let Some(instance) = intent.container_name() {
+            self.journal.by_container_name.insert(instance.clone(), seq);
+        }
+        let token = self.journal.token.clone();
+        let at_ms = self.now.wall_ms;
+        let entry = Entry { seq, intent, token, at_ms, attempts: 0, error: String::new() };
+        writes.push(Write::JournalAppend(entry.clone()));
+        self.journal.entries.insert(seq, Arc::new(entry));
+        seq
+    }
+
+    /// Adds to `writes` the resolutions of the workload's finished journal entries, so that they
+    /// are committed together with its record. Returns their sequence numbers.
+    pub(super) fn collect_resolutions(&mut self, uid: &Uid, writes: &mut Vec<Write>) -> Vec<Seq> {
+        let mut seqs = self.journal.pending_resolutions.remove(uid).unwrap_or_default();
+        if let Some(workload) = self.workloads.get_mut(uid) {
+            for instance in std::mem::take(&mut workload.resolved_names) {
+                seqs.extend(self.journal.by_container_name.remove(&instance));
+            }
+        }
+        seqs.iter().for_each(|&seq| self.journal.push_resolution(seq, writes));
+        seqs
+    }
+
+    /// Commits the workload's record, the journal resolutions that follow from it, and a new
+    /// journal entry for `intent` if one is given.
+    pub(super) fn persist_record(
+        &mut self,
+        uid: &Uid,
+        commit_kind: CommitKind,
+        intent: Option<Intent>,
+    ) -> Option<CommitId> {
+        let workload = self.workloads.get_mut(uid)?;
+        workload.dirty = false;
+        let mut writes = vec![Write::Update(Arc::new(workload.record.clone()))];
+        self.store_state.dirty.remove(uid);
+        let resolved = self.collect_resolutions(uid, &mut writes);
+        let appended = intent.map(|intent| self.append_entry(intent, &mut writes));
+        let commit = self.persist(commit_kind, false, writes);
+        self.attach_to_commit(
+            commit,
+            JournalDelta { appended, resolved, ..JournalDelta::default() },
+        );
+        Some(commit)
+    }
+
+    /// Remembers the journal changes in `commit`, so that they can be applied or undone when it
+    /// finishes.
+    pub(super) fn attach_to_commit(&mut self, commit: CommitId, delta: JournalDelta) {
+        self.journal.deltas.insert(commit, delta);
+    }
+
+    /// Resolves the workload's finished journal entries, unless another commit is about to do so.
+    /// This is not delayed, because a container that is still in the journal after a crash gets
+    /// removed.
+    pub(super) fn resolve_finished_entries(&mut self, uid: &Uid) {
+        self.schedule_late_create_checks(uid);
+        let can_write = self.is_store_writable();
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        workload.resolved_names.retain(|name| self.journal.has_entry_for(name));
+        // The commit that deletes the workload's record is about to resolve its entries too.
+        let is_being_deleted =
+            workload.record.desired == Desired::Deleted && workload.in_flight.is_some();
+        if workload.commit_pending || is_being_deleted || workload.resolved_names.is_empty() {
+            return;
+        }
+        if !can_write {
+            // The next flush of the workload's record resolves the entries, once the store
+            // recovers.
+            workload.dirty = true;
+            return;
+        }
+        self.persist_record(uid, CommitKind::Bookkeeping, None);
+    }
+
+    /// Applies the journal changes of a finished commit if it is durable. Otherwise undoes them or
+    /// schedules a retry.
+    pub(super) fn on_journal_commit_done(&mut self, commit: CommitId, durable: bool) {
+        let Some(delta) = self.journal.deltas.remove(&commit) else { return };
+        if durable {
+            if let Some(seq) = delta.appended
+                && let Some(entry) = self.journal.entries.get(&seq)
+            {
+                self.effects.push(Effect::PublishEntry(seq, Some(entry.clone())));
+            }
+            for seq in delta.resolved {
+                self.unpublish_entry(seq);
+            }
+            for seq in delta.claimed {
+                self.journal.unclaimed.remove(&seq);
+            }
+            return;
+        }
+        if let Some(seq) = delta.appended {
+            self.journal.remove_entry(seq);
+        }
+        self.journal.unclaimed.extend(&delta.claimed);
+        for &seq in &delta.resolved {
+            self.defer_resolution(seq);
+        }
+        if !(delta.resolved.is_empty() && delta.claimed.is_empty()) {
+            self.journal.retry_at = Some(self.now.instant + self.timing.retry);
+        }
+    }
+
+    /// Defers resolving a journal entry to the next write of its workload's record, or to the
+    /// journal's next retry if the workload is gone.
+    fn defer_resolution(&mut self, seq: Seq) {
+        let uid = self.journal.entries.get(&seq).and_then(|entry| entry.intent.uid()).cloned();
+        let Some(uid) = uid else { return };
+        if let Some(workload) = self.workloads.get_mut(&uid) {
+            workload.dirty = true;
+            self.store_state.dirty.insert(uid.clone());
+        }
+        self.journal.pending_resolutions.entry(uid).or_default().push(seq);
+    }
+
+    /// Retries the journal claims and resolutions that failed. Resolutions for a workload that
+    /// still exists wait for the next write of its record instead.
+    fn retry_journal(&mut self) {
+        if self.journal.retry_at.take_if(|at| *at <= self.now.instant).is_none() {
+            return;
+        }
+        let unclaimed = self.journal.unclaimed.iter().copied();
+        let unresolved: Vec<Seq> =
+            unclaimed.filter(|seq| self.journal.is_unresolved(*seq)).collect();
+        for seq in unresolved {
+            self.claim_entries(&[seq]);
+        }
+        let deleted_uids = self
+            .journal
+            .pending_resolutions
+            .keys()
+            .filter(|uid| !self.workloads.contains_key(*uid));
+        for uid in deleted_uids.cloned().collect::<Vec<Uid>>() {
+            let mut writes = Vec::new();
+            let resolved = self.collect_resolutions(&uid, &mut writes);
+            let commit = self.persist(CommitKind::Bookkeeping, false, writes);
+            self.attach_to_commit(commit, JournalDelta::resolving(resolved));
+        }
+    }
+
+    fn unpublish_entry(&mut self, seq: Seq) {
+        if self.journal.remove_entry(seq).is_some() {
+            self.effects.push(Effect::PublishEntry(seq, None));
+        }
+    }
+
+    fn publish_entry(&mut self, entry: Entry) {
+        let entry = Arc::new(entry);
+        if !entry.error.is_empty() || matches!(entry.intent, Intent::Unreadable { .. }) {
+            self.journal.failing.insert(entry.seq);
+        }
+        self.journal.entries.insert(entry.seq, entry.clone());
+        self.effects.push(Effect::PublishEntry(entry.seq, Some(entry)));
+    }
+
+    /// Records that the operation of a container's journal entry failed and will be retried. Each
+    /// distinct error is logged once.
+    pub(super) fn fail_entry(&mut self, instance: &ContainerName, cause: &str) {
+        let Some(seq) = self.journal.by_container_name.get(instance).copied() else { return };
+        self.journal.replay.unblock(seq);
+        let Some(entry) = self.journal.entries.get(&seq).filter(|e| e.error != cause) else {
+            return;
+        };
+        let mut entry = (**entry).clone();
+        entry.attempts = entry.attempts.saturating_add(1);
+        cause.clone_into(&mut entry.error);
+        let kind = entry.intent.kind();
+        let text = format!(
+            "failed to resolve journal entry {} ({kind} {instance}), will retry: {cause}",
+            seq.0
+        );
+        self.log(Level::Warn, text);
+        self.publish_entry(entry);
+        if self.is_store_writable() {
+            self.claim_entries(&[seq]);
+        }
+    }
+
+    /// Rewrites the given journal entries in the store with their current contents and this
+    /// process's token.
+    fn claim_entries(&mut self, seqs: &[Seq]) {
+        let Journal { entries, dropping, .. } = &self.journal;
+        let seqs = seqs.iter().copied().filter(|seq| !dropping.contains(seq));
+        let known = seqs.filter_map(|seq| entries.get(&seq));
+        let (claimed, writes): (Vec<Seq>, Vec<Write>) =
+            known.map(|entry| (entry.seq, Write::JournalClaim((**entry).clone()))).unzip();
+        if !writes.is_empty() {
+            let commit = self.persist(CommitKind::Bookkeeping, false, writes);
+            self.attach_to_commit(commit, JournalDelta { claimed, ..JournalDelta::default() });
+        }
+    }
+
+    /// Runs all journal work that is due: retries, orphan and network cleanup, and the replay
+    /// check.
+    pub(super) fn run_journal_work(&mut self) {
+        self.retry_journal();
+        self.run_orphan_cleanup();
+        if self.journal.orphan_cleanup.is_empty() {
+            self.remove_unused_networks();
+        }
+        self.check_replay();
+    }
+}

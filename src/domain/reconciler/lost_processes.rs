@@ -1,0 +1,99 @@
+//! Handles containers that the engine still reports as running or stopping although their process
+//! is gone, because their supervisor process was killed or hangs. The engine sends no event in that
+//! case, so the agent has to check PIDs itself.
+
+use std::collections::BTreeMap;
+
+use super::Reconciler;
+use super::start_limiter::QueueKey;
+use crate::domain::ids::ContainerId;
+use crate::domain::runtime::container::{ContainerDetails, ContainerState};
+use crate::domain::workload::{Slot, Workload};
+
+/// Containers that the engine reports as running although their process is gone. Maps each
+/// container ID to the start time of the affected run.
+#[derive(Debug, Default)]
+pub(super) struct LostProcesses(BTreeMap<ContainerId, u64>);
+
+impl LostProcesses {
+    /// Returns the inspect result for a container of `workload`, with the state replaced by
+    /// `ProcessLost` if the process of that run is known to be gone.
+    pub(super) fn override_if_lost(
+        &self,
+        workload: &Workload,
+        details: ContainerDetails,
+    ) -> ContainerDetails {
+        let is_lost = self.0.get(&details.id) == Some(&details.started_at_ns);
+        if !(is_lost || is_recorded_as_lost(workload, &details))
+            || !is_reported_alive(&details.state)
+        {
+            return details;
+        }
+        ContainerDetails { state: ContainerState::ProcessLost, pid: 0, ..details }
+    }
+}
+
+/// Returns true if the engine believes that the container's process exists. Includes `stopping`,
+/// which Podman reports forever after an interrupted stop.
+pub(super) fn is_reported_alive(state: &ContainerState) -> bool {
+    matches!(state, ContainerState::Running | ContainerState::Stopping)
+}
+
+/// Returns true if the workload's last recorded exit says that the process of this run was lost,
+/// possibly as detected by an earlier agent process.
+fn is_recorded_as_lost(workload: &Workload, details: &ContainerDetails) -> bool {
+    workload.record.last_exit.as_ref().is_some_and(|exit| {
+        let is_same_run =
+            exit.container == details.id && exit.started_at_ns == details.started_at_ns;
+        // A lost process is recorded with an error message but no exit code. A container that
+        // vanished entirely has neither.
+        is_same_run && exit.code.is_none() && !exit.error.is_empty()
+    })
+}
+
+impl Workload {
+    /// Returns true if the process of the container in `slot` is gone although the engine reports
+    /// it as running.
+    pub(super) fn is_process_lost(&self, slot: Slot) -> bool {
+        self.observation(slot)
+            .details()
+            .is_some_and(|details| details.state == ContainerState::ProcessLost)
+    }
+}
+
+impl Reconciler {
+    /// Inspects the containers with lost processes again. One may have been restarted while the
+    /// event stream was down, which a container list cannot show because it says `running` either
+    /// way.
+    pub(super) fn recheck_lost(&mut self) {
+        for workload in self.workloads.values_mut() {
+            for slot in [Slot::Current, Slot::Next, Slot::Previous, Slot::Retired] {
+                if workload.is_process_lost(slot) {
+                    workload.mark_stale(slot);
+                    self.due.insert(QueueKey::of(workload));
+                }
+            }
+        }
+    }
+
+    /// Handles a report that the PID which the engine gave for a container no longer exists or
+    /// belongs to another process.
+    pub(super) fn on_process_gone(&mut self, id: &ContainerId, pid: u32) {
+        let Some(uid) = self.by_container.get(id).cloned() else { return };
+        let activity_seq = self.activity_seq;
+        let Some(workload) = self.workloads.get_mut(&uid) else { return };
+        let Some(slot) = workload.slot_of(id) else { return };
+        let seen =
+            workload.observation(slot).details().filter(|seen| seen.id == *id && seen.pid == pid);
+        let Some(seen) = seen.filter(|seen| is_reported_alive(&seen.state)) else { return };
+        let started_at_ns = seen.started_at_ns;
+        // Inspect the container once more, because it may have exited normally and only the event
+        // was missed.
+        workload.mark_stale(slot);
+        workload.last_activity_seq = activity_seq;
+        let by_container = &self.by_container;
+        self.lost_processes.0.retain(|id, _| by_container.contains_key(id));
+        self.lost_processes.0.insert(id.clone(), started_at_ns);
+        self.mark(&uid);
+    }
+}

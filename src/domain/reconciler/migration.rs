@@ -1,0 +1,135 @@
+//! Tracks the progress of an engine migration, a deliberate switch to another container engine, and
+//! handles the user's confirmations. The switch itself happens outside the reconciler and restarts
+//! the agent.
+
+use std::collections::BTreeSet;
+
+use super::Reconciler;
+use super::commits::CommitKind;
+use super::requests::PendingChange;
+use crate::domain::engine::migration::EngineMigration;
+use crate::domain::gather::Gather;
+use crate::domain::ids::EngineKind;
+use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::event::MigrationProgress;
+use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::sources::directory::diff::format_names;
+
+/// The node condition that a migration to another engine is pending.
+pub(super) const MIGRATION_PENDING_CONDITION: &str = "engineChange";
+/// The node condition that containers remain on an engine that the agent has migrated away from.
+pub(super) const OLD_ENGINE_CLEANUP_CONDITION: &str = "engineLeft";
+
+/// The reconciler's view of the progress of an engine migration.
+#[derive(Debug, Default)]
+pub(super) struct MigrationState {
+    persisted: EngineMigration,
+    /// Set while the migration waits for the user's confirmation: the target engine, and the named
+    /// volumes that would be left behind.
+    pending_confirmation: Option<(EngineKind, BTreeSet<String>)>,
+    /// The named volumes that the user has agreed to leave on the old engine.
+    confirmed_volumes: BTreeSet<String>,
+}
+
+impl MigrationState {
+    /// Creates the state from the migration data in the store.
+    pub(super) fn new(persisted: EngineMigration) -> Self {
+        Self { persisted, ..Self::default() }
+    }
+
+    /// Returns true if the engine migration is waiting for the user's confirmation.
+    pub(super) fn awaits_confirmation(&self) -> bool {
+        self.pending_confirmation.is_some()
+    }
+
+    /// Returns the named volumes that the user has agreed to leave on the old engine.
+    pub(super) fn confirmed_volumes(&self) -> BTreeSet<String> {
+        self.confirmed_volumes.clone()
+    }
+
+    /// Returns the engines that the agent has migrated away from and that still need cleanup.
+    pub(super) fn previous_engines(&self) -> BTreeSet<EngineKind> {
+        self.persisted.old_engines.keys().copied().gather()
+    }
+}
+
+impl Reconciler {
+    pub(super) fn on_migration_progress(&mut self, progress: MigrationProgress) {
+        match progress {
+            MigrationProgress::Waiting(text) => {
+                self.migration.pending_confirmation = None;
+                self.set_condition(MIGRATION_PENDING_CONDITION, text);
+            }
+            MigrationProgress::AwaitingConfirmation(text, to, volumes) => {
+                self.migration.pending_confirmation = Some((to, volumes));
+                self.set_condition(MIGRATION_PENDING_CONDITION, text);
+            }
+            MigrationProgress::ImagePulled(id) => {
+                if self.migration.persisted.pulled_images.add(&id) {
+                    self.persist_migration();
+                }
+            }
+            MigrationProgress::CleanupDone(from) => {
+                self.migration.persisted.old_engines.remove(&from);
+                self.persist_migration();
+                if self.migration.persisted.old_engines.is_empty() {
+                    self.conditions.remove(OLD_ENGINE_CLEANUP_CONDITION);
+                }
+            }
+            // The user may have canceled the cleanup with `bargee confirm` in the meantime.
+            MigrationProgress::CleanupFailed(_)
+                if self.migration.persisted.old_engines.is_empty() => {}
+            MigrationProgress::CleanupFailed(reason) => {
+                let engines = self.migration.persisted.old_engines.iter();
+                let engines = engines.map(|(from, containers)| {
+                    format!("{} ({})", from.as_str(), format_names(containers))
+                });
+                let engines: Vec<String> = engines.collect();
+                let text = format!(
+                    "containers remain on a previous engine and will be removed when it is \
+                     reachable; run `bargee confirm` to skip the cleanup: {}; {reason}",
+                    engines.join("; ")
+                );
+                self.set_condition(OLD_ENGINE_CLEANUP_CONDITION, text);
+            }
+        }
+    }
+
+    /// Records the user's confirmation that the listed named volumes may stay on the old engine.
+    /// Returns `None` if the migration is not waiting for confirmation.
+    pub(super) fn confirm_migration(&mut self) -> Option<(String, Vec<PendingChange>)> {
+        let (to, volumes) = self.migration.pending_confirmation.take()?;
+        self.migration.confirmed_volumes = volumes;
+        let to = to.as_str();
+        let text = format!("migrating to {to}; named volumes will start empty there");
+        Some((text, Vec::new()))
+    }
+
+    /// Cancels the cleanup of previous engines and leaves their containers in place. Returns `None`
+    /// if no cleanup is pending.
+    pub(super) fn skip_old_engine_cleanup(&mut self) -> Option<(String, Vec<PendingChange>)> {
+        self.conditions.remove(OLD_ENGINE_CLEANUP_CONDITION)?;
+        let engines = std::mem::take(&mut self.migration.persisted.old_engines).into_keys();
+        let engines: Vec<&str> = engines.map(EngineKind::as_str).collect();
+        self.persist_migration();
+        Some((
+            format!("skipped the cleanup of the containers left on {}", engines.join(" and ")),
+            Vec::new(),
+        ))
+    }
+
+    /// Takes the list of images that bargee pulled onto the migration's target engine, which is now
+    /// the active engine.
+    pub(super) fn take_migrated_images(&mut self) -> ManagedImages {
+        let images = std::mem::take(&mut self.migration.persisted.pulled_images);
+        if images != ManagedImages::default() {
+            self.persist_migration();
+        }
+        images
+    }
+
+    fn persist_migration(&mut self) {
+        let write = Write::SetEngineMigration(self.migration.persisted.clone());
+        self.persist(CommitKind::Bookkeeping, false, vec![write]);
+    }
+}

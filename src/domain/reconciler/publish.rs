@@ -1,0 +1,120 @@
+//! Publishes workload statuses, state transitions and the node status. Only changes are published.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Reconciler;
+use crate::domain::ids::Uid;
+use crate::domain::protocol::effect::Effect;
+use crate::domain::reconcile::status_builder;
+use crate::domain::status::node::NodeStatus;
+use crate::domain::status::state::State;
+use crate::domain::status::transition::{Transition, TransitionReason};
+use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::workload::{Context, Workload};
+use crate::limits::TRANSITION_INFO_BYTES;
+
+impl Reconciler {
+    pub(super) fn publish(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let pull = self.pulls.progress(uid);
+        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
+        let status = status_builder::build_status(workload, context, pull);
+        let before = workload.status.as_ref();
+        if before.is_some_and(|before| **before == status) {
+            return;
+        }
+        let from = before.map(|before| before.state);
+        let health = before.and_then(|before| before.health);
+        let reason = self.transition_reason.refine(before.map(|before| &**before), &status);
+        let status = Arc::new(status);
+        workload.status = Some(status.clone());
+        let has_changed =
+            from != Some(status.state) || status.health.is_some() && status.health != health;
+        let transition = has_changed.then(|| self.transition(&status, from, status.state, reason));
+        // Publish the status before the transition, so that a client that reacts to the transition
+        // never reads the old status.
+        self.effects.push(Effect::Publish(uid.clone(), Some(status)));
+        self.effects.extend(transition);
+    }
+
+    pub(super) fn publish_removed(&mut self, workload: &Workload) {
+        self.effects.push(Effect::Publish(workload.record.uid.clone(), None));
+        if let Some(status) = &workload.status {
+            let transition = self.transition(
+                status,
+                Some(status.state),
+                State::Removed,
+                TransitionReason::Request,
+            );
+            self.effects.push(transition);
+        }
+    }
+
+    fn transition(
+        &self,
+        status: &WorkloadStatus,
+        from: Option<State>,
+        to: State,
+        reason: TransitionReason,
+    ) -> Effect {
+        let message = if to == State::Removed { "" } else { &status.message };
+        let mut ends = (0..=message.len().min(TRANSITION_INFO_BYTES)).rev();
+        let end = ends.find(|at| message.is_char_boundary(*at)).unwrap_or(0);
+        Effect::Transition(Transition {
+            at_ms: self.now.wall_ms,
+            at: self.now.instant,
+            boot: self.boot.clone(),
+            reason,
+            uid: status.uid.clone(),
+            key: status.manifest.key.to_string(),
+            generation: status.generation,
+            from,
+            to,
+            health: status.health.filter(|_| to != State::Removed),
+            message: message[..end].to_owned(),
+            container: status.container.clone(),
+        })
+    }
+
+    pub(super) fn publish_status(&mut self) {
+        let status = NodeStatus {
+            engine_up: self.engine.up,
+            engine: self.engine.info.clone(),
+            engine_kind: self.engine_identity.engine_kind(),
+            abandoned_volumes: self.migration.confirmed_volumes(),
+            old_engines: self.migration.previous_engines(),
+            engine_error: self.engine.error.clone(),
+            unreachable_since: self.engine.unreachable_since,
+            stream_up: self.engine.stream_up && !self.engine.stream_unreliable,
+            listed: self.engine.listed,
+            recovering: self.replay_progress(),
+            journal: self.journal.counts(),
+            tasks: self.tasks.open_count(),
+            quiesced: self.quiesced.clone(),
+            registries: self.registries.statuses(),
+            managed_images: self.images.snapshot(),
+            manifests: self.directory.status(),
+            conditions: self.all_conditions(),
+        };
+        if *self.status != status {
+            self.status = Arc::new(status);
+            self.effects.push(Effect::PublishStatus(self.status.clone()));
+        }
+    }
+
+    fn all_conditions(&self) -> BTreeMap<&'static str, String> {
+        let mut conditions = self.conditions.clone();
+        if !self.store_state.complete && !self.engine.unclaimed.is_empty() {
+            let names = self.engine.unclaimed.values().map(|l| l.labels.container_name.as_str());
+            let text = format!(
+                "the store is new or has lost data, and these containers are unknown to it: {}; \
+                 they are left untouched until you deploy a workload with the same name and \
+                 spec, adopt them with `bargee adopt`, or remove them directly on the engine",
+                names.collect::<Vec<_>>().join(", ")
+            );
+            conditions.insert("storeMissing", text);
+        }
+        conditions
+    }
+}

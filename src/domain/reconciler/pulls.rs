@@ -1,0 +1,373 @@
+//! Schedules image pulls: one per image and a few at a time. One registry never gets all slots, so
+//! that a hanging registry does not block the others. A pull is canceled when nothing waits for it
+//! anymore, and gives up its slot when it stalls.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Reconciler;
+use crate::domain::ids::{PullId, TaskId, Uid};
+use crate::domain::protocol::effect::Effect;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
+use crate::domain::spec::image_ref::host_of;
+use crate::domain::spec::workload::Image;
+use crate::domain::status::workload::PullProgress;
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::workload::{PullPhase, Slot};
+use crate::limits;
+
+/// All image pulls that a workload or a user's task is waiting for.
+#[derive(Debug, Default)]
+pub(super) struct Pulls {
+    last_id: u64,
+    /// The pulls, in the order in which they were requested.
+    all: BTreeMap<PullId, Pull>,
+    by_image: BTreeMap<Image, PullId>,
+    by_workload: BTreeMap<Uid, PullId>,
+    by_task: BTreeMap<TaskId, PullId>,
+}
+
+/// The pull of one image.
+#[derive(Debug)]
+struct Pull {
+    image: Image,
+    waiting: BTreeSet<Uid>,
+    /// The tasks of users who requested this pull directly.
+    tasks: BTreeSet<TaskId>,
+    /// True if the pull fetched an image that was not present under this name before.
+    is_new_image: bool,
+    phase: PullPhase,
+    progress: PullProgress,
+    /// When the pull started or last made progress.
+    last_progress_at: BootInstant,
+    /// How long the pull may go without progress before it counts as stalled.
+    stall_timeout: Millis,
+}
+
+impl Pulls {
+    /// Returns the pull of `image`, queuing a new one if none exists.
+    fn get_or_queue(&mut self, image: &Image) -> PullId {
+        let existing = self.by_image.get(image).copied();
+        existing.unwrap_or_else(|| {
+            self.last_id += 1;
+            let (id, image) = (PullId(self.last_id), image.clone());
+            let pull = Pull {
+                image: image.clone(),
+                waiting: BTreeSet::new(),
+                tasks: BTreeSet::new(),
+                is_new_image: false,
+                phase: PullPhase::Queued,
+                progress: PullProgress::default(),
+                last_progress_at: BootInstant(0),
+                stall_timeout: Millis(0),
+            };
+            self.all.insert(id, pull);
+            self.by_image.insert(image, id);
+            id
+        })
+    }
+
+    /// Adds workload `uid` to those waiting for `image`. A workload waits for at most one image at
+    /// a time.
+    fn join(&mut self, uid: &Uid, image: &Image, stall_timeout: Millis) {
+        let id = self.get_or_queue(image);
+        if let Some(pull) = self.all.get_mut(&id) {
+            pull.waiting.insert(uid.clone());
+            pull.stall_timeout = pull.stall_timeout.max(stall_timeout);
+        }
+        self.by_workload.insert(uid.clone(), id);
+    }
+
+    /// Adds an `image pull` request to those waiting for `image`, and raises the pull's stall
+    /// timeout to `stall_timeout` if it is shorter.
+    pub(super) fn join_task(&mut self, task: TaskId, image: &Image, stall_timeout: Millis) {
+        let id = self.get_or_queue(image);
+        if let Some(pull) = self.all.get_mut(&id) {
+            pull.tasks.insert(task);
+            pull.stall_timeout = pull.stall_timeout.max(stall_timeout);
+        }
+        self.by_task.insert(task, id);
+    }
+
+    /// Returns the tasks that are waiting for a pull of the named image.
+    pub(super) fn tasks_of(&self, image: &str) -> Vec<TaskId> {
+        let pulls = self.all.values().filter(|pull| *pull.image.name == *image);
+        pulls.flat_map(|pull| &pull.tasks).copied().collect()
+    }
+
+    /// Records that the pull fetched a new image.
+    pub(super) fn mark_new_image(&mut self, id: PullId) {
+        if let Some(pull) = self.all.get_mut(&id) {
+            pull.is_new_image = true;
+        }
+    }
+
+    /// Stops workload `uid` from waiting for its pull. Returns the pull's ID if it is running and
+    /// must now be canceled.
+    fn leave(&mut self, uid: &Uid) -> Option<PullId> {
+        let id = self.by_workload.remove(uid)?;
+        let pull = self.all.get_mut(&id)?;
+        pull.waiting.remove(uid);
+        self.remove_if_unneeded(id)
+    }
+
+    /// Stops `task` from waiting for its pull. Returns the pull's ID if it is running and must now
+    /// be canceled.
+    pub(super) fn leave_task(&mut self, task: TaskId) -> Option<PullId> {
+        let id = self.by_task.remove(&task)?;
+        self.all.get_mut(&id)?.tasks.remove(&task);
+        self.remove_if_unneeded(id)
+    }
+
+    fn remove_if_unneeded(&mut self, id: PullId) -> Option<PullId> {
+        let pull = self.all.get(&id)?;
+        if !pull.waiting.is_empty() || !pull.tasks.is_empty() {
+            return None;
+        }
+        let pull = self.remove(id)?;
+        (pull.phase != PullPhase::Queued).then_some(id)
+    }
+
+    /// Removes a pull, which frees its slot.
+    fn remove(&mut self, id: PullId) -> Option<Pull> {
+        let pull = self.all.remove(&id)?;
+        self.by_image.remove(&pull.image);
+        for uid in &pull.waiting {
+            self.by_workload.remove(uid);
+        }
+        for task in &pull.tasks {
+            self.by_task.remove(task);
+        }
+        Some(pull)
+    }
+
+    fn of(&self, uid: &Uid) -> Option<&Pull> {
+        self.all.get(self.by_workload.get(uid)?)
+    }
+
+    /// Returns the next queued pull for which both a global slot and a slot for its registry are
+    /// free.
+    fn next(&self) -> Option<PullId> {
+        let busy = |pull: &&Pull| pull.phase != PullPhase::Queued;
+        if self.all.values().filter(busy).count() >= limits::PULLERS {
+            return None;
+        }
+        let registry_has_slot = |candidate: &Pull| {
+            let host = host_of(&candidate.image.name);
+            let same = self.all.values().filter(busy).filter(|p| host_of(&p.image.name) == host);
+            same.count() < limits::MAX_PULLS_PER_REGISTRY
+        };
+        let mut queued = self.all.iter().filter(|(_, pull)| pull.phase == PullPhase::Queued);
+        queued.find(|(_, pull)| registry_has_slot(pull)).map(|(id, _)| *id)
+    }
+
+    fn stall_deadlines(&self) -> impl Iterator<Item = (PullId, BootInstant)> {
+        let downloading = self.all.iter().filter(|(_, pull)| pull.phase == PullPhase::Downloading);
+        downloading.map(|(id, pull)| (*id, pull.last_progress_at + pull.stall_timeout))
+    }
+
+    /// Returns the earliest time at which a pull counts as stalled unless it makes progress.
+    pub(super) fn next_deadline(&self) -> Option<BootInstant> {
+        self.stall_deadlines().map(|(_, at)| at).min()
+    }
+
+    /// Returns the progress of the pull that workload `uid` is waiting for and, while it is
+    /// downloading, the time of its last progress.
+    pub(super) fn progress(&self, uid: &Uid) -> Option<(PullProgress, Option<BootInstant>)> {
+        let pull = self.of(uid)?;
+        Some((
+            pull.progress,
+            (pull.phase == PullPhase::Downloading).then_some(pull.last_progress_at),
+        ))
+    }
+}
+
+impl Reconciler {
+    /// Makes the workload wait for its image. There is only one pull per image, so it joins a pull
+    /// that already exists.
+    pub(super) fn begin_pull(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let (image, stall_timeout) = (
+            workload.image_to_pull(),
+            stall_timeout_after(self.timing.pull_stall, workload.pull_stalls),
+        );
+        self.leave_pull(uid);
+        self.pulls.join(uid, &image, stall_timeout);
+        let phase = self.pulls.of(uid).map(|pull| pull.phase);
+        self.with_workload(uid, |workload, _| {
+            workload.pulling = true;
+            workload.pull_error = None;
+            workload.pull_phase = phase.unwrap_or_default();
+        });
+        self.start_queued_pulls();
+        self.start_tasks(uid);
+    }
+
+    /// Stops the workload from waiting for a pull that it no longer needs.
+    pub(super) fn leave_pull_if_unneeded(&mut self, uid: &Uid) {
+        let Some(pull) = self.pulls.of(uid) else { return };
+        let Some(workload) = self.workloads.get(uid) else { return };
+        let is_same = pull.image == workload.image_to_pull();
+        if is_same && workload.needs_pull() {
+            return;
+        }
+        self.with_workload(uid, |workload, _| workload.pulling = false);
+        self.leave_pull(uid);
+    }
+
+    /// Stops the workload from waiting for any pull, and cancels the pull if nothing else is
+    /// waiting for it.
+    pub(super) fn leave_pull(&mut self, uid: &Uid) {
+        let unneeded = self.pulls.leave(uid);
+        self.cancel_unneeded_pull(unneeded);
+        self.start_queued_pulls();
+    }
+
+    /// Cancels a running pull that nothing is waiting for anymore.
+    pub(super) fn cancel_unneeded_pull(&mut self, unneeded: Option<PullId>) {
+        self.effects.extend(unneeded.map(Effect::CancelPull));
+    }
+
+    /// Cancels all pulls and fails their tasks, because the agent is shutting down.
+    pub(super) fn cancel_all_pulls(&mut self) {
+        let waiting: Vec<Uid> = self.pulls.by_workload.keys().cloned().collect();
+        for uid in waiting {
+            self.with_workload(&uid, |workload, _| workload.pulling = false);
+            self.leave_pull(&uid);
+        }
+        let tasks = self.pulls.by_task.keys().copied().collect();
+        self.abort_pull_tasks(tasks, "the agent is shutting down");
+    }
+
+    /// Starts queued pulls while slots are free.
+    pub(super) fn start_queued_pulls(&mut self) {
+        if self.is_suspended() {
+            return;
+        }
+        while let Some(id) = self.pulls.next() {
+            self.set_pull_phase(id, PullPhase::Downloading);
+            if let Some(pull) = self.pulls.all.get(&id) {
+                self.effects.push(Effect::Pull(id, pull.image.clone()));
+            }
+        }
+    }
+
+    fn set_pull_phase(&mut self, id: PullId, phase: PullPhase) {
+        let Some(pull) = self.pulls.all.get_mut(&id) else { return };
+        pull.phase = phase;
+        pull.last_progress_at = self.now.instant;
+        for uid in pull.waiting.clone() {
+            self.with_workload(&uid, |workload, _| workload.pull_phase = phase);
+            self.mark(&uid);
+        }
+        self.publish_pull_progress(id);
+    }
+
+    fn publish_pull_progress(&mut self, id: PullId) {
+        let Some(pull) = self.pulls.all.get(&id) else { return };
+        let progress = pull.progress;
+        for task in pull.tasks.clone() {
+            self.publish_pull_task(task, progress);
+        }
+    }
+
+    pub(super) fn on_pull_progress(&mut self, id: PullId, progress: PullProgress) {
+        let Some(pull) = self.pulls.all.get_mut(&id) else { return };
+        pull.last_progress_at = self.now.instant;
+        let has_changed = std::mem::replace(&mut pull.progress, progress) != progress;
+        for uid in pull.waiting.clone() {
+            self.mark(&uid);
+        }
+        if has_changed {
+            self.publish_pull_progress(id);
+        }
+    }
+
+    /// Records that the image is downloaded and is being synced to disk. This phase has no timeout,
+    /// because it takes as long as the disk needs.
+    pub(super) fn on_pull_syncing(&mut self, id: PullId) {
+        self.set_pull_phase(id, PullPhase::Syncing);
+    }
+
+    pub(super) fn on_pull_done(&mut self, id: PullId, result: &Result<(), EngineError>) {
+        let Some(pull) = self.pulls.remove(id) else { return };
+        self.record_pull_result(&pull.image.name, result);
+        self.end_pull_tasks(pull.tasks, (&pull.image, pull.is_new_image), result);
+        for uid in pull.waiting {
+            self.mark(&uid);
+            self.with_workload(&uid, |workload, context| {
+                if !workload.pulling {
+                    return;
+                }
+                workload.pull_error_reason =
+                    result.as_ref().err().and_then(|error| error.kind.pull_error_reason());
+                match workload.pull_error_reason {
+                    Some(PullErrorReason::Stalled) => {
+                        workload.pull_stalls = workload.pull_stalls.saturating_add(1)
+                    }
+                    // Keep the stall count after other errors, because a connection that breaks may
+                    // also be slow.
+                    Some(_) => {}
+                    None => workload.pull_stalls = 0,
+                }
+                match result {
+                    Ok(()) if pull.image != workload.record.manifest.spec.image_ref() => {
+                        workload.pulling = false;
+                        workload.pulled_old_image = Some(pull.image.clone());
+                    }
+                    Ok(()) => {
+                        workload.pulling = false;
+                        workload.pulled_generation = workload.record.generation;
+                        workload.pulled_rebuild = workload.record.rebuilds_requested;
+                    }
+                    Err(error) if error.kind == EngineErrorKind::Unreachable => {
+                        workload.pulling = false;
+                        workload.on_unknown_result(context);
+                    }
+                    Err(error) => workload.pull_error = Some((pull.image.clone(), error.clone())),
+                }
+            });
+        }
+        self.start_queued_pulls();
+    }
+
+    /// Applies a failed pull to the workload once no engine operation is in flight. Failing the
+    /// attempt may move the current container out of its slot, so the result of an in-flight
+    /// operation would otherwise be attributed to the wrong container.
+    pub(super) fn apply_pull_error(&mut self, uid: &Uid) {
+        self.with_workload(uid, |workload, context| {
+            let Some((image, error)) =
+                workload.pull_error.take_if(|_| workload.in_flight.is_none())
+            else {
+                return;
+            };
+            let is_wanted = image == workload.image_to_pull() && workload.needs_pull();
+            let failed = std::mem::take(&mut workload.pulling) && is_wanted;
+            if failed && !workload.fall_back_to_local_image(&error) {
+                workload.release_reserved_name();
+                workload.on_attempt_failed(Slot::Next, &error, context);
+            }
+        });
+    }
+
+    /// Cancels and fails the pulls that have made no progress within their stall timeout.
+    pub(super) fn fail_stalled_pulls(&mut self) {
+        let now = self.now.instant;
+        let stalled: Vec<PullId> =
+            self.pulls.stall_deadlines().filter(|(_, at)| *at <= now).map(|(id, _)| id).collect();
+        for id in stalled {
+            let Some(pull) = self.pulls.all.get(&id) else { continue };
+            let text = format!("stalled for {} s", pull.stall_timeout.0 / 1_000);
+            let kind = EngineErrorKind::Pull(PullErrorReason::Stalled);
+            let error = EngineError::new(kind, "pull", &*pull.image.name, text);
+            self.effects.push(Effect::CancelPull(id));
+            self.on_pull_done(id, &Err(error));
+        }
+    }
+}
+
+/// Returns the stall timeout for a pull after `stalls` earlier stalls. The timeout doubles with
+/// each stall, up to a maximum.
+fn stall_timeout_after(initial: Millis, stalls: u32) -> Millis {
+    let longer = initial.0.saturating_mul(2_u64.saturating_pow(stalls));
+    Millis(longer.min(limits::PULL_STALL_MAX_MS))
+}

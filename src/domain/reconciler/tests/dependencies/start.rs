@@ -1,0 +1,273 @@
+//! Tests that a workload starts only when all its dependency conditions are met.
+
+use super::*;
+use crate::domain::protocol::response::Rejection;
+use crate::domain::runtime::health::Health;
+use crate::domain::spec::health_check::{Check, HealthCheck, Test};
+use crate::domain::spec::workload::Rerun;
+use crate::limits;
+
+use Condition::{Failed, Healthy, Running, Succeeded};
+
+#[test]
+fn dependents_start_after_their_dependencies() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
+        let d = dependent("d", &[("b", Running), ("c", Running)]);
+        let (b, c) = (dependent("b", &[("a", Running)]), dependent("c", &[("a", Running)]));
+        world.apply(&[&d, &c, &b]);
+        assert_eq!((start_order(&world).len(), world.call_count("create")), (0, 0));
+        let status = world.status_of("d");
+        assert_eq!(status.state, State::PendingWaitingToStart);
+        assert_eq!(status.message, "waiting for default/b to run, for default/c to run");
+        assert_eq!(world.status_of("b").message, "waiting for default/a to run");
+        world.apply(&[&standalone("a")]);
+        assert_eq!(start_order(&world), ["a", "b", "c", "d"]);
+        assert!(world.status_of("d").unmet_dependencies.is_empty());
+    }
+}
+
+#[test]
+fn job_that_runs_for_10ms_satisfies_dependency() {
+    for (condition, code) in [(Succeeded, 0), (Failed, 3)] {
+        let mut world = World::new();
+        world.engine.exiting_images.insert("job:1".to_owned(), (10, code));
+        let job = workload("job", |spec| {
+            spec.image = "job:1".to_owned();
+            spec.restart.policy = RestartPolicy::Never;
+        });
+        world.apply(&[&dependent("web", &[("job", condition)]), &job]);
+        assert_eq!(world.state("web"), State::PendingWaitingToStart);
+        world.advance(20);
+        // The agent observes the job's exit at the latest during the next periodic full compare
+        // with the container list.
+        world.advance(limits::FULL_COMPARE_MS);
+        assert_eq!(world.state("web"), State::RunningOk, "{condition:?}");
+        // A workload that depends on the opposite result of the job keeps waiting.
+        let other = if condition == Failed { Succeeded } else { Failed };
+        world.apply(&[&dependent("api", &[("job", other)])]);
+        world.advance(600_000);
+        assert_eq!(world.state("api"), State::PendingWaitingToStart);
+    }
+}
+
+#[test]
+fn exit_followed_by_restart_is_neither_succeeded_nor_failed() {
+    let mut world = World::new();
+    world.apply(&[
+        &standalone("db"),
+        &dependent("after", &[("db", Succeeded)]),
+        &dependent("rescue", &[("db", Failed)]),
+    ]);
+    for code in [0, 1, 1] {
+        world.exit("db", code);
+        world.advance(60_000);
+        assert_eq!(world.state("after"), State::PendingWaitingToStart);
+        assert_eq!(world.state("rescue"), State::PendingWaitingToStart);
+    }
+}
+
+#[test]
+fn crash_loop_satisfies_failed_condition() {
+    let mut world = World::new();
+    let db = workload("db", |spec| {
+        (spec.restart.delay, spec.restart.max_delay) = (Millis(1_000), Millis(30_000));
+        spec.image = "broken:1".to_owned();
+    });
+    world.engine.exiting_images.insert("broken:1".to_owned(), (10, 1));
+    world.apply(&[&db, &dependent("rescue", &[("db", Failed)])]);
+    world.advance(100_000);
+    assert_eq!(world.state("rescue"), State::PendingWaitingToStart);
+    world.advance(200_000);
+    assert_eq!(world.state("rescue"), State::RunningOk);
+}
+
+#[test]
+fn rejected_create_satisfies_failed_condition() {
+    let mut world = World::new();
+    world.engine.rejected_images.push("bad:1".to_owned());
+    let bad = workload("bad", |spec| spec.image = "bad:1".to_owned());
+    world.apply(&[&dependent("rescue", &[("bad", Failed)]), &bad]);
+    assert_eq!(world.state("bad"), State::PendingStartingFailed);
+    assert_eq!(world.state("rescue"), State::RunningOk);
+}
+
+#[test]
+fn healthy_condition_waits_for_health_check() {
+    let mut world = World::new();
+    let db = workload("db", |spec| {
+        spec.health_check = Some(HealthCheck::On(Check::new(Test::Shell("probe".to_owned()))));
+    });
+    world.apply(&[&dependent("web", &[("db", Healthy)]), &db]);
+    assert_eq!(world.state("db"), State::RunningOk);
+    assert_eq!(world.state("web"), State::PendingWaitingToStart);
+    world.set_health("db", Health::Healthy);
+    assert_eq!(world.state("web"), State::RunningOk);
+}
+
+#[test]
+fn running_dependent_continues_and_restarts_without_dependency() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
+        world.apply(&[&standalone("db"), &dependent("web", &[("db", Running)])]);
+        world.advance(60_000);
+        world.request_action("db", WorkloadAction::Stop);
+        assert_eq!(world.state("web"), State::RunningOk);
+        world.exit("web", 1);
+        assert_eq!(
+            world.state("web"),
+            State::RunningOk,
+            "an automatic restart should not wait for the dependency"
+        );
+        world.request_action("web", WorkloadAction::Restart);
+        assert_eq!(
+            world.state("web"),
+            State::RunningOk,
+            "a requested restart should not wait for the dependency"
+        );
+        // Unlike a restart, a start after a stop waits for the dependency.
+        world.request_action("web", WorkloadAction::Stop);
+        world.request_action("web", WorkloadAction::Start);
+        assert_eq!(world.state("web"), State::PendingWaitingToStart);
+        world.request_action("db", WorkloadAction::Start);
+        assert_eq!(world.state("web"), State::RunningOk);
+    }
+}
+
+#[test]
+fn old_revision_runs_while_update_waits_for_dependency() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
+        let web = dependent("web", &[("db", Running)]);
+        world.apply(&[&standalone("db"), &web]);
+        world.advance(60_000);
+        world.request_action("db", WorkloadAction::Stop);
+        world.apply(&[&with_image(&web, 2)]);
+        world.advance(60_000);
+        assert_eq!(world.status_of("web").observed_generation, 1);
+        assert_eq!(
+            world.status_of("web").message,
+            "update to generation 2: waiting for default/db to run"
+        );
+        world.request_action("db", WorkloadAction::Start);
+        world.advance(60_000);
+        assert_eq!(world.status_of("web").observed_generation, 2);
+    }
+}
+
+/// Simulates a power cut: the engine, the agent and all containers die, and the device boots again.
+#[test]
+fn reboot_keeps_start_order_and_finished_jobs() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
+        let job = |name, rerun| {
+            workload(name, |spec| {
+                spec.image = "job:1".to_owned();
+                spec.restart.policy = RestartPolicy::OnFailure;
+                spec.rerun = rerun;
+            })
+        };
+        world.engine.exiting_images.insert("job:1".to_owned(), (1_000, 0));
+        world.apply(&[
+            &dependent("a", &[("b", Running), ("once", Succeeded)]),
+            &dependent("b", &[("c", Running), ("each", Succeeded)]),
+            &standalone("c"),
+            &job("once", Rerun::Never),
+            &job("each", Rerun::Boot),
+        ]);
+        world.advance(120_000);
+        assert_eq!(world.state("a"), State::RunningOk);
+        world.transitions.clear();
+        world.engine.calls.clear();
+        world.cut_power();
+        world.start_agent();
+        world.connect_engine();
+        world.advance(120_000);
+        assert_eq!(start_order(&world), ["c", "each", "b", "a"]);
+        assert_eq!(world.state("once"), State::SucceededOk);
+    }
+}
+
+#[test]
+fn new_agent_keeps_dependent_running_without_its_dependency() {
+    let mut world = World::new();
+    world.apply(&[&standalone("db"), &dependent("web", &[("db", Running)])]);
+    world.advance(60_000);
+    world.request_action("db", WorkloadAction::Stop);
+    world.engine.calls.clear();
+    let mut world = world.restart_agent(BOOT);
+    assert_eq!((world.state("web"), world.call_count("start")), (State::RunningOk, 0));
+    // The new agent also restarts the dependent after a crash, although its dependency is stopped.
+    world.exit("web", 1);
+    world.advance(60_000);
+    assert_eq!(world.state("web"), State::RunningOk);
+}
+
+#[test]
+fn rejects_dependency_cycle_regardless_of_apply_order() {
+    let mut world = World::new();
+    let rejection_message = |world: &mut World, manifests: &[&Arc<WorkloadManifest>]| {
+        let request = world.build_apply(manifests);
+        match world.send_request(request) {
+            Response::Rejected(Rejection::Manifest(text)) => text,
+            other => panic!("{other:?}"),
+        }
+    };
+    world.apply(&[
+        &dependent("a", &[("m", Running)]),
+        &standalone("b"),
+        &dependent("c", &[("b", Running)]),
+    ]);
+    let m = dependent("m", &[("a", Running), ("b", Running), ("c", Running)]);
+    let cycle = "dependency cycle: default/m -> default/a -> default/m";
+    assert_eq!(rejection_message(&mut world, &[&standalone("x"), &m]), cycle);
+    assert!(world.workload_statuses.values().all(|view| view.manifest.key.name.as_str() != "x"));
+    // There is no cycle if the same apply removes one of its edges.
+    world.apply(&[&standalone("a"), &m]);
+    assert_eq!(world.running_count(), 4);
+    let self_dependent = dependent("z", &[("z", Running)]);
+    assert_eq!(
+        rejection_message(&mut world, &[&self_dependent]),
+        "dependency cycle: default/z -> default/z"
+    );
+}
+
+#[test]
+fn waiting_workload_does_not_start_after_removal_stop_or_change() {
+    let mut world = World::new();
+    let web = dependent("web", &[("db", Running)]);
+    world.apply(&[
+        &web,
+        &dependent("api", &[("db", Running)]),
+        &dependent("gui", &[("db", Running)]),
+    ]);
+    world.request_action("web", WorkloadAction::Remove);
+    world.request_action("api", WorkloadAction::Stop);
+    world.apply(&[&dependent("gui", &[("db", Succeeded)])]);
+    world.apply(&[&standalone("db")]);
+    world.advance(600_000);
+    assert_eq!((start_order(&world), world.workload_statuses.len()), (vec!["db".to_owned()], 3));
+    // Applying the removed workload again creates a new one, which starts immediately because its
+    // dependency now runs.
+    world.apply(&[&web]);
+    assert_eq!(world.state("web"), State::RunningOk);
+}
+
+#[test]
+fn two_hundred_dependents_start_after_one_dependency() {
+    let mut world = World::new();
+    let names: Vec<String> = (0..200).map(|n| format!("w{n}")).collect();
+    let all: Vec<_> = names.iter().map(|name| dependent(name, &[("db", Running)])).collect();
+    world.apply(&all.iter().collect::<Vec<_>>());
+    assert_eq!(world.call_count("create"), 0);
+    world.apply(&[&standalone("db")]);
+    world.advance(60_000);
+    assert_eq!((world.running_count(), start_order(&world)[0].as_str()), (201, "db"));
+}
+
+#[test]
+fn chain_of_fifty_starts_in_dependency_order() {
+    let mut world = World::new();
+    let name = |n: usize| format!("w{n:02}");
+    let all: Vec<_> = (0..50).map(|n| dependent(&name(n), &[(&name(n + 1), Running)])).collect();
+    world.apply(&all.iter().collect::<Vec<_>>());
+    world.apply(&[&standalone("w50")]);
+    let expected: Vec<String> = (0..=50).rev().map(name).collect();
+    assert_eq!(start_order(&world), expected);
+}

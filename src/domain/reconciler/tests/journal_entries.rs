@@ -1,0 +1,319 @@
+//! Tests journal entries in unusual situations: duplicate entries for one container, manual replay
+//! and drop requests, and store failures.
+
+use super::*;
+use crate::domain::ids::ContainerName;
+use crate::domain::record::journal_entry::{Entry, Intent, Seq};
+use crate::limits;
+
+fn entry(seq: u64, intent: Intent) -> Entry {
+    Entry {
+        seq: Seq(seq),
+        intent,
+        token: "old".to_owned(),
+        at_ms: 1,
+        attempts: 0,
+        error: String::new(),
+    }
+}
+
+fn create(uid: &Uid, instance: &str) -> Intent {
+    Intent::Create { uid: uid.clone(), container_name: ContainerName::new(instance) }
+}
+
+fn remove(uid: &Uid, instance: &str) -> Intent {
+    let instance = ContainerName::new(instance);
+    Intent::Remove { uid: uid.clone(), container_name: instance, container: None }
+}
+
+/// Adds journal entries to the store as if a crashed agent had left them behind.
+fn add_leftover_entries(world: &mut World, intents: Vec<Intent>) {
+    for intent in intents {
+        world.store.durable.last_seq += 1;
+        let seq = world.store.durable.last_seq;
+        world.store.durable.entries.insert(Seq(seq), entry(seq, intent));
+    }
+}
+
+/// Adds a container with this store's labels to the fake engine.
+fn add_container(world: &mut World, uid: &Uid, instance: &str, phase: ContainerState) {
+    let mut labels = owner_labels("web");
+    labels.uid = uid.clone();
+    labels.container_name = ContainerName::new(instance);
+    world.engine.insert(instance, fake_container(instance, labels, phase));
+}
+
+fn owner_labels(name: &str) -> OwnerLabels {
+    OwnerLabels {
+        uid: Uid::new("no-workload"),
+        key: workload(name, |_| {}).key.clone(),
+        container_name: ContainerName::new(name),
+        generation: 1,
+        spec_hash: crate::domain::ids::SpecHash::new("1:x"),
+        store: StoreId::new("0123456789abcdef"),
+        node: "node".to_owned(),
+    }
+}
+
+/// A commit with an unknown result can leave a journal entry that the agent does not know about, so
+/// the agent writes a second one for the same container.
+#[test]
+fn duplicate_entries_for_one_container_are_all_resolved() {
+    for has_row in [true, false] {
+        let mut world = World::new();
+        world.apply(&[&workload("web", |_| {})]);
+        let uid = if has_row { world.status_of("web").uid.clone() } else { Uid::new("gone") };
+        add_container(&mut world, &uid, "web-twice", ContainerState::Exited);
+        add_leftover_entries(
+            &mut world,
+            vec![create(&uid, "web-twice"), remove(&uid, "web-twice"), remove(&uid, "web-twice")],
+        );
+        world.crash_and_restart();
+        assert_eq!(world.status.recovering, None, "{has_row}: replay should not block changes");
+        world.advance(30_000);
+        assert_eq!(world.store.durable.entries, BTreeMap::new(), "{has_row}");
+        assert_eq!((world.entries.len(), world.container_count()), (0, 1), "{has_row}");
+    }
+}
+
+/// A replay request retries only failed journal entries. An entry that is waiting for a possible
+/// late create keeps waiting.
+#[test]
+fn replay_request_does_not_shorten_wait_for_late_create() {
+    let mut world = World::new();
+    add_leftover_entries(&mut world, vec![create(&Uid::new("gone"), "web-late")]);
+    world.crash_and_restart();
+    assert_eq!(world.status.recovering, None);
+    for seq in [None, Some(Seq(1))] {
+        world.send_request(Request::Replay(seq));
+        assert_eq!(
+            world.store.durable.entries.len(),
+            1,
+            "{seq:?}: entry was resolved before its second inspect"
+        );
+    }
+    world.advance(limits::LATE_CREATE_MS);
+    assert_eq!(world.store.durable.entries.len(), 0);
+}
+
+/// An engine that creates a container in two phases may finish the second phase after the agent has
+/// removed the result of the first.
+#[test]
+fn partially_created_container_is_inspected_again_later() {
+    for has_row in [true, false] {
+        let mut world = World::new();
+        world.apply(&[&workload("web", |_| {})]);
+        let uid = if has_row { world.status_of("web").uid.clone() } else { Uid::new("gone") };
+        add_container(&mut world, &uid, "web-half", ContainerState::Dead);
+        world.engine.find_mut("web-half").started_at_ns = 0;
+        add_leftover_entries(&mut world, vec![create(&uid, "web-half")]);
+        world.crash_and_restart();
+        assert_eq!((world.status.recovering, world.container_count()), (None, 1));
+        assert_eq!(
+            world.store.durable.entries.len(),
+            1,
+            "{has_row}: entry was resolved before its second inspect"
+        );
+        add_container(&mut world, &uid, "web-half", ContainerState::Created);
+        world.advance(limits::LATE_CREATE_MS);
+        assert_eq!(world.container_count(), 1, "{has_row}");
+        assert_eq!(world.store.durable.entries, BTreeMap::new(), "{has_row}");
+        assert_eq!(world.state("web"), State::RunningOk);
+    }
+}
+
+#[test]
+fn replay_request_does_not_shorten_grace_period() {
+    let mut world = World::new();
+    let uid = Uid::new("gone");
+    add_container(&mut world, &uid, "web-deaf", ContainerState::Running);
+    add_leftover_entries(&mut world, vec![remove(&uid, "web-deaf")]);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.crash_and_restart();
+    assert_eq!((world.call_count("SIGTERM"), world.call_count("remove")), (1, 0));
+    world.send_request(Request::Replay(None));
+    world.send_request(Request::Replay(Some(Seq(1))));
+    assert_eq!(world.call_count("remove"), 0, "the container should get its full grace period");
+    world.advance(limits::STOP_GRACE_MS);
+    assert_eq!(world.container_count(), 0);
+}
+
+#[test]
+fn replay_request_retries_failed_entry_immediately() {
+    let mut world = World::new();
+    let uid = Uid::new("gone");
+    add_container(&mut world, &uid, "web-stuck", ContainerState::Exited);
+    add_leftover_entries(&mut world, vec![remove(&uid, "web-stuck")]);
+    world.fail_next("remove", &[EngineErrorKind::Transient]);
+    world.crash_and_restart();
+    assert_eq!(world.call_count("remove"), 1);
+    assert!(!world.entries[&Seq(1)].error.is_empty());
+    world.engine.calls.clear();
+    world.send_request(Request::Replay(None));
+    // The container was the last one of its application, so the application's network is removed
+    // too.
+    assert_eq!(world.engine.calls, ["inspect", "remove", "remove network"]);
+    assert_eq!(world.container_count(), 0);
+}
+
+#[test]
+fn entry_records_error_of_failed_inspect() {
+    for has_row in [true, false] {
+        let mut world = World::new();
+        world.apply(&[&workload("web", |_| {})]);
+        let uid = if has_row { world.status_of("web").uid.clone() } else { Uid::new("gone") };
+        add_container(&mut world, &uid, "web-odd", ContainerState::Exited);
+        add_leftover_entries(&mut world, vec![remove(&uid, "web-odd")]);
+        world.fail_next("inspect", &[EngineErrorKind::Transient; 2]);
+        world.crash_and_restart();
+        let seq = Seq(world.store.durable.last_seq);
+        assert!(world.entries[&seq].error.contains("Transient"), "{has_row}: {:?}", world.entries);
+        assert!(world.store.durable.entries[&seq].error.contains("Transient"), "{has_row}");
+        assert_eq!(
+            world.status.recovering, None,
+            "{has_row}: a failed entry should not block changes"
+        );
+        world.advance(60_000);
+        assert_eq!((world.entries.len(), world.container_count()), (0, 1), "{has_row}");
+    }
+}
+
+#[test]
+fn container_of_another_node_is_not_an_orphan() {
+    let mut world = World::new();
+    add_container(&mut world, &Uid::new("theirs"), "web-theirs", ContainerState::Running);
+    world.engine.find_mut("web-theirs").labels_mut().node = "other".to_owned();
+    world.advance(600_000);
+    assert_eq!(world.running_count(), 1, "{:?}", world.engine.calls);
+}
+
+#[test]
+fn record_is_written_later_when_start_proceeds_without_commit() {
+    let mut world = World::new();
+    world.apply(&[&workload("web", |_| {})]);
+    world.advance(40_000);
+    world.store_hangs = true;
+    // The start is sent without waiting for its hanging commit, and then fails without changing the
+    // record again.
+    world.fail_next("start", &[EngineErrorKind::ContainerNotFound]);
+    world.exit("web", 7);
+    world.fail_next("inspect", &[EngineErrorKind::Timeout; 9]);
+    let commit = world.hung_commit.expect("a commit should be pending");
+    world.advance(limits::START_COMMIT_WAIT_MS);
+    assert_eq!(world.call_count("start"), 2);
+    world.store_hangs = false;
+    world.feed(Event::Committed(commit, Err("disk full".to_owned())));
+    world.advance(limits::ROW_WRITE_MS);
+    let exit = world.stored_record("web").last_exit.as_ref().expect("the exit should be recorded");
+    assert_eq!(exit.code, Some(7));
+}
+
+/// The number of commits queued for the store must stay bounded even if the store hangs for hours.
+#[test]
+fn restarts_do_not_pile_up_commits_in_hanging_store() {
+    let mut world = World::new();
+    world.apply(&[&workload("web", |spec| {
+        spec.restart.delay = Millis(1_000);
+        spec.restart.max_delay = Millis(1_000);
+    })]);
+    world.advance(40_000);
+    world.store_hangs = true;
+    let starts = world.call_count("start");
+    for _ in 0..20 {
+        world.exit("web", 1);
+        world.advance(5_000);
+    }
+    assert_eq!(world.call_count("start"), starts + 20);
+    assert!(world.call_count("commit") <= 3, "{} commits are queued", world.call_count("commit"));
+}
+
+#[test]
+fn unconfirmed_creates_with_same_name_are_tracked_once() {
+    let mut world = World::new();
+    world.fail_next("create", &[EngineErrorKind::Timeout; 300]);
+    world.apply(&[&workload("web", |_| {})]);
+    world.advance(600_000);
+    let unconfirmed =
+        world.reconciler.workloads.values().map(|w| w.unconfirmed_creates.len()).max();
+    assert!(world.call_count("create") > 5 && unconfirmed <= Some(1), "{unconfirmed:?}");
+}
+
+/// Two records can share a key if an insert with an unknown result actually succeeded and the
+/// manifest was then applied again.
+#[test]
+fn only_one_of_two_records_with_same_key_runs() {
+    let mut world = World::new();
+    world.apply(&[&workload("web", |_| {})]);
+    let mut duplicate = world.stored_record("web").clone();
+    duplicate.uid = Uid::new("a-twin");
+    duplicate.current = None;
+    world.store.durable.rows.insert(duplicate.uid.clone(), duplicate);
+    let mut world = world.restart_agent(BOOT);
+    world.advance(120_000);
+    assert_eq!((world.running_count(), world.container_count()), (1, 1));
+}
+
+#[test]
+fn dropping_entry_during_claim_is_not_a_store_failure() {
+    let mut world = World::new();
+    let uid = Uid::new("gone");
+    add_container(&mut world, &uid, "web-stuck", ContainerState::Exited);
+    add_leftover_entries(&mut world, vec![remove(&uid, "web-stuck")]);
+    world.fail_next("remove", &[EngineErrorKind::Transient]);
+    world.hanging_calls.push("remove");
+    world.crash_and_restart();
+    world.store.allows_contract_violations = true;
+    world.interleaving = world::Interleaving::SlowStore;
+    let request_id = world.next_request_id();
+    let responses = std::mem::take(&mut world.withheld_responses);
+    world.hanging_calls.clear();
+    world.queue(Event::Request(request_id, Request::DropEntry(Seq(1))));
+    responses.into_iter().for_each(|response| world.queue(response));
+    world.advance(0);
+    assert_eq!(world.store.durable.entries.len(), 0);
+    assert!(world.status.conditions.is_empty(), "{:?}", world.status.conditions);
+}
+
+/// Regression test: resolving a journal entry that still had another process's token made the store
+/// reject the whole commit, including the workload's record.
+#[test]
+fn entry_is_claimed_again_before_resolve_after_failed_claim() {
+    for has_row in [true, false] {
+        let mut world = World::new();
+        world.apply(&[&workload("web", |_| {})]);
+        let uid = if has_row { world.status_of("web").uid.clone() } else { Uid::new("gone") };
+        add_container(&mut world, &uid, "web-old", ContainerState::Exited);
+        add_leftover_entries(&mut world, vec![remove(&uid, "web-old")]);
+        world.hanging_calls.push("remove");
+        world.store.fails = true;
+        world.crash_and_restart();
+        world.store.fails = false;
+        world.release_responses();
+        world.advance(limits::ENGINE_POLL_INTERVAL_MS - 1);
+        world.advance(limits::ROW_WRITE_MS);
+        assert_eq!(world.store.durable.entries.len(), 0, "{has_row}");
+        assert!(world.status.conditions.is_empty(), "{has_row}: {:?}", world.status.conditions);
+    }
+}
+
+/// The commit that failed belonged to another workload, and no other write is pending that would
+/// show that the store has recovered.
+#[test]
+fn waiting_removal_detects_store_recovery() {
+    let mut world = World::new();
+    world.apply(&[&workload("web", |_| {})]);
+    let uid = world.status_of("web").uid.clone();
+    add_container(&mut world, &uid, "web-twin", ContainerState::Running);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    while world.call_count("SIGTERM") == 0 {
+        world.advance(1_000);
+    }
+    world.advance(limits::ROW_WRITE_MS);
+    world.store.fails = true;
+    let request = world.build_apply(&[&workload("other", |_| {})]);
+    assert!(matches!(world.send_request(request), Response::Rejected(_)));
+    world.store.fails = false;
+    world.advance(60_000);
+    assert_eq!((world.running_count(), world.container_count()), (1, 1));
+    assert!(world.status.conditions.is_empty(), "{:?}", world.status.conditions);
+}

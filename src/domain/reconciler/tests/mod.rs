@@ -1,0 +1,92 @@
+//! Unit tests of the reconciler. They use a simulated clock, and a fake store and engine that
+//! complete every call immediately unless a test injects a fault or a delay.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::domain::ids::{ContainerId, DnsLabel, PullId, StoreId, Uid, WorkloadKey};
+use crate::domain::protocol::event::{ContainerAction, ContainerEvent, Event};
+use crate::domain::protocol::operation::OperationResult;
+use crate::domain::protocol::request::{Apply, Request, WorkloadAction};
+use crate::domain::protocol::response::{Change, Response};
+use crate::domain::runtime::capabilities::EngineInfo;
+use crate::domain::runtime::container::{ContainerState, OwnerLabels};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::workload::{
+    Mount, MountSource, PullPolicy, RestartPolicy, Spec, WorkloadManifest,
+};
+use crate::domain::status::state::{RuntimeState, State};
+use crate::domain::status::task::TaskState;
+use crate::domain::time::{BootInstant, Millis};
+
+mod boot;
+mod capacity;
+mod clock;
+mod corrupt_journal;
+mod crash;
+mod crash_loop;
+mod delayed_exits;
+mod dependencies;
+mod directory;
+mod drain;
+mod engine;
+mod engine_identity;
+mod engine_migration;
+mod field_reports;
+mod health;
+mod idle;
+mod images;
+mod interactions;
+mod journal;
+mod journal_entries;
+mod live_restore;
+mod lost_processes;
+mod one_off;
+mod probes;
+mod pulls;
+mod quiesce;
+mod random_walk;
+mod rebuild;
+mod registries;
+mod requests;
+mod resize;
+mod restart;
+mod rollout;
+mod scale;
+mod shutdown;
+mod starts;
+mod states;
+mod stops;
+mod superseded_results;
+mod update;
+mod world;
+
+use crate::testkit::FakeContainer;
+use world::{BOOT, Store, World, fake_container};
+
+/// Builds a manifest in the `default` application that uses `image:1`, with `change` applied to its
+/// spec.
+fn workload(name: &str, change: impl FnOnce(&mut Spec)) -> Arc<WorkloadManifest> {
+    let mut spec = Spec::new("image:1");
+    change(&mut spec);
+    let label = |text| DnsLabel::parse(text).unwrap();
+    Arc::new(WorkloadManifest {
+        key: WorkloadKey { application: label("default"), name: label(name) },
+        labels: BTreeMap::new(),
+        spec,
+        json: "{}".into(),
+    })
+}
+
+/// Returns a bind mount of `/mnt/disk` that requires a file system to be mounted there.
+fn disk_mount() -> Mount {
+    Mount {
+        source: MountSource::Host { path: "/mnt/disk".to_owned(), mounted: true },
+        target: "/data".to_owned(),
+        read_only: false,
+    }
+}
+
+fn workload_with_policy(name: &str, policy: RestartPolicy) -> Arc<WorkloadManifest> {
+    workload(name, |spec| spec.restart.policy = policy)
+}

@@ -1,0 +1,246 @@
+//! Tests the scheduling of image pulls: concurrency limits, cancellation, stall detection and
+//! status messages.
+
+use super::*;
+
+use crate::domain::runtime::error::PullErrorReason;
+use crate::domain::status::workload::PullProgress;
+use crate::limits::PULL_STALL_MS;
+
+/// Returns a test world in which pulls hang until the test releases their responses.
+fn world_with_hanging_pulls() -> World {
+    let mut world = World::new();
+    world.hanging_calls.push("pull");
+    world
+}
+
+fn with_image(name: &str, image: &str) -> Arc<WorkloadManifest> {
+    workload(name, |spec| image.clone_into(&mut spec.image))
+}
+
+/// Applies a workload whose image is not on the device yet.
+fn apply_with_missing_image(world: &mut World, name: &str, image: &str) {
+    world.engine.missing_images.push(image.to_owned());
+    world.apply(&[&with_image(name, image)]);
+}
+
+fn pulls(world: &World) -> Vec<&str> {
+    world.engine.calls.iter().filter_map(|call| call.strip_prefix("pull ")).collect()
+}
+
+fn cancels(world: &World) -> Vec<&str> {
+    world.engine.calls.iter().filter_map(|call| call.strip_prefix("cancel ")).collect()
+}
+
+/// Completes the oldest pull whose response is still withheld.
+fn finish_oldest_pull(world: &mut World) {
+    let response = world.withheld_responses.remove(0);
+    world.feed(response);
+}
+
+#[test]
+fn runs_at_most_two_pulls_and_one_per_registry() {
+    let mut world = world_with_hanging_pulls();
+    for (name, image) in [
+        ("a", "r1:5000/a"),
+        ("b", "r1:5000/b"),
+        ("c", "r2:5000/c"),
+        ("d", "r3:5000/d"),
+        ("e", "nginx"),
+    ] {
+        apply_with_missing_image(&mut world, name, image);
+    }
+    assert_eq!(
+        pulls(&world),
+        ["r1:5000/a", "r2:5000/c"],
+        "b should wait for r1's slot, and c should come before d"
+    );
+    finish_oldest_pull(&mut world);
+    assert_eq!(pulls(&world)[2..], ["r1:5000/b"], "pulls should start in request order");
+    finish_oldest_pull(&mut world);
+    assert_eq!(pulls(&world)[3..], ["r3:5000/d"]);
+    finish_oldest_pull(&mut world);
+    finish_oldest_pull(&mut world);
+    finish_oldest_pull(&mut world);
+    assert_eq!((world.running_count(), world.call_count("pull")), (5, 5));
+}
+
+#[test]
+fn workloads_with_same_image_share_one_pull() {
+    let mut world = world_with_hanging_pulls();
+    world.engine.missing_images.push("image:2".to_owned());
+    world.apply(&[&with_image("a", "image:2"), &with_image("b", "image:2")]);
+    assert_eq!(world.call_count("pull"), 1);
+    // The pull continues as long as at least one workload waits for it.
+    world.request_action("a", WorkloadAction::Stop);
+    assert!(cancels(&world).is_empty());
+    world.release_responses();
+    assert_eq!((world.running_count(), world.state("a")), (1, State::StoppedOk));
+}
+
+#[test]
+fn hanging_registry_does_not_block_other_registries() {
+    let mut world = world_with_hanging_pulls();
+    for n in 0..5 {
+        apply_with_missing_image(&mut world, &format!("h{n}"), &format!("hangs:5000/{n}"));
+    }
+    for n in 0..5 {
+        apply_with_missing_image(&mut world, &format!("w{n}"), &format!("works:5000/{n}"));
+        // Complete the newest pull. The hanging pull stays first in the list of withheld responses.
+        let response = world.withheld_responses.pop().unwrap();
+        world.feed(response);
+        assert_eq!(world.state(&format!("w{n}")), State::RunningOk);
+    }
+    assert_eq!(world.call_count("pull hangs"), 1);
+}
+
+#[test]
+fn unneeded_pull_is_canceled_and_frees_its_slot() {
+    let stop = |world: &mut World| {
+        world.request_action("a", WorkloadAction::Stop);
+    };
+    let remove = |world: &mut World| {
+        world.request_action("a", WorkloadAction::Remove);
+    };
+    let change_image = |world: &mut World| {
+        world.apply(&[&with_image("a", "image:1")]);
+    };
+    let never = |world: &mut World| {
+        let never = workload("a", |spec| {
+            spec.image = "r1:5000/a".to_owned();
+            spec.pull = PullPolicy::Never;
+        });
+        world.apply(&[&never]);
+    };
+    let cases: [fn(&mut World); 4] = [stop, remove, change_image, never];
+    for trigger in cases {
+        let mut world = world_with_hanging_pulls();
+        apply_with_missing_image(&mut world, "a", "r1:5000/a");
+        apply_with_missing_image(&mut world, "b", "r1:5000/b");
+        trigger(&mut world);
+        assert_eq!(cancels(&world), ["1"]);
+        assert_eq!(pulls(&world), ["r1:5000/a", "r1:5000/b"]);
+        // The late result of the canceled pull is ignored.
+        finish_oldest_pull(&mut world);
+        assert_eq!(world.status_of("b").runtime_state, RuntimeState::Pulling);
+        finish_oldest_pull(&mut world);
+        assert_eq!(world.state("b"), State::RunningOk);
+        assert_eq!(world.status_of("b").last_error, "");
+    }
+}
+
+#[test]
+fn queued_pull_is_dropped_without_engine_call() {
+    let mut world = world_with_hanging_pulls();
+    apply_with_missing_image(&mut world, "a", "r1:5000/a");
+    apply_with_missing_image(&mut world, "b", "r1:5000/b");
+    let status = world.status_of("b");
+    assert_eq!(
+        (status.state, status.runtime_state),
+        (State::PendingStarting, RuntimeState::Queued)
+    );
+    assert_eq!(status.message, "waiting for other pulls to finish before pulling r1:5000/b");
+    world.request_action("b", WorkloadAction::Remove);
+    world.release_responses();
+    assert_eq!((world.call_count("pull"), world.call_count("cancel")), (1, 0));
+}
+
+#[test]
+fn new_generation_with_same_image_keeps_running_pull() {
+    let mut world = world_with_hanging_pulls();
+    apply_with_missing_image(&mut world, "a", "image:2");
+    let again = workload("a", |spec| {
+        spec.image = "image:2".to_owned();
+        spec.user = Some("1".to_owned());
+    });
+    world.apply(&[&again]);
+    assert_eq!((world.call_count("pull"), world.call_count("cancel")), (1, 0));
+    world.release_responses();
+    assert_eq!((world.status_of("a").observed_generation, world.call_count("pull")), (2, 1));
+}
+
+#[test]
+fn reverting_update_cancels_its_pull() {
+    let mut world = world_with_hanging_pulls();
+    world.apply(&[&with_image("a", "image:1")]);
+    apply_with_missing_image(&mut world, "a", "image:2");
+    assert_eq!(world.status_of("a").runtime_state, RuntimeState::Updating);
+    world.apply(&[&with_image("a", "image:1")]);
+    assert_eq!(cancels(&world), ["1"]);
+    assert_eq!(
+        (world.state("a"), world.status_of("a").runtime_state),
+        (State::RunningOk, RuntimeState::Running)
+    );
+}
+
+#[test]
+fn stalled_pull_frees_its_slot_and_is_retried() {
+    let mut world = world_with_hanging_pulls();
+    apply_with_missing_image(&mut world, "a", "r1:5000/a");
+    apply_with_missing_image(&mut world, "b", "r1:5000/b");
+    world.advance(PULL_STALL_MS - 1);
+    // A progress event resets the stall timer even if the byte count is unchanged, as happens while
+    // layers are unpacked.
+    world.feed(Event::PullProgress(PullId(1), PullProgress::default()));
+    world.advance(PULL_STALL_MS - 1);
+    assert_eq!(world.call_count("cancel"), 0);
+    world.advance(1);
+    assert_eq!((cancels(&world), pulls(&world)), (vec!["1"], vec!["r1:5000/a", "r1:5000/b"]));
+    let status = world.status_of("a");
+    assert!(status.last_error.ends_with(" (stalled for 60 s)"), "{}", status.last_error);
+    assert_eq!(status.pull_error_reason, Some(PullErrorReason::Stalled));
+    assert_eq!((status.state, status.failure_count), (State::PendingStarting, 1));
+    // The late result of the canceled pull must not be taken for the result of the next attempt.
+    finish_oldest_pull(&mut world);
+    assert_eq!(world.status_of("a").failure_count, 1);
+    finish_oldest_pull(&mut world);
+    world.engine.missing_images.push("r1:5000/a".to_owned());
+    world.advance(10_000);
+    assert_eq!(pulls(&world)[2..], ["r1:5000/a"]);
+    let (status, now) = (world.status_of("a"), BootInstant(world.now));
+    assert_eq!(status.message, "pulling r1:5000/a, attempt 2 (last failure: stalled)");
+    assert_eq!(status.pull_progress_at, Some(now));
+    world.release_responses();
+    assert_eq!((world.running_count(), world.status_of("a").restart_count), (2, 0));
+    assert_eq!(world.status_of("a").pull_error_reason, None);
+}
+
+/// Engines report the progress of a slow pull so rarely that it can look stalled.
+#[test]
+fn stall_timeout_grows_after_each_stalled_pull() {
+    let mut world = world_with_hanging_pulls();
+    apply_with_missing_image(&mut world, "a", "r1:5000/a");
+    let mut assert_stalls_after = |seconds: u64| {
+        world.engine.missing_images.push("r1:5000/a".to_owned());
+        let before = world.call_count("cancel");
+        world.advance(seconds * 1_000 - 1);
+        assert_eq!(world.call_count("cancel"), before, "{seconds}");
+        world.advance(1);
+        assert_eq!(world.call_count("cancel"), before + 1, "{seconds}");
+        assert!(world.status_of("a").last_error.ends_with(&format!("(stalled for {seconds} s)")));
+        let attempts = world.call_count("pull");
+        while world.call_count("pull") == attempts {
+            world.advance(10_000);
+        }
+    };
+    [60, 120, 240, 240].into_iter().for_each(&mut assert_stalls_after);
+    world.release_responses();
+    assert_eq!(world.state("a"), State::RunningOk);
+    world.hanging_calls.push("pull");
+    apply_with_missing_image(&mut world, "a", "r1:5000/b");
+    world.advance(PULL_STALL_MS);
+    let failed = world.status_of("a").failed_update.as_ref().unwrap();
+    assert!(failed.1.ends_with("(stalled for 60 s)"), "{}", failed.1);
+}
+
+#[test]
+fn slow_disk_sync_is_not_a_stall() {
+    let mut world = world_with_hanging_pulls();
+    apply_with_missing_image(&mut world, "a", "image:2");
+    world.feed(Event::PullSyncing(PullId(1)));
+    assert_eq!(world.status_of("a").message, "pulled image:2, syncing it to disk");
+    world.advance(10 * PULL_STALL_MS);
+    assert_eq!(world.call_count("cancel"), 0);
+    world.release_responses();
+    assert_eq!(world.state("a"), State::RunningOk);
+}

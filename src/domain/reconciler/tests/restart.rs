@@ -1,0 +1,281 @@
+//! Tests restart policies and backoff after container exits and failed starts.
+
+use super::*;
+
+#[test]
+fn new_workload_is_created_and_started_without_inspect() {
+    let mut world = World::new();
+    assert_eq!(world.apply(&[&workload("web", |_| {})]), [(1, Change::Created)]);
+    assert_eq!(world.state("web"), State::RunningOk);
+    assert_eq!(world.status_of("web").observed_generation, 1);
+    assert_eq!(world.engine.calls, ["list", "create image:1", "start"]);
+}
+
+#[test]
+fn b25_restart_delay_doubles_from_10s_up_to_300s() {
+    let mut world = World::new();
+    world.apply(&[&workload("web", |_| {})]);
+    let id = world.container_id("web");
+    for (restarts, delay) in
+        [10_000, 20_000, 40_000, 80_000, 160_000, 300_000, 300_000].into_iter().enumerate()
+    {
+        world.advance(1_000);
+        world.exit("web", 1);
+        let starts = world.call_count("start");
+        assert_eq!(world.state("web"), State::PendingStarting);
+        assert_eq!(world.status_of("web").runtime_state, RuntimeState::Exiting);
+        assert_eq!(world.status_of("web").error_message, "exitCode=1 oomKilled=false");
+        assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + delay)));
+        world.advance(delay - 1);
+        assert_eq!(world.call_count("start"), starts, "restarted too early");
+        world.advance(1);
+        assert_eq!(world.call_count("start"), starts + 1, "not restarted on time");
+        assert_eq!(world.status_of("web").restart_count, restarts as u64 + 1);
+        assert_eq!(world.container_id("web"), id, "the container should be restarted in place");
+    }
+}
+
+#[test]
+fn b26_crash_after_30s_restarts_immediately() {
+    let mut world = World::new();
+    world.apply(&[&workload("web", |_| {})]);
+    world.advance(29_999);
+    world.exit("web", 1);
+    assert_eq!(world.state("web"), State::PendingStarting);
+    world.advance(10_000);
+    world.advance(30_000);
+    assert_eq!(
+        world.status_of("web").error_message,
+        "",
+        "the error should be cleared after a stable run"
+    );
+    assert_eq!(world.status_of("web").last_error, "exitCode=1 oomKilled=false");
+    world.exit("web", 1);
+    assert_eq!(world.state("web"), State::RunningOk);
+    assert_eq!(world.status_of("web").restart_count, 2);
+    // After a stable run, the next short run starts the backoff from its first delay.
+    world.exit("web", 1);
+    assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 10_000)));
+}
+
+#[test]
+fn clean_exit_follows_restart_policy() {
+    let mut world = World::new();
+    world.apply(&[
+        &workload_with_policy("always", RestartPolicy::Always),
+        &workload_with_policy("on-failure", RestartPolicy::OnFailure),
+        &workload_with_policy("never", RestartPolicy::Never),
+    ]);
+    for name in ["always", "on-failure", "never"] {
+        world.exit(name, 0);
+    }
+    assert_eq!(world.state("always"), State::PendingStarting);
+    assert_eq!(world.status_of("always").error_message, "", "a clean exit should not be an error");
+    assert_eq!(world.state("on-failure"), State::SucceededOk);
+    assert_eq!(world.state("never"), State::SucceededOk);
+    world.advance(600_000);
+    assert_eq!(world.state("always"), State::RunningOk);
+    assert_eq!(world.call_count("start"), 4, "expected three initial starts and one restart");
+}
+
+#[test]
+fn failed_exit_follows_restart_policy() {
+    let mut world = World::new();
+    world.apply(&[
+        &workload_with_policy("on-failure", RestartPolicy::OnFailure),
+        &workload_with_policy("never", RestartPolicy::Never),
+    ]);
+    world.exit("on-failure", 3);
+    world.exit("never", 3);
+    assert_eq!(world.state("never"), State::FailedExecFailed);
+    assert_eq!(world.status_of("never").exit_code, Some(3));
+    world.advance(10_000);
+    assert_eq!(world.state("on-failure"), State::RunningOk);
+    assert_eq!(world.status_of("on-failure").restart_count, 1);
+}
+
+#[test]
+fn externally_removed_container_is_recreated_per_policy() {
+    let mut world = World::new();
+    world.apply(&[&workload("web", |_| {}), &workload_with_policy("job", RestartPolicy::Never)]);
+    world.advance(60_000);
+    for name in ["web", "job"] {
+        let id = world.container_id(name);
+        let uid = world.status_of(name).uid.clone();
+        world.engine.take(id.as_str());
+        let action = ContainerAction::Removed;
+        world.feed(Event::Container(ContainerEvent { id, uid, action }));
+    }
+    assert_eq!(world.state("web"), State::RunningOk);
+    assert_eq!(world.status_of("web").restart_count, 1);
+    assert_eq!(world.state("job"), State::FailedLost);
+    world.advance(600_000);
+    assert_eq!(world.running_count(), 1);
+}
+
+#[test]
+fn rejected_start_gives_up_after_five_attempts() {
+    let mut world = World::new();
+    world.fail_next("start", &[EngineErrorKind::InvalidSpec; 5]);
+    world.apply(&[&workload("web", |_| {})]);
+    assert_eq!(world.state("web"), State::PendingStartingFailed);
+    world.advance(3_600_000);
+    assert_eq!(world.call_count("start"), 5);
+    assert_eq!(world.status_of("web").runtime_state, RuntimeState::Failed);
+    assert_eq!(world.state("web"), State::PendingStartingFailed);
+    assert_eq!(world.status_of("web").restart_count, 0);
+    // A new generation gets fresh attempts. The failed container is not kept for rollback.
+    world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
+    assert_eq!(world.state("web"), State::RunningOk);
+    assert_eq!(world.container_count(), 1);
+}
+
+#[test]
+fn b29_transient_start_error_retries_forever_without_restart_count() {
+    let mut world = World::new();
+    world.fail_next("start", &[EngineErrorKind::Transient; 12]);
+    world.apply(&[&workload("web", |_| {})]);
+    assert_eq!(world.state("web"), State::PendingStarting);
+    world.advance(3_600_000);
+    assert_eq!(world.state("web"), State::RunningOk);
+    assert_eq!(world.call_count("start"), 13);
+    let status = world.status_of("web");
+    assert_eq!((status.restart_count, status.failure_count), (0, 0));
+}
+
+#[test]
+fn restart_count_and_backoff_survive_agent_restart() {
+    let mut world = World::new();
+    world.apply(&[&workload("web", |_| {})]);
+    world.exit("web", 1);
+    world.advance(10_000);
+    world.exit("web", 1);
+    world.advance(6_000);
+    let next = world.status_of("web").next_attempt;
+    let mut world = world.restart_agent(BOOT);
+    assert_eq!(world.status_of("web").next_attempt, next);
+    assert_eq!(world.status_of("web").restart_count, 1);
+    world.advance(14_000);
+    assert_eq!(world.status_of("web").restart_count, 2);
+    assert_eq!(world.state("web"), State::RunningOk);
+}
+
+#[test]
+fn reboot_starts_workloads_immediately_without_counting_restarts() {
+    let mut world = World::new();
+    world.apply(&[
+        &workload("web", |_| {}),
+        &workload_with_policy("done", RestartPolicy::Never),
+        &workload_with_policy("cut", RestartPolicy::Never),
+        &workload("looping", |_| {}),
+    ]);
+    world.exit("done", 0);
+    world.exit("looping", 1);
+    world.advance(5_000);
+    for container in world.engine.all_mut().filter(|m| m.state == ContainerState::Running) {
+        container.state = ContainerState::Exited;
+        container.exit_code = 255;
+    }
+    world.now = 1_000;
+    let world = world.restart_agent("boot-2");
+    for name in ["web", "cut", "looping"] {
+        assert_eq!(world.state(name), State::RunningOk, "{name}");
+        assert!(!world.status_of(name).last_error.contains("255"), "{name}");
+    }
+    assert_eq!(world.state("done"), State::SucceededOk);
+    assert_eq!(world.status_of("web").restart_count, 0);
+    assert_eq!(
+        world.status_of("looping").restart_count,
+        1,
+        "the crash before the reboot should be counted"
+    );
+}
+
+#[test]
+fn job_exit_is_persisted_immediately() {
+    let mut world = World::new();
+    world.apply(&[&workload_with_policy("job", RestartPolicy::Never), &workload("web", |_| {})]);
+    world.exit("web", 1);
+    world.exit("job", 0);
+    assert_eq!(
+        world.stored_record("job").last_exit.as_ref().unwrap().code,
+        Some(0),
+        "a job's exit should not wait for the 5 s write interval"
+    );
+}
+
+/// A container can disappear between create and start if an external tool prunes stopped containers
+/// or the engine loses it.
+#[test]
+fn container_lost_before_start_is_recreated_with_backoff() {
+    let mut world = World::new();
+    world.engine.loses_created_containers = true;
+    world.apply(&[&workload("web", |_| {})]);
+    assert_eq!(world.call_count("create"), 1);
+    world.advance(10_000);
+    assert_eq!(world.call_count("create"), 2);
+    world.advance(600_000);
+    assert_eq!(
+        world.call_count("create"),
+        7,
+        "expected retries after 10, 20, 40, 80, 160 and 300 s"
+    );
+    let status = world.status_of("web");
+    assert_eq!((status.state, status.restart_count), (State::PendingStarting, 0));
+    assert!(status.error_message.contains("vanished"), "{}", status.error_message);
+    world.engine.loses_created_containers = false;
+    world.advance(300_000);
+    assert_eq!(world.state("web"), State::RunningOk);
+}
+
+/// Simulates an engine that acknowledges a start call but never starts the container.
+#[test]
+fn start_without_effect_counts_as_failed_attempt() {
+    let mut world = World::new();
+    world.engine.ignores_starts = true;
+    world.apply(&[&workload("web", |_| {})]);
+    world.advance(70_000);
+    assert_eq!(world.call_count("start"), 4, "expected retries after 10, 20 and 40 s");
+    world.engine.ignores_starts = false;
+    world.advance(80_000);
+    assert_eq!(world.state("web"), State::RunningOk);
+    // Ineffective starts also back off for a container that has run before.
+    world.engine.ignores_starts = true;
+    world.exit("web", 1);
+    let starts = world.call_count("start");
+    world.advance(70_000);
+    assert!(world.call_count("start") - starts <= 4, "{}", world.call_count("start") - starts);
+}
+
+#[test]
+fn missing_network_is_reported_and_retried_with_backoff() {
+    let mut world = World::new();
+    world.fail_next("start", &[EngineErrorKind::NetworkNotFound; 4]);
+    world.apply(&[&workload("web", |_| {})]);
+    assert!(world.status_of("web").error_message.contains("NetworkNotFound"));
+    world.advance(70_000);
+    assert_eq!((world.call_count("create"), world.call_count("start")), (4, 4));
+    world.advance(80_000);
+    assert_eq!((world.state("web"), world.container_count()), (State::RunningOk, 1));
+}
+
+/// The store has no record of the job's run, so the agent first treats it as interrupted and
+/// attempts one more start. The job must still end up as failed, not as waiting for a retry.
+#[test]
+fn failed_job_with_unrecorded_run_is_not_shown_as_retrying() {
+    let mut world = World::new();
+    world.apply(&[&workload_with_policy("job", RestartPolicy::Never)]);
+    world.advance(6_000);
+    let id = world.container_id("job");
+    let container = world.engine.find_mut(id.as_str());
+    (container.state, container.exit_code) = (ContainerState::Exited, 2);
+    let row = world.store.durable.rows.values_mut().next().unwrap();
+    row.next = row.current.take();
+    row.boot = Some(crate::domain::ids::BootId::new("boot-0"));
+    let next = row.next.as_mut().unwrap();
+    (next.id, next.run) = (None, None);
+    world.fail_next("start", &[EngineErrorKind::Conflict]);
+    world.crash_and_restart();
+    world.advance(600_000);
+    assert_eq!((world.state("job"), world.call_count("start")), (State::FailedExecFailed, 2));
+}

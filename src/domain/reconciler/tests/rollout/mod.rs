@@ -1,0 +1,309 @@
+//! Tests rollout verification: a new revision must run for 30 s before the old container is
+//! removed. Covers rollback, retries of failed updates, and downtime.
+
+use super::*;
+use crate::limits;
+
+mod health;
+mod interruptions;
+mod logging;
+mod output;
+mod rebuild;
+mod recreate;
+mod retries;
+
+const MINUTE: u64 = 60_000;
+
+fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
+    workload("web", |spec| spec.image = format!("image:{tag}"))
+}
+
+fn job_manifest(tag: u32) -> Arc<WorkloadManifest> {
+    workload("web", |spec| {
+        spec.image = format!("image:{tag}");
+        spec.restart.policy = RestartPolicy::Never;
+    })
+}
+
+/// Returns a test world in which revision 1 of `web` is stable. Once applied, revision 2 will exit
+/// with `code` after `ms` milliseconds.
+fn stable_world(ms: u64, code: i32) -> World {
+    make_stable(World::new(), ms, code)
+}
+
+fn make_stable(mut world: World, ms: u64, code: i32) -> World {
+    world.engine.exiting_images.insert("image:2".to_owned(), (ms, code));
+    world.apply(&[&web_manifest(1)]);
+    world.advance(MINUTE);
+    world.engine.calls.clear();
+    world
+}
+
+/// Returns the images of all containers, sorted, with running containers last.
+fn container_images(world: &World) -> Vec<&str> {
+    let mut containers: Vec<&FakeContainer> = world.engine.model.all().collect();
+    containers
+        .sort_by_key(|container| (container.state == ContainerState::Running, &container.image));
+    containers.iter().map(|container| &*container.image).collect()
+}
+
+fn running_image(world: &World) -> &str {
+    let mut live = world.engine.model.all().filter(|container| container.state.is_live());
+    let one = live.next().expect("a container should be running");
+    assert!(live.next().is_none(), "more than one container is live");
+    &one.image
+}
+
+/// Advances the clock by `within` milliseconds and returns the boot-clock times at which a
+/// container of revision 2 was created.
+fn update_attempt_times(world: &mut World, within: u64) -> Vec<u64> {
+    let begin = world.now;
+    let mut attempts = Vec::new();
+    let mut create_count = world.call_count("create image:2");
+    while world.now < begin + within {
+        let next = world.status_of("web").next_attempt.map(|tick| tick.0);
+        let to = next.unwrap_or(0).max(world.now + 1_000).min(begin + within);
+        world.advance(to - world.now);
+        if world.call_count("create image:2") > create_count {
+            create_count = world.call_count("create image:2");
+            attempts.push(world.now);
+        }
+    }
+    attempts
+}
+
+// --- The new revision exits ---
+
+/// When the running container's image differs from the manifest's, the status must show it, so that
+/// the user can tell which revision runs.
+#[test]
+fn status_shows_image_of_running_container() {
+    let mut world = stable_world(3_000, 1);
+    let status_image = |world: &World| world.status_of("web").image.clone();
+    world.apply(&[&web_manifest(2)]);
+    assert_eq!(
+        status_image(&world),
+        None,
+        "the image should be omitted when it matches the manifest"
+    );
+    world.advance(3_000);
+    assert_eq!(
+        (running_image(&world), status_image(&world).as_deref()),
+        ("image:1", Some("image:1"))
+    );
+    world.engine.missing_images.push("image:3".to_owned());
+    world.fail_next("pull", &[EngineErrorKind::Transient]);
+    world.apply(&[&web_manifest(3)]);
+    let mut world = world.restart_agent(BOOT);
+    assert_eq!(
+        (running_image(&world), status_image(&world).as_deref()),
+        ("image:1", Some("image:1"))
+    );
+    world.apply(&[&web_manifest(1)]);
+    assert_eq!((running_image(&world), status_image(&world)), ("image:1", None));
+}
+
+#[test]
+fn b106_rolls_back_immediately_when_new_revision_exits_within_30s() {
+    for ms in [3_000, 29_000, 29_999] {
+        let mut world = stable_world(ms, 1);
+        let old = world.container_id("web");
+        world.apply(&[&web_manifest(2)]);
+        let info = "verifying the rollout: generation 2 must run for 30s before the previous \
+                 container is removed";
+        assert_eq!(
+            (running_image(&world), world.status_of("web").message.as_str()),
+            ("image:2", info)
+        );
+        world.advance(ms - 1);
+        assert_eq!(container_images(&world), ["image:1", "image:2"]);
+        let exited_at = world.now + 1;
+        world.advance(1);
+        assert_eq!(
+            world.container_id("web"),
+            old,
+            "the old container should be restarted in place"
+        );
+        let container = world.engine.find(old.as_str()).unwrap();
+        assert_eq!(
+            container.started_at_ns / 1_000_000,
+            exited_at,
+            "the old container should start without delay"
+        );
+        assert_eq!(container_images(&world), ["image:1"], "the failed container should be removed");
+        let status = world.status_of("web");
+        assert_eq!((status.generation, status.observed_generation), (2, 1));
+        assert_eq!((status.state, status.restart_count), (State::RunningOk, 0));
+        let cause = "exitCode=1 oomKilled=false";
+        assert_eq!(status.failed_update, Some((2, cause.to_owned())));
+        assert_eq!((status.error_message.as_str(), status.last_error.as_str()), (cause, cause));
+        assert_eq!(status.next_attempt, Some(BootInstant(exited_at + 5 * MINUTE)));
+        let info = format!(
+            "update to generation 2 failed and the previous revision is running: {cause}; attempt 2"
+        );
+        assert_eq!(status.message, info);
+    }
+}
+
+#[test]
+fn exit_after_30s_restarts_new_revision_without_rollback() {
+    let mut world = stable_world(31_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    let new = world.container_id("web");
+    world.advance(30_000);
+    assert_eq!(container_images(&world), ["image:2"]);
+    world.advance(1_000);
+    assert_eq!((world.container_id("web"), world.status_of("web").restart_count), (new, 1));
+    let status = world.status_of("web");
+    assert_eq!((status.failed_update.as_ref(), status.observed_generation), (None, 2));
+}
+
+/// The agent's information may be stale after 30 s, so it inspects the new container before it
+/// removes the old one.
+#[test]
+fn rolls_back_when_exit_event_was_missed() {
+    let mut world = stable_world(60_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(29_000);
+    let id = world.container_id("web");
+    let container = world.engine.find_mut(id.as_str());
+    (container.state, container.exit_code) = (ContainerState::Exited, 1);
+    world.advance(1_000);
+    assert_eq!(running_image(&world), "image:1");
+    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+}
+
+#[test]
+fn rolls_back_when_new_service_exits_with_code_0() {
+    let mut world = stable_world(3_000, 0);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
+    assert_eq!(running_image(&world), "image:1");
+    let cause = "exitCode=0 before it had run for 30s";
+    assert_eq!(world.status_of("web").failed_update, Some((2, cause.to_owned())));
+}
+
+#[test]
+fn rolls_back_when_new_container_is_killed_by_request() {
+    let mut world = stable_world(600_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.request_action("web", WorkloadAction::Kill("SIGKILL".to_owned()));
+    assert_eq!(running_image(&world), "image:1");
+    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+}
+
+#[test]
+fn rolls_back_when_new_container_vanishes() {
+    let mut world = stable_world(600_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    let (id, uid) = (world.container_id("web"), world.status_of("web").uid.clone());
+    world.engine.take(id.as_str());
+    world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Removed }));
+    assert_eq!(container_images(&world), ["image:1"]);
+    assert_eq!(running_image(&world), "image:1");
+    let cause = "the container vanished".to_owned();
+    assert_eq!(world.status_of("web").failed_update, Some((2, cause)));
+}
+
+// --- Updates of jobs ---
+
+#[test]
+fn job_update_is_verified_by_successful_exit() {
+    let mut world = World::new();
+    world.engine.exiting_images.insert("image:1".to_owned(), (1_000, 0));
+    world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 0));
+    world.apply(&[&job_manifest(1)]);
+    world.advance(10_000);
+    world.apply(&[&job_manifest(2)]);
+    assert_eq!(container_images(&world), ["image:1", "image:2"]);
+    world.advance(3_000);
+    assert_eq!(
+        (container_images(&world), world.state("web")),
+        (vec!["image:2"], State::SucceededOk)
+    );
+    assert_eq!(world.status_of("web").observed_generation, 2);
+}
+
+/// The old job had already succeeded, so the rollback does not run it again. The new revision is
+/// retried later.
+#[test]
+fn failed_job_update_does_not_rerun_old_job() {
+    let mut world = World::new();
+    world.engine.exiting_images.insert("image:1".to_owned(), (1_000, 0));
+    world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 1));
+    world.apply(&[&job_manifest(1)]);
+    world.advance(10_000);
+    let old = world.container_id("web");
+    world.apply(&[&job_manifest(2)]);
+    world.advance(3_000);
+    assert_eq!((world.container_id("web"), world.state("web")), (old, State::SucceededOk));
+    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!((world.running_count(), world.call_count("start")), (0, 2));
+    world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 0));
+    world.advance(6 * MINUTE);
+    assert_eq!(
+        (container_images(&world), world.state("web")),
+        (vec!["image:2"], State::SucceededOk)
+    );
+    assert_eq!(world.status_of("web").error_message, "");
+}
+
+/// The new job has already exited by the time its start call returns.
+#[test]
+fn job_that_exits_immediately_is_classified_by_exit_code() {
+    for (code, image) in [(0, "image:2"), (1, "image:1")] {
+        let mut world = World::new();
+        world.apply(&[&job_manifest(1)]);
+        world.advance(MINUTE);
+        world.hanging_calls.push("start");
+        world.apply(&[&job_manifest(2)]);
+        let Some(Event::OperationDone(_, Ok(OperationResult::Started(details)))) =
+            world.withheld_responses.first_mut()
+        else {
+            panic!("expected a start result");
+        };
+        (details.state, details.exit_code) = (ContainerState::Exited, code);
+        let container = world.engine.find_mut(details.id.clone().as_str());
+        (container.state, container.exit_code) = (ContainerState::Exited, code);
+        world.release_responses();
+        assert_eq!(container_images(&world), [image], "exit {code}");
+    }
+}
+
+// --- Updates without a rollback target ---
+
+/// The first revision crashed before it became stable, so a failing second revision is not rolled
+/// back to it.
+#[test]
+fn does_not_roll_back_to_revision_that_was_never_stable() {
+    let mut world = World::new();
+    world.engine.exiting_images.insert("image:1".to_owned(), (3_000, 1));
+    world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 1));
+    world.apply(&[&web_manifest(1)]);
+    world.advance(3_000);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
+    assert_eq!(
+        (container_images(&world), world.status_of("web").failed_update.as_ref()),
+        (vec!["image:2"], None)
+    );
+    assert_eq!(
+        world.status_of("web").next_attempt,
+        Some(BootInstant(world.now + 10_000)),
+        "the backoff should start from the first delay"
+    );
+}
+
+#[test]
+fn restarts_new_revision_when_rollback_container_is_gone() {
+    let mut world = stable_world(20_000, 1);
+    let old = world.container_id("web");
+    world.apply(&[&web_manifest(2)]);
+    let uid = world.status_of("web").uid.clone();
+    world.engine.take(old.as_str());
+    let action = ContainerAction::Removed;
+    world.feed(Event::Container(ContainerEvent { id: old, uid, action }));
+    world.advance(20_000);
+    assert_eq!(world.status_of("web").failed_update, None);
+    assert_eq!(world.status_of("web").message, "exitCode=1; restart 1");
+}

@@ -1,0 +1,106 @@
+//! Tests that the last output of a failed revision is saved before its container is removed.
+
+use super::*;
+use crate::domain::workload::rollout::failure_output::FailureOutput;
+use crate::limits;
+
+fn failed_output(world: &World) -> (&str, bool) {
+    let status = world.status_of("web");
+    (&status.failed_output, status.output_pending)
+}
+
+fn relevant_calls(world: &World) -> Vec<&str> {
+    let calls = world.engine.calls.iter().map(String::as_str);
+    calls.filter(|call| !["list", "inspect", "SIGTERM"].contains(call)).collect()
+}
+
+#[test]
+fn saves_last_output_before_removing_failed_container() {
+    for (new_world, rollback_calls) in [
+        (World::new as fn() -> World, &["start", "read output", "remove"][..]),
+        (World::with_recreate_on_restart, &["read output", "remove", "create image:1", "start"]),
+    ] {
+        let mut world = make_stable(new_world(), 3_000, 1);
+        world.apply(&[&web_manifest(2)]);
+        world.engine.calls.clear();
+        let commits = world.store.commits;
+        world.advance(3_000);
+        assert_eq!(relevant_calls(&world), rollback_calls);
+        // There are three commits: before the start, before the removal (with the saved output),
+        // and after the removal.
+        assert_eq!(world.store.commits - commits, 3);
+        assert_eq!(
+            (running_image(&world), failed_output(&world)),
+            ("image:1", ("output of image:2", false))
+        );
+        let kept = world.stored_record("web").failed_update.as_ref().unwrap().output.clone();
+        assert_eq!(kept, FailureOutput::Captured("output of image:2".into()));
+        let mut world = world.restart_agent(BOOT);
+        assert_eq!(failed_output(&world), ("output of image:2", false));
+        world.engine.calls.clear();
+        world.engine.exiting_images.clear();
+        world.advance(6 * MINUTE);
+        assert_eq!((running_image(&world), failed_output(&world)), ("image:2", ("", false)));
+        assert_eq!(world.call_count("read output"), 0);
+    }
+}
+
+#[test]
+fn failed_or_hanging_output_read_does_not_block_rollback() {
+    for new_world in [World::new, World::with_recreate_on_restart] {
+        let mut world = make_stable(new_world(), 3_000, 1);
+        world.fail_next("output", &[EngineErrorKind::Transient]);
+        world.apply(&[&web_manifest(2)]);
+        world.advance(3_000);
+        assert_eq!(
+            (container_images(&world), failed_output(&world)),
+            (vec!["image:1"], ("", false))
+        );
+
+        let mut world = make_stable(new_world(), 3_000, 1);
+        world.hanging_calls.push("read output");
+        world.apply(&[&web_manifest(2)]);
+        world.engine.calls.clear();
+        world.advance(3_000);
+        assert_eq!(failed_output(&world), ("", true));
+        let is_rolled_back = world.engine.running_count() == 1;
+        assert_eq!(
+            is_rolled_back, !world.engine.model.behavior.recreate_on_restart,
+            "with recreate_on_restart, the rollback should wait for the failed container's removal"
+        );
+        world.advance(limits::FAILED_OUTPUT_MS - 1);
+        assert_eq!(world.call_count("remove"), 0);
+        world.advance(1);
+        assert_eq!(
+            (container_images(&world), failed_output(&world)),
+            (vec!["image:1"], ("", false))
+        );
+        world.release_responses();
+        assert_eq!((running_image(&world), failed_output(&world)), ("image:1", ("", false)));
+    }
+}
+
+#[test]
+fn next_agent_reads_output_after_crash_before_removal() {
+    let mut world = stable_world(3_000, 1);
+    world.hanging_calls.push("read output");
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
+    let world = world.restart_agent(BOOT);
+    assert_eq!(
+        (container_images(&world), failed_output(&world)),
+        (vec!["image:1"], ("output of image:2", false))
+    );
+}
+
+#[test]
+fn output_is_not_read_on_remove_or_rebuild() {
+    for action in [WorkloadAction::Remove, WorkloadAction::Rebuild] {
+        let mut world = stable_world(3_000, 1);
+        world.fail_next("remove", &[EngineErrorKind::Transient]);
+        world.apply(&[&web_manifest(1)]);
+        world.request_action("web", action);
+        world.advance(10 * MINUTE);
+        assert_eq!(world.call_count("read output"), 0);
+    }
+}

@@ -1,0 +1,236 @@
+//! Tests when a failed update is retried, and what is checked before the old container is stopped.
+
+use super::*;
+use crate::domain::record::Retry;
+use crate::domain::spec::workload::{Port, Protocol};
+
+#[test]
+fn b106_failed_update_retries_after_5_10_20_40_then_60_minutes() {
+    let mut world = stable_world(3_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
+    let mut failed = world.now;
+    let mut expected = Vec::new();
+    for minutes in [5, 10, 20, 40, 60, 60, 60] {
+        expected.push(failed + minutes * MINUTE);
+        failed += minutes * MINUTE + 3_000;
+    }
+    assert_eq!(update_attempt_times(&mut world, 256 * MINUTE), expected);
+    assert_eq!(world.live_duplicates, [""; 0]);
+    // After every attempt the old container is started again, which is the only downtime and is not
+    // counted as a restart.
+    assert_eq!(running_image(&world), "image:1");
+    assert_eq!(world.status_of("web").restart_count, 0);
+}
+
+#[test]
+fn stable_retry_clears_failed_update() {
+    let mut world = stable_world(3_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
+    world.engine.exiting_images.clear();
+    world.advance(5 * MINUTE);
+    // The update is still reported as failed until the retried revision has become stable.
+    assert_eq!((running_image(&world), world.status_of("web").observed_generation), ("image:2", 2));
+    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    world.advance(30_000);
+    let status = world.status_of("web");
+    assert_eq!((status.failed_update.as_ref(), status.error_message.as_str()), (None, ""));
+    assert_eq!(status.last_error, "exitCode=1 oomKilled=false");
+    assert_eq!(container_images(&world), ["image:2"]);
+}
+
+#[test]
+fn rejected_update_is_not_retried_until_new_generation() {
+    for call in ["create", "start"] {
+        let mut world = stable_world(600_000, 1);
+        world.fail_next(call, &[EngineErrorKind::InvalidSpec]);
+        world.apply(&[&web_manifest(2)]);
+        assert_eq!(running_image(&world), "image:1", "{call}");
+        assert_eq!(world.status_of("web").next_attempt, None);
+        assert!(
+            world
+                .status_of("web")
+                .message
+                .ends_with("not retrying until the manifest changes or a rebuild is requested")
+        );
+        assert_eq!(update_attempt_times(&mut world, 24 * 60 * MINUTE), [0; 0]);
+        let mut world = world.restart_agent(BOOT);
+        assert_eq!(update_attempt_times(&mut world, 60 * MINUTE), [0; 0]);
+        world.apply(&[&web_manifest(3)]);
+        assert_eq!(
+            (running_image(&world), &world.status_of("web").failed_update),
+            ("image:3", &None)
+        );
+    }
+}
+
+#[test]
+fn update_retry_backoff_survives_agent_restart() {
+    let mut world = stable_world(3_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
+    let failed = world.now;
+    world.advance(2 * MINUTE);
+    let mut world = world.restart_agent(BOOT);
+    world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 1));
+    assert_eq!(update_attempt_times(&mut world, 4 * MINUTE), [failed + 5 * MINUTE]);
+    // The number of attempts also survives an agent restart, so the next delay is 10 minutes.
+    let failed = failed + 5 * MINUTE + 3_000;
+    world.advance(failed + MINUTE - world.now);
+    let mut world = world.restart_agent(BOOT);
+    assert_eq!(update_attempt_times(&mut world, 10 * MINUTE), [failed + 10 * MINUTE]);
+}
+
+#[test]
+fn reboot_retries_update_after_5_minutes_and_keeps_attempt_count() {
+    let mut world = stable_world(3_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
+    update_attempt_times(&mut world, 16 * MINUTE);
+    for container in world.engine.all_mut() {
+        container.state = ContainerState::Exited;
+    }
+    world.now = 1_000;
+    let mut world = world.restart_agent("boot-2");
+    world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 1));
+    assert_eq!(running_image(&world), "image:1", "the old revision should start immediately");
+    assert_eq!(update_attempt_times(&mut world, 6 * MINUTE), [1_000 + 5 * MINUTE]);
+    let failed = world.stored_record("web").failed_update.as_ref().unwrap();
+    assert_eq!(failed.attempts, 4);
+    let Retry::At(at) = &failed.retry else { panic!("{failed:?}") };
+    assert_eq!(at.instant, BootInstant(1_000 + 5 * MINUTE + 3_000 + 40 * MINUTE));
+}
+
+/// The name of a way for an update to fail, and the function that injects the failure.
+type FailureCase = (&'static str, fn(&mut World));
+
+/// However the new revision fails, exactly one container must be running at every second across
+/// many retries.
+#[test]
+fn service_stays_up_through_repeated_update_failures() {
+    let cases: [FailureCase; 6] = [
+        ("exits after 3 s", |world| crash_new_revision_after(world, 3_000)),
+        ("exits after 29 s", |world| crash_new_revision_after(world, 29_000)),
+        ("exits immediately", |world| world.engine.crashing_images.push("image:2".to_owned())),
+        ("cannot be pulled", |world| {
+            world.engine.missing_images.push("image:2".to_owned());
+            world.fail_next("pull", &[EngineErrorKind::Transient; 9]);
+        }),
+        ("cannot be created", |world| world.fail_next("create", &[EngineErrorKind::Transient; 9])),
+        ("is rejected", |world| world.engine.rejected_images.push("image:2".to_owned())),
+    ];
+    for (case, inject_failure) in cases {
+        let mut world = stable_world(600_000, 1);
+        let old = world.container_id("web");
+        inject_failure(&mut world);
+        world.apply(&[&web_manifest(2)]);
+        let until = world.now + 80 * MINUTE;
+        while world.now < until {
+            world.advance(1_000);
+            running_image(&world);
+        }
+        assert_eq!((world.container_id("web"), running_image(&world)), (old, "image:1"), "{case}");
+        let attempts = world.stored_record("web").failed_update.as_ref().unwrap().attempts;
+        assert_eq!(attempts, if case == "is rejected" { 1 } else { 5 }, "{case}");
+        assert_eq!((world.status_of("web").restart_count, world.container_count()), (0, 1));
+    }
+}
+
+fn crash_new_revision_after(world: &mut World, ms: u64) {
+    world.engine.exiting_images.insert("image:2".to_owned(), (ms, 1));
+}
+
+// --- Preflight checks and pulls ---
+
+#[test]
+fn port_conflict_fails_update_without_stopping_old_container() {
+    let published = |ports: &[u16], tag: u32| {
+        workload("web", |spec| {
+            spec.image = format!("image:{tag}");
+            spec.ports = ports
+                .iter()
+                .map(|&port| Port {
+                    host_ip: None,
+                    host_port: Some(port),
+                    container_port: port,
+                    protocol: Protocol::Tcp,
+                })
+                .collect();
+        })
+    };
+    let mut world = World::new();
+    world.apply(&[&published(&[80], 1)]);
+    world.advance(MINUTE);
+    world.engine.published_ports = vec!["0.0.0.0:80->80/tcp".to_owned()];
+    let id = world.container_id("web");
+    let uid = world.status_of("web").uid.clone();
+    world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Changed }));
+    // Port 80 is in use by the old container itself, so only port 443 is a conflict.
+    world.engine.taken_ports = vec![80, 443];
+    world.apply(&[&published(&[80, 443], 2)]);
+    assert_eq!((world.call_count("SIG"), running_image(&world)), (0, "image:1"));
+    let cause = "check port 443: taken".to_owned();
+    assert_eq!(world.status_of("web").failed_update, Some((2, cause)));
+    // The update is retried, but the old container is not stopped while the port check fails.
+    world.advance(40 * MINUTE);
+    assert_eq!((world.call_count("SIG"), world.call_count("create image:2")), (0, 4));
+    world.engine.taken_ports = vec![80];
+    world.advance(40 * MINUTE);
+    assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:2", &None));
+}
+
+#[test]
+fn rolls_back_when_port_conflict_appears_only_at_start() {
+    let mut world = stable_world(600_000, 1);
+    world.fail_next("start", &[EngineErrorKind::Transient]);
+    let old = world.container_id("web");
+    world.apply(&[&web_manifest(2)]);
+    assert_eq!((world.container_id("web"), running_image(&world)), (old, "image:1"));
+    assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 5 * MINUTE)));
+    world.advance(5 * MINUTE + 30_000);
+    assert_eq!(
+        (container_images(&world), &world.status_of("web").failed_update),
+        (vec!["image:2"], &None)
+    );
+}
+
+/// A pull is canceled after 60 s without progress, or after longer on later attempts. The retry
+/// delay starts at the cancellation.
+#[test]
+fn stalled_update_pull_is_retried_without_downtime() {
+    let mut world = stable_world(600_000, 1);
+    world.engine.missing_images.push("image:2".to_owned());
+    world.hanging_calls.push("pull");
+    world.apply(&[&web_manifest(2)]);
+    let status = world.status_of("web");
+    assert_eq!((status.runtime_state, running_image(&world)), (RuntimeState::Updating, "image:1"));
+    for (attempts, minutes) in [5, 10, 20, 40, 60, 60].into_iter().enumerate() {
+        world.advance(limits::PULL_STALL_MS << attempts.min(2));
+        let status = world.status_of("web");
+        assert_eq!(status.next_attempt, Some(BootInstant(world.now + minutes * MINUTE)));
+        let (generation, cause) = status.failed_update.as_ref().unwrap();
+        assert!(*generation == 2 && cause.contains("stalled"), "{cause}");
+        assert_eq!(world.call_count("pull"), attempts + 1);
+        world.advance(minutes * MINUTE - 1);
+        assert_eq!((running_image(&world), world.call_count("pull")), ("image:1", attempts + 1));
+        world.engine.missing_images.push("image:2".to_owned());
+        world.advance(1);
+    }
+    assert_eq!((world.call_count("SIG"), world.call_count("create image:2")), (0, 7));
+    world.hanging_calls.clear();
+    world.advance(limits::PULL_STALL_MAX_MS + 60 * MINUTE + limits::MIN_STABLE_MS);
+    assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:2", &None));
+}
+
+#[test]
+fn update_retry_pulls_again_with_pull_policy_always() {
+    let always = workload("web", |spec| {
+        spec.image = "image:2".to_owned();
+        spec.pull = PullPolicy::Always;
+    });
+    let mut world = stable_world(3_000, 1);
+    world.apply(&[&always]);
+    world.advance(3_000 + 5 * MINUTE);
+    assert_eq!(world.call_count("pull"), 2);
+}

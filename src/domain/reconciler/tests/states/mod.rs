@@ -1,0 +1,344 @@
+//! Checks that the tables in `docs/states.md` match the reconciler's behavior. Each row is
+//! reproduced in a test world, and the generated table must equal the documented one.
+
+use super::*;
+use crate::domain::spec::workload::CrashLoopPolicy;
+pub(super) use situations::replace_engine as replace_engine_of;
+use situations::*;
+
+mod situations;
+
+const STATES_DOC: &str = include_str!("../../../../../docs/states.md");
+
+const ALL: &[RestartPolicy] =
+    &[RestartPolicy::Always, RestartPolicy::OnFailure, RestartPolicy::Never];
+const RESTARTS_ON_FAILURE: &[RestartPolicy] = &[RestartPolicy::Always, RestartPolicy::OnFailure];
+const ALWAYS: &[RestartPolicy] = &[RestartPolicy::Always];
+const STOPS_ON_SUCCESS: &[RestartPolicy] = &[RestartPolicy::OnFailure, RestartPolicy::Never];
+const NEVER: &[RestartPolicy] = &[RestartPolicy::Never];
+
+/// Asserts that `table` equals the table marked with `name` in `docs/states.md`.
+fn assert_documented(name: &str, table: &str) {
+    let begin = format!("<!-- table: {name} -->\n");
+    let section =
+        STATES_DOC.split_once(&begin).and_then(|(_, rest)| rest.split_once("<!-- end -->"));
+    let (section, _) = section.expect("docs/states.md should contain the table's section");
+    assert!(
+        section.trim() == table.trim(),
+        "table `{name}` in docs/states.md is out of date; if the code is right, replace it \
+         with:\n\n{table}"
+    );
+}
+
+// --- Status for each desired state, restart policy and observation ---
+
+/// One row of the documented state table: the restart policies it covers, a description of the
+/// situation, and a function that reproduces it.
+type Row = (&'static [RestartPolicy], &'static str, fn(RestartPolicy) -> World);
+
+const RUNNING: &[Row] = &[
+    (ALL, "accepted, and the engine is away", accepted_without_engine),
+    (ALL, "recorded, and not yet looked at since the agent started", not_yet_inspected),
+    (ALL, "a mount source is missing", mount_missing),
+    (ALL, "what it depends on is not as it has to be", waiting_for_dependency),
+    (ALWAYS, "stopped for the update of what it depends on", stopped_for_dependency_update),
+    (ALL, "the workload that had this name is still there", waiting_for_old_workload),
+    (ALL, "a container of another store has its name", blocked_by_foreign_container),
+    (ALL, "its container is on another engine than the one that answers", |p| {
+        on_lost_engine(p, false)
+    }),
+    (ALL, "the same, and it has named volumes", |p| on_lost_engine(p, true)),
+    (
+        ALL,
+        "its image is to be pulled, and two pulls or one of its registry are under way",
+        queued_pull,
+    ),
+    (ALL, "its image is pulled", pulling),
+    (ALL, "its image was pulled, and is being written to the disk", syncing),
+    (ALL, "a create was sent", |p| with_hanging_call(p, "create")),
+    (ALL, "it is to be started, and four starts are under way", queued_start),
+    (ALL, "a start was sent", |p| with_hanging_call(p, "start")),
+    (ALL, "the pull failed, or the create, by what time may heal", pull_failed),
+    (ALL, "the start failed by what time may heal", |p| {
+        start_failed(p, EngineErrorKind::Transient, 1)
+    }),
+    (ALL, "refused as wrong, up to four times", |p| {
+        start_failed(p, EngineErrorKind::InvalidSpec, 4)
+    }),
+    (ALL, "refused as wrong five times", |p| start_failed(p, EngineErrorKind::InvalidSpec, 5)),
+    (ALL, "running", running),
+    (ALL, "running, and an update is pulled or created", |p| updating(p, "create")),
+    (ALL, "running, and its update waits for one that depends on it", update_blocked_by_dependent),
+    (ALL, "running, and a rebuild is pulled or created", rebuilding),
+    (ALL, "running, and its stop for a restart or an update was sent", |p| updating(p, "SIGTERM")),
+    (ALL, "ended for an update, and the start of the new one was sent", |p| updating(p, "start")),
+    (ALL, "running, and on probation after an update", |p| updating(p, "")),
+    (ALL, "running, and on probation after a rebuild", rebuilt),
+    (ALL, "running, and the update to this generation failed by what time may heal", |p| {
+        update_failed(p, EngineErrorKind::Transient)
+    }),
+    (ALL, "running, and the update to this generation was refused as wrong", |p| {
+        update_failed(p, EngineErrorKind::InvalidSpec)
+    }),
+    (ALL, "running on probation, unhealthy by its check, and its stop was sent", |p| {
+        unhealthy(p, UnhealthyCase::RollingBack)
+    }),
+    (RESTARTS_ON_FAILURE, "running, unhealthy by its check, and its stop was sent", |p| {
+        unhealthy(p, UnhealthyCase::Stopping)
+    }),
+    (RESTARTS_ON_FAILURE, "ended because it was unhealthy", |p| {
+        unhealthy(p, UnhealthyCase::Exited)
+    }),
+    (ALL, "running, and unhealthy: `onUnhealthy: none`", |p| {
+        unhealthy(p, UnhealthyCase::ReportOnly)
+    }),
+    (ALWAYS, "exited with 0", |p| exited(p, 0)),
+    (STOPS_ON_SUCCESS, "exited with 0", |p| exited(p, 0)),
+    (RESTARTS_ON_FAILURE, "exited with another code", |p| exited(p, 1)),
+    (NEVER, "exited with another code", |p| exited(p, 1)),
+    (RESTARTS_ON_FAILURE, "exited, and stuck in restarts: `stuck: retry`", |p| {
+        crash_looping(p, CrashLoopPolicy::Retry)
+    }),
+    (RESTARTS_ON_FAILURE, "exited, and stuck in restarts: `stuck: hold`", |p| {
+        crash_looping(p, CrashLoopPolicy::GiveUp)
+    }),
+    (RESTARTS_ON_FAILURE, "running, and stuck in restarts before", |p| {
+        restarted_often(p, CrashLoopPolicy::Retry)
+    }),
+    (RESTARTS_ON_FAILURE, "vanished", vanished),
+    (NEVER, "vanished", vanished),
+    (RESTARTS_ON_FAILURE, "the engine says running, and its process is gone", process_lost),
+    (NEVER, "the engine says running, and its process is gone", process_lost),
+    (ALL, "cut short by the engine or the device, and its start was sent", interrupted),
+    (ALL, "the engine says stopping", |p| in_container_state(p, ContainerState::Stopping)),
+    (ALL, "the engine says removing", |p| in_container_state(p, ContainerState::Removing)),
+    (ALL, "the engine says restarting", |p| in_container_state(p, ContainerState::Restarting)),
+    (ALL, "the engine says paused", |p| in_container_state(p, ContainerState::Paused)),
+    (ALL, "the engine says a word that bargee does not know", |p| {
+        in_container_state(p, ContainerState::Unknown("hibernating".to_owned()))
+    }),
+];
+
+const STOPPED: &[Row] = &[
+    (ALL, "recorded, and not yet looked at since the agent started", stopped_not_yet_inspected),
+    (ALL, "running, and the stop cannot be sent: the engine is away", stop_without_engine),
+    (ALL, "running, to be stopped with one that depends on it and runs", stop_blocked_by_dependent),
+    (ALL, "running, and the stop was sent", |p| ignoring_sigterm(p, WorkloadAction::Stop)),
+    (ALL, "running, and SIGKILL was sent", |p| surviving_sigkill(p, WorkloadAction::Stop)),
+    (ALL, "not running, or never made", stopped),
+    (ALL, "its container is on another engine than the one that answers", stopped_on_lost_engine),
+];
+
+const DELETED: &[Row] = &[
+    (ALL, "running, and one that depends on it needs it", removal_blocked_by_dependent),
+    (ALL, "running, and the stop was sent", |p| ignoring_sigterm(p, WorkloadAction::Remove)),
+    (ALL, "running, and SIGKILL was sent", |p| surviving_sigkill(p, WorkloadAction::Remove)),
+    (ALL, "ended, and its removal was sent", |p| removal(p, true)),
+    (ALL, "ended, and the engine could not remove it", |p| removal(p, false)),
+];
+
+#[test]
+fn documented_state_table_matches_reconciler() {
+    let mut table = "| desired | policy | what is seen | state | runtime state | `stateInfo` |\n\
+                     |---|---|---|---|---|---|\n"
+        .to_owned();
+    for (desired, rows) in [("running", RUNNING), ("stopped", STOPPED), ("deleted", DELETED)] {
+        for (policies, description, situation) in rows {
+            let cells: Vec<String> =
+                policies.iter().map(|p| format_status(&situation(*p))).collect();
+            assert!(cells.iter().all(|other| *other == cells[0]), "{description}: {cells:?}");
+            let policies = format_policies(policies);
+            table.push_str(&format!("| {desired} | {policies} | {description} | {} |\n", cells[0]));
+        }
+    }
+    assert_documented("states", &table);
+}
+
+fn format_policies(policies: &[RestartPolicy]) -> String {
+    if policies.len() == ALL.len() {
+        return "any".to_owned();
+    }
+    let policy_name = |policy: &RestartPolicy| match policy {
+        RestartPolicy::Always => "always",
+        RestartPolicy::OnFailure => "on-failure",
+        RestartPolicy::Never => "never",
+    };
+    policies.iter().map(policy_name).collect::<Vec<_>>().join(", ")
+}
+
+fn format_state(state: State) -> String {
+    let (state, substate) = state.parts();
+    format!("{state}({substate})")
+}
+
+/// Formats the status of workload `w` as table cells. If two workloads have that name, uses the
+/// newer one, which is not being removed.
+fn format_status(world: &World) -> String {
+    let statuses = world.workload_statuses.values().filter(|v| v.manifest.key.name.as_str() == "w");
+    let status = statuses
+        .max_by_key(|v| v.desired == super::super::Desired::Running)
+        .expect("workload w should have a status");
+    let info = insert_placeholders(&status.message);
+    let info = match (info.is_empty(), info.contains('`')) {
+        (true, _) => info,
+        (false, true) => format!("`` {info} ``"),
+        (false, false) => format!("`{info}`"),
+    };
+    format!("{} | {} | {info}", format_state(status.state), status.runtime_state.as_str())
+}
+
+/// Replaces the fake engine's error messages and the random container name suffix with the
+/// placeholders used in the documentation.
+fn insert_placeholders(info: &str) -> String {
+    let fake_errors = [
+        "pull x: Transient",
+        "start x: Transient",
+        "remove x: Transient",
+        "create x: InvalidSpec",
+        "create x: Transient",
+    ];
+    let info = info.replace("exitCode=1 output=bad", "CAUSE");
+    let mut info =
+        info.replace("x: HostPath", "PATH: CAUSE").replace("start x: InvalidSpec", "CAUSE");
+    for error in fake_errors {
+        info = info.replace(error, "CAUSE");
+    }
+    if let Some(at) = info.find("bargee-w-") {
+        let suffix_start = at + "bargee-w-".len();
+        info.replace_range(suffix_start..suffix_start + 8, "1a2b3c4d");
+    }
+    info
+}
+
+// --- Result of each event in each state ---
+
+/// The description of an event and a function that triggers it. The function returns false if the
+/// event cannot occur in the current state.
+type EventCase = (&'static str, fn(&mut World) -> bool);
+
+const SITUATIONS: &[fn() -> World] = &[
+    || running(RestartPolicy::Always),
+    || exited(RestartPolicy::Always, 1),
+    || start_failed(RestartPolicy::Always, EngineErrorKind::InvalidSpec, 5),
+    || crash_looping(RestartPolicy::Always, CrashLoopPolicy::GiveUp),
+    || exited(RestartPolicy::OnFailure, 0),
+    || stopped(RestartPolicy::Always),
+];
+
+const EVENT_CASES: &[EventCase] = &[
+    ("its process exits with 1", |world| exit_if_running(world, 1)),
+    ("its process exits with 0", |world| exit_if_running(world, 0)),
+    ("somebody starts it", start_externally),
+    ("its container vanishes", |world| {
+        vanish(world);
+        true
+    }),
+    ("the delay of the backoff is over", |world| {
+        let waits = world.status_of("w").next_attempt.is_some();
+        world.advance(10_000);
+        waits
+    }),
+    ("the engine goes away", |world| {
+        lose_engine(world);
+        true
+    }),
+    ("the engine comes back, and all had ended", |world| {
+        lose_engine(world);
+        restart_engine(world);
+        true
+    }),
+    ("the device starts again", |world| {
+        // Wait 5 s so that the observed state is persisted before the reboot.
+        world.advance(5_000);
+        let fresh = World::new();
+        let mut old = std::mem::replace(world, fresh);
+        for made in old.engine.all_mut().filter(|made| made.state == ContainerState::Running) {
+            made.state = ContainerState::Exited;
+            made.exit_code = 137;
+        }
+        old.now = 1_000;
+        *world = old.restart_agent("boot-2");
+        true
+    }),
+    ("another image is applied", |world| {
+        world.apply(&[&workload("w", |spec| {
+            spec.image = "image:2".to_owned();
+            spec.restart.policy = world.status_of("w").manifest.spec.restart.policy;
+        })]);
+        true
+    }),
+    ("`start`", |world| trigger_action(world, WorkloadAction::Start)),
+    ("`stop`", |world| trigger_action(world, WorkloadAction::Stop)),
+    ("`restart`", |world| trigger_action(world, WorkloadAction::Restart)),
+    ("`rebuild`", |world| trigger_action(world, WorkloadAction::Rebuild)),
+    ("`rm`", |world| trigger_action(world, WorkloadAction::Remove)),
+];
+
+#[test]
+fn documented_event_table_matches_reconciler() {
+    let mut table = "| |".to_owned();
+    for situation in SITUATIONS {
+        let world = situation();
+        let status = world.status_of("w");
+        table.push_str(&format!(
+            " {} {} |",
+            format_state(status.state),
+            status.runtime_state.as_str()
+        ));
+    }
+    table.push_str(&format!("\n|---|{}\n", "---|".repeat(SITUATIONS.len())));
+    for (name, trigger) in EVENT_CASES {
+        table.push_str(&format!("| {name} |"));
+        for situation in SITUATIONS {
+            let mut world = situation();
+            world.engine.calls.clear();
+            let triggered = trigger(&mut world);
+            let cell = if triggered { format_outcome(&world) } else { "-".to_owned() };
+            table.push_str(&format!(" {cell} |"));
+        }
+        table.push('\n');
+    }
+    assert_documented("events", &table);
+}
+
+/// Formats the workload's resulting state and the engine calls other than list as a table cell.
+fn format_outcome(world: &World) -> String {
+    let state = match world.workload_statuses.values().next() {
+        Some(status) => format_state(status.state),
+        None => "gone".to_owned(),
+    };
+    let calls: Vec<&str> = world
+        .engine
+        .calls
+        .iter()
+        .map(|call| call.split(" image").next().unwrap_or(call))
+        .filter(|call| *call != "list")
+        .collect();
+    if calls.is_empty() { state } else { format!("{state}: `{}`", calls.join(", ")) }
+}
+
+fn exit_if_running(world: &mut World, code: i32) -> bool {
+    let is_running = world.running_count() == 1;
+    if is_running {
+        world.exit("w", code);
+    }
+    is_running
+}
+
+fn start_externally(world: &mut World) -> bool {
+    let id = world.container_id("w");
+    let now = world.now;
+    let container = world.engine.find_mut(id.as_str());
+    if container.state == ContainerState::Running {
+        return false;
+    }
+    container.state = ContainerState::Running;
+    container.started_at_ns = (now + 1) * 1_000_000;
+    send_container_event(world, id, ContainerAction::Started);
+    true
+}
+
+fn trigger_action(world: &mut World, action: WorkloadAction) -> bool {
+    world.request_action("w", action);
+    true
+}

@@ -1,0 +1,413 @@
+//! Builders for test worlds in which workload `w`, with a given restart policy, is in one specific
+//! situation from `docs/states.md`.
+
+use super::*;
+use crate::domain::ids::EngineId;
+use crate::domain::runtime::health::Health;
+use crate::domain::spec::dependency::{Condition, Dependency};
+use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
+use crate::domain::spec::workload::RestartSpec;
+
+pub(super) fn base_manifest(
+    policy: RestartPolicy,
+    change: impl FnOnce(&mut Spec),
+) -> Arc<WorkloadManifest> {
+    workload("w", |spec| {
+        spec.restart.policy = policy;
+        change(spec);
+    })
+}
+
+pub(super) fn updated_manifest(policy: RestartPolicy) -> Arc<WorkloadManifest> {
+    base_manifest(policy, |spec| spec.image = "image:2".to_owned())
+}
+
+/// Returns a test world in which `w` has been running for 5 s.
+pub(super) fn running(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    world.advance(5_000);
+    world
+}
+
+pub(super) fn lose_engine(world: &mut World) {
+    world.engine.is_unreachable = true;
+    let error = EngineError::new(EngineErrorKind::Unreachable, "connect", "", "refused");
+    world.feed(Event::StreamDown(error));
+}
+
+pub(super) fn accepted_without_engine(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    lose_engine(&mut world);
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    world
+}
+
+pub(super) fn not_yet_inspected(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    world.start_agent();
+    world
+}
+
+pub(super) fn mount_missing(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.fail_next("create", &[EngineErrorKind::HostPath]);
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    world
+}
+
+/// Returns a copy of the manifest that depends on the workload `other` being running.
+fn with_dependency(manifest: Arc<WorkloadManifest>, other: &str) -> Arc<WorkloadManifest> {
+    let condition = Condition::Running;
+    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let mut manifest = WorkloadManifest::clone(&manifest);
+    manifest.spec.depends_on.insert(workload(other, |_| {}).key.clone(), dependency);
+    Arc::new(manifest)
+}
+
+pub(super) fn waiting_for_dependency(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.apply(&[&with_dependency(base_manifest(policy, |_| {}), "db")]);
+    world
+}
+
+/// Returns a test world in which `w` is stopped for an update of its dependency, while another
+/// dependent has not stopped yet.
+pub(super) fn stopped_for_dependency_update(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.engine.ignores_sigterm.push("other");
+    let other = with_dependency(workload("other", |_| {}), "db");
+    world.apply(&[
+        &workload("db", |_| {}),
+        &with_dependency(base_manifest(policy, |_| {}), "db"),
+        &other,
+    ]);
+    world.advance(5_000);
+    world.apply(&[&workload("db", |spec| spec.image = "image:2".to_owned())]);
+    world
+}
+
+/// Returns a test world in which `w` has a running dependent that ignores SIGTERM.
+fn with_slow_dependent(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.engine.ignores_sigterm.push("other");
+    world
+        .apply(&[&base_manifest(policy, |_| {}), &with_dependency(workload("other", |_| {}), "w")]);
+    world.advance(5_000);
+    world
+}
+
+pub(super) fn update_blocked_by_dependent(policy: RestartPolicy) -> World {
+    let mut world = with_slow_dependent(policy);
+    world.apply(&[&updated_manifest(policy)]);
+    world
+}
+
+pub(super) fn stop_blocked_by_dependent(policy: RestartPolicy) -> World {
+    let mut world = with_slow_dependent(policy);
+    let uid = world.status_of("w").uid.clone();
+    world.send_request(Request::Cascade(WorkloadAction::Stop, uid));
+    world
+}
+
+pub(super) fn removal_blocked_by_dependent(policy: RestartPolicy) -> World {
+    let mut world = with_slow_dependent(policy);
+    world.request_action("w", WorkloadAction::Remove);
+    world
+}
+
+pub(super) fn waiting_for_old_workload(policy: RestartPolicy) -> World {
+    let mut world = ignoring_sigterm(policy, WorkloadAction::Remove);
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    world
+}
+
+pub(super) fn blocked_by_foreign_container(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    for container in world.engine.all_mut() {
+        container.labels_mut().store = StoreId::new("ffffffffffffffff");
+    }
+    world.store = Store::default();
+    world.crash_and_restart();
+    world.apply(&[&updated_manifest(policy)]);
+    world
+}
+
+pub(super) fn on_lost_engine(policy: RestartPolicy, with_volumes: bool) -> World {
+    let mut world = World::new();
+    world.apply(&[&base_manifest(policy, |spec| {
+        let source = MountSource::Volume("data".to_owned());
+        let mount = Mount { source, target: "/data".to_owned(), read_only: false };
+        spec.mounts.extend(with_volumes.then_some(mount));
+    })]);
+    replace_engine(&mut world);
+    world
+}
+
+/// Replaces the engine with an empty one that has a different ID, and restarts the agent.
+pub(in crate::domain::reconciler::tests) fn replace_engine(world: &mut World) {
+    world.store.durable.engine = Some(EngineId::new("before"));
+    world.engine.identity = Some(EngineId::new("now"));
+    world.engine.model.containers.clear();
+    world.crash_and_restart();
+}
+
+pub(super) fn stopped_on_lost_engine(policy: RestartPolicy) -> World {
+    let mut world = stopped(policy);
+    replace_engine(&mut world);
+    world
+}
+
+pub(super) fn process_lost(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    let id = world.container_id("w");
+    world.feed(Event::ProcessGone(id, 1));
+    world
+}
+
+pub(super) fn pulling(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.engine.missing_images.push("image:1".to_owned());
+    apply_with_hanging_call(world, policy, "pull")
+}
+
+pub(super) fn syncing(policy: RestartPolicy) -> World {
+    let mut world = pulling(policy);
+    world.feed(Event::PullSyncing(PullId(1)));
+    world
+}
+
+pub(super) fn queued_pull(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.hanging_calls.push("pull");
+    for image in ["image:0", "image:1"] {
+        world.engine.missing_images.push(image.to_owned());
+    }
+    world.apply(&[&workload("other", |spec| spec.image = "image:0".to_owned())]);
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    world
+}
+
+pub(super) fn queued_start(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.hanging_calls.push("start");
+    for name in ["a", "b", "c", "d"] {
+        world.apply(&[&workload(name, |_| {})]);
+    }
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    world
+}
+
+pub(super) fn with_hanging_call(policy: RestartPolicy, call: &'static str) -> World {
+    apply_with_hanging_call(World::new(), policy, call)
+}
+
+pub(super) fn apply_with_hanging_call(
+    mut world: World,
+    policy: RestartPolicy,
+    call: &'static str,
+) -> World {
+    world.hanging_calls.push(call);
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    world
+}
+
+pub(super) fn pull_failed(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.engine.missing_images.push("image:1".to_owned());
+    world.fail_next("pull", &[EngineErrorKind::Transient]);
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    world
+}
+
+/// Returns a test world in which starting `w` has failed `attempts` times and the next attempt, if
+/// any, is still pending.
+pub(super) fn start_failed(policy: RestartPolicy, kind: EngineErrorKind, attempts: usize) -> World {
+    let mut world = World::new();
+    world.fail_next("start", &vec![kind; attempts]);
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    while world.call_count("start") < attempts {
+        world.advance(10_000);
+    }
+    world
+}
+
+/// Returns a test world in which an update of `w` hangs at the engine call `call`. If `call` is
+/// empty, the new container starts normally.
+pub(super) fn updating(policy: RestartPolicy, call: &'static str) -> World {
+    let mut world = running(policy);
+    match call {
+        "" => {}
+        "SIGTERM" => world.fail_next("ignore signal", &[EngineErrorKind::Transient]),
+        call => world.hanging_calls.push(call),
+    }
+    world.apply(&[&updated_manifest(policy)]);
+    world
+}
+
+pub(super) fn rebuilding(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    world.hanging_calls.push("create");
+    world.request_action("w", WorkloadAction::Rebuild);
+    world
+}
+
+pub(super) fn rebuilt(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    world.request_action("w", WorkloadAction::Rebuild);
+    world
+}
+
+pub(super) fn update_failed(policy: RestartPolicy, kind: EngineErrorKind) -> World {
+    let mut world = running(policy);
+    world.fail_next("create", &[kind]);
+    world.apply(&[&updated_manifest(policy)]);
+    world
+}
+
+/// The situation to set up for a workload after it becomes unhealthy.
+#[derive(PartialEq)]
+pub(super) enum UnhealthyCase {
+    Stopping,
+    Exited,
+    ReportOnly,
+    RollingBack,
+}
+
+pub(super) fn unhealthy(policy: RestartPolicy, case: UnhealthyCase) -> World {
+    let mut world = World::new();
+    let mut check = Check::new(Test::Shell("probe".to_owned()));
+    if case == UnhealthyCase::ReportOnly {
+        check.on_unhealthy = OnUnhealthy::Report;
+    }
+    let check = Some(HealthCheck::On(check));
+    if case == UnhealthyCase::RollingBack {
+        world = running(policy);
+    }
+    world.apply(&[&base_manifest(policy, |spec| spec.health_check = check)]);
+    world.advance(5_000);
+    if matches!(case, UnhealthyCase::Stopping | UnhealthyCase::RollingBack) {
+        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    }
+    world.set_health("w", Health::Unhealthy);
+    world
+}
+
+pub(super) fn exited(policy: RestartPolicy, code: i32) -> World {
+    let mut world = running(policy);
+    world.exit("w", code);
+    world
+}
+
+/// Returns a test world in which `w` has been restarted ten times within a minute.
+pub(super) fn restarted_often(policy: RestartPolicy, stuck: CrashLoopPolicy) -> World {
+    let mut world = World::new();
+    let (delay, max_delay) = (Millis::seconds(1), Millis::seconds(2));
+    let restart = RestartSpec { policy, delay, max_delay, crash_loop_policy: stuck };
+    world.apply(&[&workload("w", |spec| spec.restart = restart)]);
+    for _ in 0..10 {
+        world.exit("w", 1);
+        world.advance(2_000);
+    }
+    world
+}
+
+pub(super) fn crash_looping(policy: RestartPolicy, stuck: CrashLoopPolicy) -> World {
+    let mut world = restarted_often(policy, stuck);
+    world.exit("w", 1);
+    world
+}
+
+pub(super) fn vanished(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    vanish(&mut world);
+    world
+}
+
+pub(super) fn vanish(world: &mut World) {
+    let id = world.container_id("w");
+    world.engine.take(id.as_str());
+    send_container_event(world, id, ContainerAction::Removed);
+}
+
+pub(super) fn send_container_event(world: &mut World, id: ContainerId, action: ContainerAction) {
+    let uid = world.status_of("w").uid.clone();
+    world.feed(Event::Container(ContainerEvent { id, uid, action }));
+}
+
+pub(super) fn interrupted(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    lose_engine(&mut world);
+    world.hanging_calls.push("start");
+    restart_engine(&mut world);
+    world
+}
+
+/// Reconnects the engine with all its containers exited, as happens when Docker comes back after a
+/// crash.
+pub(super) fn restart_engine(world: &mut World) {
+    for container in
+        world.engine.all_mut().filter(|container| container.state == ContainerState::Running)
+    {
+        container.state = ContainerState::Exited;
+        container.exit_code = 137;
+    }
+    world.engine.is_unreachable = false;
+    world.feed(world.stream_up_event());
+}
+
+pub(super) fn in_container_state(policy: RestartPolicy, phase: ContainerState) -> World {
+    let mut world = running(policy);
+    let id = world.container_id("w");
+    world.engine.find_mut(id.as_str()).state = phase;
+    send_container_event(&mut world, id, ContainerAction::Changed);
+    world
+}
+
+pub(super) fn stopped(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    world.request_action("w", WorkloadAction::Stop);
+    world
+}
+
+pub(super) fn stopped_not_yet_inspected(policy: RestartPolicy) -> World {
+    let mut world = stopped(policy);
+    world.start_agent();
+    world
+}
+
+pub(super) fn stop_without_engine(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    lose_engine(&mut world);
+    world.request_action("w", WorkloadAction::Stop);
+    world
+}
+
+/// Returns a test world in which `action` has sent SIGTERM to `w`, whose process ignores it.
+pub(super) fn ignoring_sigterm(policy: RestartPolicy, action: WorkloadAction) -> World {
+    let mut world = running(policy);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.request_action("w", action);
+    world
+}
+
+/// Returns a test world in which `action` has sent SIGTERM and then SIGKILL to `w`, whose process
+/// survives both.
+pub(super) fn surviving_sigkill(policy: RestartPolicy, action: WorkloadAction) -> World {
+    let mut world = running(policy);
+    world.fail_next("ignore signal", &[EngineErrorKind::Transient; 2]);
+    world.request_action("w", action);
+    world.advance(10_000);
+    world
+}
+
+pub(super) fn removal(policy: RestartPolicy, hangs: bool) -> World {
+    let mut world = running(policy);
+    if hangs {
+        world.hanging_calls.push("remove");
+    } else {
+        world.fail_next("remove", &[EngineErrorKind::Transient]);
+    }
+    world.request_action("w", WorkloadAction::Remove);
+    world
+}

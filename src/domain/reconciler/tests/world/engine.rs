@@ -1,0 +1,569 @@
+//! Adapts [`FakeEngine`] to the reconciler's operations. Calls complete immediately, unless a test
+//! injects a fault or a delay. The engine's state survives agent crashes.
+
+use std::collections::btree_map::ValuesMut;
+use std::collections::{BTreeMap, VecDeque};
+
+use super::faults::{DeferredOperation, ScheduledCompletion};
+use crate::domain::ids::{ContainerId, EngineId};
+use crate::domain::protocol::event::{ContainerEvent, Event};
+use crate::domain::protocol::operation::{NewContainer, OperationKind, OperationResult};
+use crate::domain::record::resources::ResourceUpdate;
+use crate::domain::runtime::container::{
+    ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
+};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::workload::{Port, WorkloadManifest};
+use crate::testkit::{FakeContainer, FakeEngine, StartOutcome};
+
+/// The contents of an engine's data root: its containers and its engine ID.
+pub type DataRoot = (BTreeMap<ContainerId, FakeContainer>, Option<EngineId>);
+
+/// A fake container engine, plus the faults and delays that a test injects into its calls.
+#[derive(Debug, Default)]
+pub struct Engine {
+    pub model: FakeEngine,
+    /// How far the wall clock is ahead of the boot clock, in milliseconds.
+    pub clock_ahead: i64,
+    /// The ID that the engine reports, or `None` if it reports none.
+    pub identity: Option<EngineId>,
+    /// A second set of containers and a second engine ID, which [`Self::swap_data_roots`] swaps in.
+    pub other_data_root: DataRoot,
+    /// A log of every call that reached the engine, such as `"create image:1"` or `"SIGTERM"`.
+    pub calls: Vec<String>,
+    /// Queued errors by call name, such as `"create"`. Each call consumes one.
+    ///
+    /// Three special keys change behavior instead of failing a call: `"ignore signal"` makes a
+    /// process survive one signal, `"exit after start"` makes it exit right after it starts, and
+    /// `"lose response"` executes a call but returns the error.
+    pub faults: BTreeMap<&'static str, VecDeque<EngineErrorKind>>,
+    /// Images that are not present on the device and must be pulled first.
+    pub missing_images: Vec<String>,
+    /// Images for which creating a container fails with `InvalidSpec`.
+    pub rejected_images: Vec<String>,
+    /// Images whose process exits with code 1 before the start call returns.
+    pub crashing_images: Vec<String>,
+    /// Images whose process exits by itself, mapped to the run time in milliseconds and the exit
+    /// code.
+    pub exiting_images: BTreeMap<String, (u64, i32)>,
+    /// Scheduled process exits: the exit time in milliseconds, the container, and the start time in
+    /// nanoseconds that identifies the run.
+    scheduled_exits: Vec<(u64, ContainerId, u64)>,
+    /// Published ports that inspect reports for every running container.
+    pub published_ports: Vec<String>,
+    /// Host ports that are already in use, so the port check fails for them.
+    pub taken_ports: Vec<u16>,
+    /// Host paths that do not exist, so mounting them fails.
+    pub missing_paths: Vec<&'static str>,
+    /// If true, every container disappears immediately after it is created.
+    pub loses_created_containers: bool,
+    /// If true, start calls succeed without starting the container.
+    pub ignores_starts: bool,
+    /// Containers whose removal fails with "device busy".
+    pub unremovable: Vec<ContainerId>,
+    /// Names of workloads whose processes ignore every signal except SIGKILL.
+    pub ignores_sigterm: Vec<&'static str>,
+    /// If true, the container list comes back empty even though containers exist.
+    pub returns_empty_list: bool,
+    /// If true, the engine is down: list calls get no response and other operations fail with
+    /// `Unreachable`.
+    pub is_unreachable: bool,
+    /// If true, the container list omits the health status.
+    pub list_without_health: bool,
+    /// If true, starting a container emits no event on the event stream.
+    pub drops_start_events: bool,
+    /// Container events that have not been delivered to the reconciler yet.
+    pub pending_events: Vec<ContainerEvent>,
+    /// Operations that the engine has accepted but not executed yet.
+    pub deferred: Vec<DeferredOperation>,
+    /// Results of deferred operations that have not been delivered to the reconciler yet.
+    pub deferred_results: Vec<Event>,
+}
+
+impl Engine {
+    /// Returns the engine with its call log and injected faults cleared. Containers, the clock
+    /// offset, pending work, unremovable containers and unreachability are kept.
+    pub fn without_faults(self) -> Self {
+        let Self {
+            model,
+            clock_ahead,
+            identity,
+            other_data_root: other,
+            unremovable,
+            is_unreachable: gone,
+            deferred,
+            scheduled_exits: ends,
+            ..
+        } = self;
+        Self {
+            model,
+            clock_ahead,
+            identity,
+            other_data_root: other,
+            unremovable,
+            is_unreachable: gone,
+            deferred,
+            scheduled_exits: ends,
+            ..Self::default()
+        }
+    }
+
+    /// Swaps the engine's containers and ID with those of the second data root, as if another disk
+    /// had been mounted.
+    pub fn swap_data_roots(&mut self) {
+        std::mem::swap(&mut self.model.containers, &mut self.other_data_root.0);
+        std::mem::swap(&mut self.identity, &mut self.other_data_root.1);
+    }
+
+    /// Returns the wall-clock time in milliseconds for the boot-clock time `now`.
+    pub fn wall_ms(&self, now: u64) -> u64 {
+        now.saturating_add_signed(self.clock_ahead)
+    }
+
+    pub fn wall_ns(&self, now: u64) -> u64 {
+        self.wall_ms(now) * 1_000_000
+    }
+
+    /// Takes the next error queued for the named engine call, if there is one.
+    pub fn take_fault(&mut self, call_name: &'static str) -> Option<EngineError> {
+        let kind = self.faults.get_mut(call_name)?.pop_front()?;
+        // A rejected start carries exit code 127 ("command not found"), because the engine learns
+        // that the command is missing when it tries to run it.
+        let exit_code =
+            if (call_name, kind) == ("start", EngineErrorKind::InvalidSpec) { 127 } else { 0 };
+        Some(EngineError {
+            exit_code,
+            ..EngineError::new(kind, call_name, "x", format!("{kind:?}"))
+        })
+    }
+
+    /// Fails with the next error queued for the named engine call, if there is one.
+    fn fail_if_injected(&mut self, call_name: &'static str) -> Result<(), EngineError> {
+        self.take_fault(call_name).map_or(Ok(()), Err)
+    }
+
+    pub fn fail_next(&mut self, call_name: &'static str, kinds: &[EngineErrorKind]) {
+        self.faults.entry(call_name).or_default().extend(kinds);
+    }
+
+    pub fn list(&mut self, now: u64) -> Result<Vec<ContainerSummary>, EngineError> {
+        self.calls.push("list".to_owned());
+        let mut result = match self.take_fault("list") {
+            Some(error) => Err(error),
+            None if self.returns_empty_list => Ok(Vec::new()),
+            None => Ok(self.model.list()),
+        };
+        if self.list_without_health {
+            result.iter_mut().flatten().for_each(|listed| listed.health = None);
+        }
+        self.run_deferred(ScheduledCompletion::AfterList, now);
+        result
+    }
+
+    pub fn pull(&mut self, image: &str) -> Result<(), EngineError> {
+        self.calls.push(format!("pull {image}"));
+        let result = self.fail_if_injected("pull");
+        if result.is_ok() {
+            self.missing_images.retain(|missing| missing != image);
+        }
+        result
+    }
+
+    pub fn execute(
+        &mut self,
+        op: &OperationKind,
+        now: u64,
+    ) -> Result<OperationResult, EngineError> {
+        match op {
+            OperationKind::Inspect(name) => self.inspect(name, now),
+            OperationKind::CheckPaths(manifest) => {
+                self.calls.push("check".to_owned());
+                self.check_paths(manifest).map(|()| OperationResult::HostPathsOk)
+            }
+            OperationKind::Preflight(manifest, ports) => self.check_update(manifest, ports),
+            OperationKind::Create(new) => self.create(new),
+            OperationKind::Start(id, manifest, limits) => {
+                let resize_result = limits.as_ref().map(|limits| self.resize(id, limits));
+                let resize_rejected =
+                    matches!(&resize_result, Some(Err(fault)) if !fault.kind.is_result_unknown());
+                if let Some(Err(error)) = resize_result
+                    && !resize_rejected
+                {
+                    return Err(error);
+                }
+                match self.start(id, manifest.as_deref(), now)? {
+                    OperationResult::Started(details) if resize_rejected => {
+                        Ok(OperationResult::StartedWithOldResources(details))
+                    }
+                    outcome => Ok(outcome),
+                }
+            }
+            OperationKind::Resize(id, limits) => self.resize(id, limits),
+            OperationKind::Signal(id, signal) => {
+                self.calls.push(signal.clone());
+                self.fail_if_injected("signal")?;
+                self.signal(id, signal, now)
+            }
+            OperationKind::ReadOutput(id, _) => self.read_output(id),
+            OperationKind::Remove(name) => self.remove(name),
+            OperationKind::RemoveNetwork(name) => {
+                self.calls.push("remove network".to_owned());
+                self.fail_if_injected("network")?;
+                // The real engine client treats removing a missing network, or one that is in use,
+                // as success.
+                let _ = self.model.remove_network(name);
+                Ok(OperationResult::NetworkRemoved)
+            }
+        }
+    }
+
+    fn resize(
+        &mut self,
+        id: &ContainerId,
+        limits: &ResourceUpdate,
+    ) -> Result<OperationResult, EngineError> {
+        self.calls.push("limit".to_owned());
+        let injected = self.fail_if_injected("limit");
+        // A call with an unknown outcome takes effect, as if the engine died before answering.
+        let result = match &injected {
+            Err(error) if !error.kind.is_result_unknown() => Ok(()),
+            _ => self.model.update_limits(id.as_str(), limits),
+        };
+        self.drop_events();
+        injected.and(result).map(|()| OperationResult::Resized)
+    }
+
+    fn inspect(&mut self, name: &str, now: u64) -> Result<OperationResult, EngineError> {
+        self.calls.push("inspect".to_owned());
+        self.fail_if_injected("inspect")?;
+        if let Some(container) = self.find(name) {
+            let mut details = container.details();
+            if details.state.is_live() {
+                details.ports.clone_from(&self.published_ports);
+            }
+            return Ok(OperationResult::Found(Box::new(details)));
+        }
+        self.run_deferred(ScheduledCompletion::AfterNotFound, now);
+        Ok(OperationResult::NotFound)
+    }
+
+    fn create(&mut self, new: &NewContainer) -> Result<OperationResult, EngineError> {
+        let image = &new.manifest.spec.image;
+        self.calls.push(format!("create {image}"));
+        self.check_paths(&new.manifest)?;
+        self.check_ports(&new.ports_to_check)?;
+        self.fail_if_injected("create")?;
+        self.check_image(image)?;
+        if self.rejected_images.contains(image) {
+            return Err(EngineError::new(
+                EngineErrorKind::InvalidSpec,
+                "create",
+                image.clone(),
+                "bad parameter",
+            ));
+        }
+        let name = new.name.as_str();
+        if self.is_reserved(name) {
+            return Err(EngineError::new(EngineErrorKind::NameConflict, "create", name, "in use"));
+        }
+        let uid = new.labels.get("bargee.uid").map(String::as_str);
+        let occupies_ports = |other: &FakeContainer| {
+            let same_workload = Some(other.labels().uid.as_str()) == uid;
+            same_workload && !self.unremovable.contains(&other.id)
+        };
+        let is_name_free = self.model.find(name).is_none();
+        if self.model.behavior.recreate_on_restart
+            && is_name_free
+            && self.model.all().any(occupies_ports)
+        {
+            return Err(EngineError::new(
+                EngineErrorKind::Transient,
+                "create",
+                name,
+                "port in use",
+            ));
+        }
+        let id = self.model.create(new)?;
+        if self.loses_created_containers {
+            self.model.containers.remove(&id);
+        }
+        Ok(OperationResult::Created(id))
+    }
+
+    fn check_update(
+        &mut self,
+        manifest: &WorkloadManifest,
+        ports: &[Port],
+    ) -> Result<OperationResult, EngineError> {
+        let image = &manifest.spec.image;
+        self.calls.push(format!("check {image}"));
+        self.check_paths(manifest)?;
+        self.check_ports(ports)?;
+        self.fail_if_injected("check")?;
+        self.check_image(image).map(|()| OperationResult::PreflightOk)
+    }
+
+    /// Every image is present unless a test lists it in `missing_images`.
+    fn check_image(&mut self, image: &str) -> Result<(), EngineError> {
+        match self.missing_images.iter().any(|missing| missing == image) {
+            true => self.model.images.remove(image),
+            false => self.model.images.insert(image.into()),
+        };
+        self.model.check_image(image)
+    }
+
+    fn check_ports(&self, ports: &[Port]) -> Result<(), EngineError> {
+        let mut ports = ports.iter().filter_map(|port| port.host_port);
+        match ports.find(|port| self.taken_ports.contains(port)) {
+            Some(port) => Err(EngineError::new(
+                EngineErrorKind::Transient,
+                "check port",
+                port.to_string(),
+                "taken",
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn is_reserved(&self, name: &str) -> bool {
+        let reserved = |deferred: &DeferredOperation| match &deferred.op {
+            OperationKind::Create(new) => deferred.reserves_name && new.name.as_str() == name,
+            _ => false,
+        };
+        self.deferred.iter().any(reserved)
+    }
+
+    fn start(
+        &mut self,
+        id: &ContainerId,
+        manifest: Option<&WorkloadManifest>,
+        now: u64,
+    ) -> Result<OperationResult, EngineError> {
+        self.calls.push("start".to_owned());
+        manifest.map_or(Ok(()), |manifest| self.check_paths(manifest))?;
+        self.fail_if_injected("start")?;
+        let (name, wall_ns) = (id.as_str(), self.wall_ns(now));
+        if self.ignores_starts {
+            self.model.check_start(name)?;
+        }
+        if self.ignores_starts || self.model.start(name, wall_ns)? == StartOutcome::AlreadyRunning {
+            return Ok(OperationResult::Started(self.details(id)));
+        }
+        if self.drops_start_events {
+            self.drop_events();
+        }
+        let container = self.find_mut(name);
+        // A test that ends this run by setting its phase gets an exit without a time.
+        container.ended_at_ns = 0;
+        // A fixed pid lets tests name the process without looking it up.
+        container.last_pid = 1;
+        let (image, started_at_ns) = (container.image.to_string(), container.started_at_ns);
+        let lifetime = self.exiting_images.get(&image);
+        self.scheduled_exits.extend(lifetime.map(|(ms, _)| (now + ms, id.clone(), started_at_ns)));
+        let running = self.details(id);
+        let crashes = self.crashing_images.contains(&image);
+        if crashes || self.take_fault("exit after start").is_some() {
+            // Some engines record the start when the call returns, which is after a quick exit.
+            self.model.exit(name, i32::from(crashes), started_at_ns - 1_000_000);
+        }
+        self.publish_events();
+        // With the `"exit after start"` fault, the container has already exited and its event is
+        // queued, but the start result still reports it as running.
+        Ok(OperationResult::Started(if crashes { self.details(id) } else { running }))
+    }
+
+    /// Delivers a signal. The process exits immediately, unless its workload is listed in
+    /// `ignores_sigterm` or an `"ignore signal"` fault is queued.
+    fn signal(
+        &mut self,
+        id: &ContainerId,
+        signal: &str,
+        now: u64,
+    ) -> Result<OperationResult, EngineError> {
+        self.model.check_signal(id.as_str())?;
+        let workload = self.find_mut(id.as_str()).labels().key.name.to_string();
+        let exits = !self.ignores_sigterm.contains(&workload.as_str()) || signal == "SIGKILL";
+        if exits && self.take_fault("ignore signal").is_none() {
+            self.model.exit(id.as_str(), 143, self.wall_ns(now));
+            self.publish_events();
+        }
+        Ok(OperationResult::Signaled)
+    }
+
+    fn read_output(&mut self, id: &ContainerId) -> Result<OperationResult, EngineError> {
+        self.calls.push("read output".to_owned());
+        self.fail_if_injected("output")?;
+        match self.find(id.as_str()) {
+            Some(container) => {
+                Ok(OperationResult::Output(format!("output of {}", container.image)))
+            }
+            None => Err(EngineError::new(
+                EngineErrorKind::ContainerNotFound,
+                "read",
+                id.as_str(),
+                "gone",
+            )),
+        }
+    }
+
+    fn remove(&mut self, name: &str) -> Result<OperationResult, EngineError> {
+        self.calls.push("remove".to_owned());
+        self.fail_if_injected("remove")?;
+        let id = self.find(name).map(|container| container.id.clone());
+        if id.is_some_and(|id| self.unremovable.contains(&id)) {
+            return Err(EngineError::new(
+                EngineErrorKind::Transient,
+                "remove",
+                name,
+                "device busy",
+            ));
+        }
+        self.model.remove(name);
+        self.drop_events();
+        Ok(OperationResult::Removed)
+    }
+
+    fn check_paths(&self, manifest: &WorkloadManifest) -> Result<(), EngineError> {
+        let mut paths = manifest.spec.host_paths().map(|(path, _)| path);
+        match paths.find(|path| self.missing_paths.contains(path)) {
+            Some(path) => {
+                Err(EngineError::new(EngineErrorKind::HostPath, "mount", path, "it is not there"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn publish_events(&mut self) {
+        self.pending_events.extend(self.model.take_events());
+    }
+
+    /// Drops the events that an engine call caused, so that the reconciler sees only its result.
+    fn drop_events(&mut self) {
+        self.model.take_events();
+    }
+
+    // --- Deferred operations ---
+
+    /// Drops undelivered events and results, because the agent that waited for them is gone.
+    /// Deferred operations still execute.
+    pub fn disconnect_client(&mut self) {
+        self.pending_events.clear();
+        self.deferred_results.clear();
+        self.deferred.iter_mut().for_each(|deferred| deferred.operation_id = None);
+    }
+
+    /// Discards all deferred operations, as an engine crash does. Callers that still wait get a
+    /// "connection reset" error.
+    pub fn abort_deferred(&mut self) {
+        let unreachable =
+            || EngineError::new(EngineErrorKind::Unreachable, "call", "", "connection reset");
+        let operation_ids = self.deferred.drain(..).filter_map(|deferred| deferred.operation_id);
+        self.deferred_results.extend(
+            operation_ids.map(|operation| Event::OperationDone(operation, Err(unreachable()))),
+        );
+    }
+
+    /// Returns the earliest boot-clock time at which a deferred operation completes or a process
+    /// exits by itself.
+    pub fn next_deadline(&self) -> Option<u64> {
+        let times = self.deferred.iter().filter_map(|deferred| match deferred.completion {
+            ScheduledCompletion::At(at) => Some(at),
+            ScheduledCompletion::AfterList | ScheduledCompletion::AfterNotFound => None,
+        });
+        times.chain(self.scheduled_exits.iter().map(|(at, ..)| *at)).min()
+    }
+
+    /// Ends the container processes whose scheduled exit time has been reached.
+    pub fn run_scheduled_exits(&mut self, now: u64) {
+        let wall_ns = self.wall_ns(now);
+        for (_, id, started_at_ns) in self.scheduled_exits.extract_if(.., |(at, ..)| *at <= now) {
+            let container = self.model.find(id.as_str());
+            if let Some(container) = container.filter(|c| c.started_at_ns == started_at_ns) {
+                let code = self.exiting_images.get(&*container.image).map_or(1, |(_, code)| *code);
+                self.model.exit(id.as_str(), code, wall_ns);
+            }
+        }
+        self.publish_events();
+    }
+
+    /// Executes the deferred operations that were waiting for `trigger`, and those whose completion
+    /// time has been reached.
+    pub fn run_deferred(&mut self, trigger: ScheduledCompletion, now: u64) {
+        let is_due = |deferred: &DeferredOperation| match deferred.completion {
+            ScheduledCompletion::At(at) => at <= now,
+            other => other == trigger,
+        };
+        while let Some(n) = self.deferred.iter().position(is_due) {
+            let deferred = self.deferred.remove(n);
+            let calls = self.calls.len();
+            let result = self.execute(&deferred.op, now);
+            self.deferred_results.extend(
+                deferred.operation_id.map(|operation| Event::OperationDone(operation, result)),
+            );
+            for call in &mut self.calls[calls..] {
+                call.insert_str(0, "late ");
+            }
+        }
+    }
+
+    // --- Container access ---
+
+    pub fn find(&self, id_or_name: &str) -> Option<&FakeContainer> {
+        self.model.find(id_or_name)
+    }
+
+    pub fn find_mut(&mut self, id_or_name: &str) -> &mut FakeContainer {
+        self.model.find_mut(id_or_name).unwrap()
+    }
+
+    pub fn all_mut(&mut self) -> ValuesMut<'_, ContainerId, FakeContainer> {
+        self.model.containers.values_mut()
+    }
+
+    fn details(&self, id: &ContainerId) -> Box<ContainerDetails> {
+        Box::new(self.model.containers[id].details())
+    }
+
+    /// Adds a container under `name`, without an event.
+    pub fn insert(&mut self, name: &str, container: FakeContainer) {
+        let container = FakeContainer { name: name.to_owned(), ..container };
+        let containers = &mut self.model.containers;
+        containers.retain(|_, other| other.name != name);
+        assert_eq!(containers.insert(container.id.clone(), container), None, "duplicate id");
+    }
+
+    /// Removes a container if it exists, without an event.
+    pub fn take(&mut self, id_or_name: &str) -> Option<FakeContainer> {
+        let id = self.find(id_or_name)?.id.clone();
+        self.model.containers.remove(&id)
+    }
+
+    /// Returns the names of all containers, sorted.
+    pub fn names(&self) -> Vec<String> {
+        let mut names: Vec<_> = self.model.all().map(|container| container.name.clone()).collect();
+        names.sort();
+        names
+    }
+
+    pub fn running_count(&self) -> usize {
+        self.model.all().filter(|container| container.state == ContainerState::Running).count()
+    }
+
+    /// Returns two live containers that share a workload UID or key, if such a pair exists.
+    pub fn live_duplicates(&self) -> Option<(&FakeContainer, &FakeContainer)> {
+        let live: Vec<&FakeContainer> = self.model.all().filter(|m| m.state.is_live()).collect();
+        let pairs =
+            live.iter().enumerate().flat_map(|(n, a)| live[..n].iter().map(move |b| (*a, *b)));
+        pairs
+            .into_iter()
+            .find(|(a, b)| a.labels().key == b.labels().key || a.labels().uid == b.labels().uid)
+    }
+}
+
+/// Returns a container that the agent did not create, for [`Engine::insert`].
+pub fn fake_container(id: &str, labels: OwnerLabels, phase: ContainerState) -> FakeContainer {
+    let (name, started_at_ns) =
+        (labels.container_name.to_string(), u64::from(phase == ContainerState::Running));
+    let container = FakeContainer::new(ContainerId::new(id), &name, Some(labels), "image:1".into());
+    FakeContainer { state: phase, started_at_ns, last_pid: 1, ..container }
+}

@@ -1,0 +1,115 @@
+//! Types that describe what a test injects: agent crashes, failed or delayed calls, concurrent
+//! events, and the order in which concurrent work completes.
+
+use crate::domain::ids::OperationId;
+use crate::domain::protocol::event::Event;
+use crate::domain::protocol::operation::OperationKind;
+use crate::domain::runtime::error::EngineErrorKind;
+
+/// Crashes the agent at its `at`-th I/O operation (a store commit or an engine call), counted from
+/// 1.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CrashPoint {
+    pub at: usize,
+    pub timing: CrashTiming,
+}
+
+/// The moment of an injected agent crash, relative to the store commit or engine call that triggers
+/// it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CrashTiming {
+    /// The agent crashes before the commit or call reaches the store or the engine.
+    Before,
+    /// The commit or call takes effect, but the agent crashes before it receives the result.
+    After,
+    /// The engine accepts the call and executes it after the agent has crashed. A store commit is
+    /// not written at all.
+    Deferred(Completion),
+}
+
+/// A fault for the agent's `at`-th I/O operation (a store commit or an engine call). The fault is
+/// not triggered if its mode does not apply to that kind of operation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct InjectedFault {
+    pub at: usize,
+    pub mode: FaultMode,
+}
+
+/// The way in which an injected fault affects an engine call or a store commit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FaultMode {
+    /// The engine call is not executed and returns this error.
+    FailWithoutEffect(EngineErrorKind),
+    /// The engine call is executed but returns this error.
+    FailAfterEffect(EngineErrorKind),
+    /// The engine call returns this error immediately but is still executed later.
+    FailThenExecute(EngineErrorKind, Completion),
+    /// The engine call is executed later and returns its result only then.
+    Slow(Completion),
+    /// The store commit fails.
+    CommitFails,
+    /// The store commit takes this many milliseconds.
+    CommitStalls(u64),
+}
+
+/// An event that is injected when the agent issues its `at`-th commit or engine call. The
+/// reconciler receives the event before the result of that commit or call.
+#[derive(Debug)]
+pub struct ConcurrentEvent {
+    pub at: usize,
+    pub event: Event,
+}
+
+/// The moment at which the fake engine executes an operation that it has deferred.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Completion {
+    /// The operation executes this many milliseconds after the engine accepted it.
+    AfterMs(u64),
+    /// The operation executes right after the engine has served the next container list.
+    AfterList,
+    /// The operation executes right after the next inspect call that finds no container.
+    AfterNotFound,
+}
+
+/// An operation that the fake engine has accepted but not executed yet.
+#[derive(Clone, Debug)]
+pub struct DeferredOperation {
+    pub op: OperationKind,
+    pub completion: ScheduledCompletion,
+    /// The ID under which the result is reported, or `None` if the agent no longer waits for it.
+    pub operation_id: Option<OperationId>,
+    /// If true, a deferred create already occupies its container name, although inspect does not
+    /// find the container yet.
+    pub reserves_name: bool,
+}
+
+/// A [`Completion`] whose relative delay has been converted to a boot-clock time in milliseconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ScheduledCompletion {
+    At(u64),
+    AfterList,
+    AfterNotFound,
+}
+
+impl Completion {
+    pub fn schedule(self, now: u64) -> ScheduledCompletion {
+        match self {
+            Self::AfterMs(ms) => ScheduledCompletion::At(now + ms),
+            Self::AfterList => ScheduledCompletion::AfterList,
+            Self::AfterNotFound => ScheduledCompletion::AfterNotFound,
+        }
+    }
+}
+
+/// The order in which concurrent store commits and engine calls complete in a test.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Interleaving {
+    /// Commits and engine calls complete in the order in which they were sent.
+    #[default]
+    InOrder,
+    /// The store waits until no events are pending, then writes all queued commits as one batch.
+    SlowStore,
+    /// The engine waits until nothing else is pending, then executes one call at a time, newest
+    /// first.
+    SlowEngine,
+}

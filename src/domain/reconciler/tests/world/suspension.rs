@@ -1,0 +1,44 @@
+//! Checks that the reconciler emits no forbidden engine calls while it is quiesced or draining.
+
+use super::World;
+use crate::domain::protocol::effect::Effect;
+use crate::domain::protocol::operation::OperationKind;
+
+impl World {
+    /// Panics if `effects` contain an engine call that is forbidden while the reconciler is
+    /// quiesced or draining.
+    pub fn assert_suspension_respected(&self, was_quiesced: bool, effects: &[Effect]) {
+        if was_quiesced && self.reconciler.quiesced.is_some() {
+            let forbidden = effects.iter().find(|effect| is_forbidden_while_quiesced(effect));
+            assert!(forbidden.is_none(), "engine call while quiesced: {forbidden:?}");
+        }
+        if self.reconciler.drain.is_some() {
+            let begun = effects.iter().find(|effect| is_forbidden_while_draining(effect));
+            assert!(begun.is_none(), "new work started during a drain: {begun:?}");
+        }
+    }
+}
+
+/// Returns true for a pull or any engine operation other than inspect.
+fn is_forbidden_while_quiesced(effect: &Effect) -> bool {
+    match effect {
+        Effect::Run(operation) => !matches!(operation.kind, OperationKind::Inspect(_)),
+        Effect::Pull(..) => true,
+        _ => false,
+    }
+}
+
+/// Returns true for a pull or any engine operation other than inspect, signal and remove.
+fn is_forbidden_while_draining(effect: &Effect) -> bool {
+    match effect {
+        Effect::Run(operation) => {
+            let is_teardown = matches!(
+                operation.kind,
+                OperationKind::Inspect(_) | OperationKind::Signal(..) | OperationKind::Remove(_)
+            );
+            !is_teardown
+        }
+        Effect::Pull(..) => true,
+        _ => false,
+    }
+}

@@ -1,0 +1,131 @@
+//! The persisted record of one container: its name, its current run and its last exit.
+
+use std::sync::Arc;
+
+use crate::domain::ids::{ContainerId, ContainerName, SpecHash};
+use crate::domain::record::BootScopedInstant;
+use crate::domain::record::resources::AppliedResources;
+use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::workload::health::RunHealth;
+
+/// One container of a workload, either created or about to be. Its name is reserved before it is
+/// created.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ContainerRecord {
+    /// The container's name on the engine.
+    pub name: ContainerName,
+    /// The container's ID, once the engine has reported it.
+    pub id: Option<ContainerId>,
+    /// The manifest generation that the container is created from.
+    pub generation: u64,
+    /// The workload's `rebuilds_requested` count when the container was created, which shows
+    /// whether it satisfies a rebuild.
+    pub rebuild: u64,
+    /// Hash of the spec that the container is created from.
+    pub spec_hash: SpecHash,
+    /// The container's last observed run, stored so that a restarted agent need not inspect
+    /// containers that are still running.
+    pub run: Option<Run>,
+    /// True once the container has run for 30 s without exiting, or has completed as a job.
+    pub stable: bool,
+    /// The manifest that the container was created from. Only kept if the desired manifest has
+    /// changed since and the container may have to be recreated.
+    pub manifest: Option<Arc<WorkloadManifest>>,
+    /// The image reference that the container was created from. Only kept if the desired manifest
+    /// now names a different image.
+    pub image: Option<String>,
+    /// ID of the image to recreate the container from, even if its tag has moved since. With
+    /// `None`, the image reference is used.
+    pub image_id: Option<String>,
+    /// The resource limits that have been applied to the container.
+    pub resources: AppliedResources,
+}
+
+impl ContainerRecord {
+    /// Returns the container's image ID, which is known once it or another container of the same
+    /// revision has run.
+    pub fn known_image_id(&self) -> Option<&str> {
+        let observed = self.run.as_ref().map(|run| &*run.image_id).filter(|id| !id.is_empty());
+        observed.or(self.image_id.as_deref())
+    }
+}
+
+/// The stopped container that an update replaced, kept for rollback until the new container is
+/// stable. On engines that cannot restart containers, only the revision to recreate it from is
+/// kept.
+#[derive(Clone, PartialEq, Debug)]
+pub struct RollbackTarget {
+    /// The replaced container. It has no ID if it must be recreated for a rollback.
+    pub container: ContainerRecord,
+    /// The replaced container's last exit that the agent handled.
+    pub last_exit: Option<Exit>,
+    /// The generation that the replaced container matched.
+    pub observed_generation: u64,
+}
+
+/// One run of a container, from its start to its exit, as last observed.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Run {
+    /// When the container started, in Unix nanoseconds on the engine's clock.
+    pub started_at_ns: u64,
+    /// When the agent first observed this run.
+    pub since: BootScopedInstant,
+    /// When the agent first observed this run, in Unix milliseconds, or 0 if unknown.
+    pub since_ms: u64,
+    pub pid: u32,
+    /// The container's IP address, if it has one.
+    pub ip: Option<String>,
+    /// The published ports, in the form `0.0.0.0:8080->80/tcp`.
+    pub ports: Vec<String>,
+    pub image_id: String,
+    /// The stop signal that the image defines, if any.
+    pub stop_signal: Option<String>,
+    /// The run's health, if the container has a health check.
+    pub health: Option<RunHealth>,
+}
+
+/// A container stop that the agent initiated. It is persisted before the signal is sent, so that
+/// the exit is not mistaken for a crash.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StopRequest {
+    pub container: ContainerId,
+    /// Start time of the container run being stopped, in Unix nanoseconds.
+    pub started_at_ns: u64,
+    /// True if the container is stopped because it is unhealthy. The following start then counts as
+    /// a restart, as after a crash.
+    pub unhealthy: bool,
+}
+
+/// Whether a workload's next start increments its `restartCount`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum NextStart {
+    /// The start is not counted: it is the first start, an update, a start requested by a user, or
+    /// follows an interruption.
+    #[default]
+    Fresh,
+    /// The start is an automatic restart after an exit, and is counted.
+    Restart,
+}
+
+/// A container exit that the agent has classified.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Exit {
+    pub container: ContainerId,
+    /// Start time of the run that exited, in Unix nanoseconds, or 0 if the container never ran.
+    pub started_at_ns: u64,
+    /// The exit code, or `None` if the container vanished.
+    pub code: Option<i32>,
+    /// True if the kernel's OOM killer killed the container.
+    pub oom_killed: bool,
+    /// The engine's error message, if any.
+    pub error: String,
+    /// True if the container was stopped by something like a reboot or a requested stop. Such an
+    /// exit is not a failure, and the workload runs again.
+    pub interrupted: bool,
+    /// True if the agent stopped the container because it was unhealthy.
+    pub unhealthy: bool,
+    /// True if the container exited so shortly before the agent was stopped that a system shutdown
+    /// may have caused it. The exit counts as an interruption if the next agent finds that the
+    /// device rebooted.
+    pub maybe_shutdown: bool,
+}

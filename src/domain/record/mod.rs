@@ -1,0 +1,234 @@
+//! Persisted state: the records of workloads and their containers, journal entries and node
+//! settings that survive an agent restart.
+
+pub mod container;
+pub mod journal_entry;
+pub mod managed_images;
+pub mod one_off;
+pub mod quiesce;
+pub mod resources;
+pub mod restart_history;
+
+use std::sync::Arc;
+
+use crate::domain::ids::{BootId, Source, Uid};
+use crate::domain::record::container::{
+    ContainerRecord, Exit, NextStart, RollbackTarget, StopRequest,
+};
+use crate::domain::record::one_off::OneOffRun;
+use crate::domain::record::restart_history::RestartHistory;
+use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::time::BootInstant;
+use crate::domain::workload::rollout::failure_output::FailureOutput;
+
+/// The desired state of a workload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Desired {
+    /// The workload should be running, or, if it is a job, run to completion.
+    Running,
+    /// The workload should be kept but not running.
+    Stopped,
+    /// The workload and its containers should be removed.
+    Deleted,
+}
+
+impl Desired {
+    /// Returns the name used in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Stopped => "stopped",
+            Self::Deleted => "deleted",
+        }
+    }
+
+    /// Parses a name produced by [`Desired::as_str`].
+    pub fn parse(text: &str) -> Option<Self> {
+        [Self::Running, Self::Stopped, Self::Deleted].into_iter().find(|d| d.as_str() == text)
+    }
+}
+
+/// Everything that the store keeps about one workload.
+#[derive(Clone, PartialEq, Debug)]
+pub struct WorkloadRecord {
+    /// The workload's unique ID, which does not change on updates.
+    pub uid: Uid,
+    /// Where the workload's manifest came from.
+    pub source: Source,
+    /// The file in the manifests directory that defines the workload, if any.
+    pub origin: Option<Origin>,
+    /// The desired manifest.
+    pub manifest: Arc<WorkloadManifest>,
+    /// Set if the workload is a one-off run started by `bargee run`.
+    pub one_off: Option<OneOffRun>,
+    /// Starts at 1 and increases with each change to the manifest.
+    pub generation: u64,
+    /// The generation that the running container matches, or 0 if there is none yet.
+    pub observed_generation: u64,
+    pub desired: Desired,
+    /// True if the workload's removal no longer waits for its dependents, because it has already
+    /// begun or was forced.
+    pub removal_unblocked: bool,
+    /// When the workload was first accepted, in Unix milliseconds.
+    pub created_at_ms: u64,
+
+    /// The workload's active container. On engines that cannot restart containers, it has no ID
+    /// between the removal of an exited container and the creation of the next.
+    pub current: Option<ContainerRecord>,
+    /// The container that is being created: the workload's first one, or the replacement in an
+    /// update.
+    pub next: Option<ContainerRecord>,
+    /// The manifest from before a live change of resource limits. It is restored if the engine
+    /// rejects the new limits.
+    pub pre_resize_manifest: Option<Arc<WorkloadManifest>>,
+    /// The container to roll back to until `current` has become stable.
+    pub previous: Option<RollbackTarget>,
+    /// Containers awaiting removal: replaced containers, containers of failed updates, and
+    /// duplicates.
+    pub retired: Vec<ContainerRecord>,
+    /// The last failed update. It is kept until there is a newer generation or a retry succeeds.
+    pub failed_update: Option<FailedUpdate>,
+
+    /// A stop initiated by the agent, persisted before the signal is sent.
+    pub stop_request: Option<StopRequest>,
+    /// The last exit of the current container that the agent has handled.
+    pub last_exit: Option<Exit>,
+    /// Whether the workload's next start counts as a restart.
+    pub next_start: NextStart,
+    /// Number of `restart` requests accepted.
+    pub restarts_requested: u64,
+    /// Number of `restart` requests completed.
+    pub restarts_completed: u64,
+    /// Number of `rebuild` requests accepted.
+    pub rebuilds_requested: u64,
+    /// Number of `rebuild` requests that completed or failed.
+    pub rebuilds_completed: u64,
+
+    /// Number of automatic restarts after an exit, reported as `restartCount`.
+    pub restart_count: u64,
+    /// Number of consecutive start attempts that did not result in a running container.
+    pub failure_count: u32,
+    /// Number of consecutive short runs and failed starts. The restart delay doubles with each one.
+    pub backoff_exponent: u32,
+    /// Number of consecutive times that the engine rejected the container's spec as invalid.
+    pub rejections: u32,
+    /// The times of the most recent automatic restarts, used to detect a crash loop.
+    pub restart_history: RestartHistory,
+    /// True if the workload restarted too often in a short time, reported as `STUCK_IN_RESTART`.
+    pub crash_looping: bool,
+    /// No start is attempted before this time.
+    pub backoff_until: Option<BootScopedInstant>,
+    /// The workload's current error, or an empty string if there is none.
+    pub error_message: String,
+    /// The workload's most recent error, kept after it has recovered.
+    pub last_error: String,
+    /// When `last_error` occurred, in Unix milliseconds, or 0 if there was no error.
+    pub last_error_at_ms: u64,
+    /// The boot during which the workload was last started.
+    pub boot: Option<BootId>,
+    /// Since when the workload's containers have been missing because a different engine is
+    /// responding.
+    pub engine_lost_since: Option<BootScopedInstant>,
+}
+
+impl WorkloadRecord {
+    /// Returns all of the workload's containers, including those that only have a reserved name so
+    /// far.
+    pub fn containers(&self) -> impl Iterator<Item = &ContainerRecord> {
+        let previous = self.previous.iter().map(|previous| &previous.container);
+        let created = self.current.iter().chain(previous).filter(|one| one.id.is_some());
+        created.chain(&self.next).chain(&self.retired)
+    }
+
+    /// Creates the record of a newly accepted workload: generation 1, desired state running, and no
+    /// containers.
+    pub fn new(
+        uid: Uid,
+        source: Source,
+        manifest: Arc<WorkloadManifest>,
+        created_at_ms: u64,
+    ) -> Self {
+        Self {
+            uid,
+            source,
+            origin: None,
+            manifest,
+            one_off: None,
+            generation: 1,
+            observed_generation: 0,
+            desired: Desired::Running,
+            removal_unblocked: false,
+            created_at_ms,
+            current: None,
+            next: None,
+            pre_resize_manifest: None,
+            previous: None,
+            retired: Vec::new(),
+            failed_update: None,
+            stop_request: None,
+            last_exit: None,
+            next_start: NextStart::Fresh,
+            restarts_requested: 0,
+            restarts_completed: 0,
+            rebuilds_requested: 0,
+            rebuilds_completed: 0,
+            restart_count: 0,
+            failure_count: 0,
+            backoff_exponent: 0,
+            rejections: 0,
+            restart_history: RestartHistory::default(),
+            crash_looping: false,
+            backoff_until: None,
+            error_message: String::new(),
+            last_error: String::new(),
+            last_error_at_ms: 0,
+            boot: None,
+            engine_lost_since: None,
+        }
+    }
+}
+
+/// The file in the manifests directory that defines a workload or registry.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Origin {
+    /// The file's name within the manifests directory.
+    pub file: Arc<str>,
+    /// The source of the mount that held the manifests directory. Empty if unknown.
+    pub mount: Arc<str>,
+}
+
+/// A boot-clock time together with its boot ID. Such times are only comparable within the same
+/// boot.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BootScopedInstant {
+    pub boot: BootId,
+    pub instant: BootInstant,
+}
+
+/// A failed update of a workload, and its retry state.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FailedUpdate {
+    /// The generation that the update tried to roll out.
+    pub generation: u64,
+    /// Why the update failed.
+    pub reason: String,
+    /// When the update failed, in Unix milliseconds.
+    pub at_ms: u64,
+    /// Number of failed attempts to roll out this generation.
+    pub attempts: u32,
+    pub retry: Retry,
+    /// The last lines of output from the failed container.
+    pub output: FailureOutput,
+}
+
+/// Whether and when a failed update is retried.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Retry {
+    /// The engine rejected the spec as invalid, so the update is not retried until there is a newer
+    /// generation.
+    Never,
+    /// The update is retried at this time.
+    At(BootScopedInstant),
+    /// A retry of the update is in progress.
+    Now,
+}

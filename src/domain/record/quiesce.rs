@@ -1,0 +1,78 @@
+//! Quiesce: a temporary pause of reconciliation while an operator works on the device or the engine
+//! is being changed.
+
+use crate::domain::ids::BootId;
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::workload::Context;
+
+/// The start and end of a pause of reconciliation. It is persisted, but ends when the device
+/// reboots.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Quiesce {
+    /// The boot that `since` and `until` belong to.
+    pub boot: BootId,
+    /// When the pause began.
+    pub since: BootInstant,
+    /// When the pause expires.
+    pub until: BootInstant,
+}
+
+impl Quiesce {
+    /// Returns a pause that lasts for `duration` from now. If a pause is already active, its start
+    /// time is kept.
+    pub fn begin(before: Option<&Self>, duration: Millis, context: Context) -> Self {
+        let now = context.now.instant;
+        let since = before.map_or(now, |before| before.since);
+        Self { boot: context.boot.clone(), since, until: now + duration }
+    }
+
+    /// Returns true if the pause has expired or the device has rebooted since it began.
+    pub fn is_expired(&self, context: Context) -> bool {
+        self.boot != *context.boot || self.until <= context.now.instant
+    }
+
+    /// Encodes the pause as one line of text for the store.
+    pub fn to_text(&self) -> String {
+        format!("{} {} {}", self.since.0, self.until.0, self.boot.as_str())
+    }
+
+    /// Parses the output of [`Quiesce::to_text`].
+    pub fn parse(text: &str) -> Option<Self> {
+        let (since, rest) = text.split_once(' ')?;
+        let (until, boot) = rest.split_once(' ')?;
+        Some(Self {
+            boot: BootId::new(boot),
+            since: BootInstant(since.parse().ok()?),
+            until: BootInstant(until.parse().ok()?),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::time::Now;
+
+    #[test]
+    fn expires_at_its_deadline_or_on_reboot() {
+        let (boot, other) = (BootId::new("a"), BootId::new("b"));
+        let timing = &crate::domain::timing::Timing::DEFAULT;
+        let at =
+            |boot, ms| Context { now: Now { instant: BootInstant(ms), wall_ms: 0 }, boot, timing };
+        let first = Quiesce::begin(None, Millis(500), at(&boot, 1_000));
+        assert!(!first.is_expired(at(&boot, 1_499)) && first.is_expired(at(&boot, 1_500)));
+        assert!(first.is_expired(at(&other, 1_000)));
+        let second = Quiesce::begin(Some(&first), Millis(100), at(&boot, 1_200));
+        assert_eq!((second.since, second.until), (BootInstant(1_000), BootInstant(1_300)));
+    }
+
+    #[test]
+    fn text_encoding_round_trips() {
+        let quiesce =
+            Quiesce { boot: BootId::new("b-1 c"), since: BootInstant(7), until: BootInstant(9) };
+        assert_eq!(Quiesce::parse(&quiesce.to_text()), Some(quiesce));
+        for bad in ["", "1", "1 2", "x 2 b", "1 -2 b"] {
+            assert_eq!(Quiesce::parse(bad), None, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The resource limits that a container is known to have, and changes to them.
+
+use crate::domain::spec::workload::Resources;
+use crate::domain::time::BootInstant;
+
+/// The resource limits that have been applied to a container.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct AppliedResources {
+    /// The limits that the container was last known to have.
+    pub limits: Resources,
+    /// True if the limits were changed after the container was created. Podman forgets such changes
+    /// when the container exits, so they are applied again before each start.
+    pub resized: bool,
+    /// Limits that were sent to the engine, but whose result is not known.
+    pub unconfirmed: Option<Resources>,
+    /// Set after the engine rejected an update of the limits. No update is sent before this time,
+    /// except along with a start.
+    pub retry_at: Option<BootInstant>,
+}
+
+impl AppliedResources {
+    /// Returns the applied resources of a container that is created with `limits`.
+    pub fn at_creation(limits: Resources) -> Self {
+        Self { limits, ..Self::default() }
+    }
+}
+
+/// A change to a container's resource limits.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ResourceUpdate {
+    /// The limits that the container may have now. A limit that is set in neither `from` nor `to`
+    /// is not sent, because removing a memory limit fails on kernels without memory accounting.
+    pub from: Resources,
+    /// The new limits. A limit that is not set here is removed from the container.
+    pub to: Resources,
+}
+
+impl ResourceUpdate {
+    pub(crate) fn new(applied: &AppliedResources, to: Resources) -> Self {
+        let Resources { cpus_milli, memory_bytes, memory_reservation_bytes, .. } = applied.limits;
+        let (known, sent) = (&applied.limits, applied.unconfirmed.clone().unwrap_or_default());
+        let from = Resources {
+            cpus_milli: cpus_milli.or(sent.cpus_milli),
+            memory_bytes: memory_bytes.or(sent.memory_bytes),
+            memory_reservation_bytes: memory_reservation_bytes.or(sent.memory_reservation_bytes),
+            memory_swap_bytes: known.memory_swap_bytes.or(sent.memory_swap_bytes),
+            cpuset: known.cpuset.clone().or(sent.cpuset),
+            cpu_bind: false,
+            pids: known.pids.or(sent.pids),
+        };
+        Self { from, to }
+    }
+
+    /// Returns true if the limit selected by `field` is set before or after the update.
+    pub fn touches<T>(&self, field: impl Fn(&Resources) -> Option<T>) -> bool {
+        field(&self.from).is_some() || field(&self.to).is_some()
+    }
+}

@@ -1,0 +1,3 @@
+//! Allocates the CPUs and memory of the node.
+
+pub mod cpuset;

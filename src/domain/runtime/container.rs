@@ -1,0 +1,203 @@
+//! Types for what a container engine reports about containers and about itself. A container is
+//! present, absent or unknown, and a failed call never counts as absent.
+
+use crate::domain::ids::{
+    ContainerId, ContainerName, DnsLabel, SpecHash, StoreId, Uid, WorkloadKey,
+};
+use crate::domain::runtime::health::{Health, HealthResult};
+
+/// The last reliable information from the engine about one container.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum Observation {
+    /// The container has not been inspected, or the inspect failed. The agent never starts a second
+    /// container in this case.
+    #[default]
+    Unknown,
+    /// The engine reported that the container does not exist.
+    Absent,
+    /// The container exists and has these details.
+    Present(Box<ContainerDetails>),
+}
+
+impl Observation {
+    /// Returns the container's details if it is known to exist.
+    pub fn details(&self) -> Option<&ContainerDetails> {
+        match self {
+            Self::Present(details) => Some(details),
+            Self::Unknown | Self::Absent => None,
+        }
+    }
+}
+
+/// A container's state as reported by the engine.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ContainerState {
+    /// The container was created but never started, or its start failed.
+    Created,
+    Running,
+    /// The engine is restarting the container on its own. The agent never configures that.
+    Restarting,
+    /// The container was paused outside the agent.
+    Paused,
+    /// The container is being stopped. Podman reports this state.
+    Stopping,
+    /// The container is being removed.
+    Removing,
+    Exited,
+    /// The container is only partly removed, or only partly created.
+    Dead,
+    /// The engine reports the container as running, but its process no longer exists.
+    ProcessLost,
+    /// A container state that the agent does not recognize. It is shown verbatim.
+    Unknown(String),
+}
+
+impl ContainerState {
+    /// Returns true if a container in this state may have a live process.
+    pub fn is_live(&self) -> bool {
+        match self {
+            Self::Running | Self::Restarting | Self::Paused | Self::Stopping => true,
+            Self::Created | Self::Removing | Self::Exited | Self::Dead | Self::ProcessLost => false,
+            // Assume that a container in an unrecognized state is running, so that no second one is
+            // started.
+            Self::Unknown(_) => true,
+        }
+    }
+}
+
+/// The labels that the agent sets on a container to identify its workload and store.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OwnerLabels {
+    /// From the `bargee.uid` label.
+    pub uid: Uid,
+    /// From the `bargee.application` and `bargee.name` labels.
+    pub key: WorkloadKey,
+    /// From the `bargee.instance` label.
+    pub container_name: ContainerName,
+    /// From the `bargee.generation` label.
+    pub generation: u64,
+    /// From the `bargee.spec-hash` label.
+    pub spec_hash: SpecHash,
+    /// From the `bargee.store` label.
+    pub store: StoreId,
+    /// From the `bargee.node` label.
+    pub node: String,
+}
+
+/// Name prefix of the networks that the agent creates. The agent never modifies a network without
+/// this prefix.
+pub const NETWORK_PREFIX: &str = "bargee-";
+
+/// Returns the engine's name for the network of `application`.
+pub fn app_network_name(store: &StoreId, application: &DnsLabel) -> String {
+    let store = store.as_str();
+    format!("{NETWORK_PREFIX}{}-{application}", store.get(..8).unwrap_or(store))
+}
+
+/// The keys of the labels that the agent sets on containers.
+pub mod label {
+    /// Label for the workload's UID.
+    pub const UID: &str = "bargee.uid";
+    /// Label for the workload's application.
+    pub const APPLICATION: &str = "bargee.application";
+    /// Label for the workload's name.
+    pub const NAME: &str = "bargee.name";
+    /// Label for the container name that the agent reserved.
+    pub const INSTANCE: &str = "bargee.instance";
+    /// Label for the manifest generation that the container was created from.
+    pub const GENERATION: &str = "bargee.generation";
+    /// Label for the hash of the spec that the container was created from.
+    pub const SPEC_HASH: &str = "bargee.spec-hash";
+    /// Label for the ID of the store that the container was created with.
+    pub const STORE: &str = "bargee.store";
+    /// Label for the name of the node that created the container.
+    pub const NODE: &str = "bargee.node";
+    /// Label for the source of the workload's manifest.
+    pub const SOURCE: &str = "bargee.source";
+    /// Label that lists the environment variables whose values were read from secret files, if
+    /// there are any.
+    pub const SECRETS: &str = "bargee.secrets";
+    /// The prefix of all the agent's labels. Manifests may not use it.
+    pub const PREFIX: &str = "bargee.";
+}
+
+impl OwnerLabels {
+    /// Parses the agent's labels from a container. Returns `None` if any is missing or malformed,
+    /// in which case the container is treated as not belonging to bargee.
+    pub fn read<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
+        Some(Self {
+            uid: Uid::new(get(label::UID)?),
+            key: WorkloadKey {
+                application: DnsLabel::parse(get(label::APPLICATION)?).ok()?,
+                name: DnsLabel::parse(get(label::NAME)?).ok()?,
+            },
+            container_name: ContainerName::new(get(label::INSTANCE)?),
+            generation: get(label::GENERATION)?.parse().ok()?,
+            spec_hash: SpecHash::new(get(label::SPEC_HASH)?),
+            store: StoreId::new(get(label::STORE)?),
+            node: get(label::NODE)?.to_owned(),
+        })
+    }
+}
+
+/// One container in the engine's container list.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ContainerSummary {
+    pub id: ContainerId,
+    pub state: ContainerState,
+    pub labels: OwnerLabels,
+    /// True if the container's name differs from the name in its labels. It was either renamed, or
+    /// created from an image that was committed from one of our containers and inherited the
+    /// labels.
+    pub misnamed: bool,
+    /// The health parsed from the engine's human-readable status text, if any. It only hints at a
+    /// missed event and is never the basis for a decision.
+    pub health: Option<Health>,
+}
+
+/// The result of inspecting a container: everything that the reconciler and the status need.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ContainerDetails {
+    pub id: ContainerId,
+    pub state: ContainerState,
+    /// The agent's labels, or `None` if the container does not belong to bargee.
+    pub labels: Option<OwnerLabels>,
+    /// When the container last started, in Unix nanoseconds on the engine's clock, or 0 if it never
+    /// did. Together with the container ID, this identifies one run.
+    pub started_at_ns: u64,
+    /// When the container's last run ended, in Unix nanoseconds on the engine's clock. 0 if it is
+    /// still running, never ran, or the engine does not report it. After an immediate exit this may
+    /// be earlier than the start time, which Docker and Podman record only when the start call
+    /// completes.
+    pub ended_at_ns: u64,
+    /// Exit code of the container's last run.
+    pub exit_code: i32,
+    /// True if the kernel's OOM killer killed the container.
+    pub oom_killed: bool,
+    /// True if the container died together with the process that supervises it, so the reported
+    /// exit code is not real.
+    pub exit_code_unreliable: bool,
+    /// The engine's error message if the container failed to start.
+    pub error: String,
+    /// PID of the container's main process, or 0 if it is not running.
+    pub pid: u32,
+    /// The container's IP address, if it has one.
+    pub ip: Option<String>,
+    /// The published ports, in the form `0.0.0.0:8080->80/tcp`.
+    pub ports: Vec<String>,
+    pub image_id: String,
+    /// The stop signal that the image defines, if any.
+    pub stop_signal: Option<String>,
+    /// The result of the container's health check, if it has one. Meaningless once the container
+    /// has exited.
+    pub health: Option<HealthResult>,
+}
+
+impl ContainerDetails {
+    /// Returns true if only the first of a container's two parts exists, such as a CRI sandbox
+    /// without its container. If an abandoned create is still running, the second part may appear
+    /// even after the first was removed.
+    pub fn is_partially_created(&self) -> bool {
+        self.state == ContainerState::Dead && self.started_at_ns == 0
+    }
+}

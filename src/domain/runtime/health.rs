@@ -1,0 +1,95 @@
+//! The health of a container and the result of its last failed probe.
+
+use crate::limits;
+
+/// The health status of a container's current run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Health {
+    /// The health check has no result yet.
+    Starting,
+    /// The most recent health probes passed.
+    Healthy,
+    /// The number of consecutive failed probes reached the health check's `retries`.
+    Unhealthy,
+}
+
+impl Health {
+    /// Returns the name used in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Starting => "starting",
+            Self::Healthy => "healthy",
+            Self::Unhealthy => "unhealthy",
+        }
+    }
+
+    /// Parses a name produced by [`Health::as_str`].
+    pub fn parse(text: &str) -> Option<Self> {
+        [Self::Starting, Self::Healthy, Self::Unhealthy].into_iter().find(|h| h.as_str() == text)
+    }
+}
+
+/// Formats a failed health probe as one line of bounded length, such as `exitCode=1
+/// output=connection refused`.
+pub fn failure_message(exit_code: i64, output: &str) -> String {
+    let mut excerpt = String::new();
+    for c in output.trim().chars() {
+        if excerpt.len() + c.len_utf8() > limits::MAX_HEALTH_MESSAGE_BYTES {
+            break;
+        }
+        excerpt.push(if c.is_control() { ' ' } else { c });
+    }
+    match excerpt.trim() {
+        "" => format!("exitCode={exit_code}"),
+        excerpt => format!("exitCode={exit_code}{OUTPUT_MARKER}{excerpt}"),
+    }
+}
+
+/// The marker that precedes a health probe's output in a failure message.
+const OUTPUT_MARKER: &str = " output=";
+
+/// Splits a line that may contain a [`failure_message`] into the text before the health probe's
+/// output and the output itself.
+pub fn split_output(line: &str) -> (&str, &str) {
+    line.find(OUTPUT_MARKER)
+        .map_or((line, ""), |at| (&line[..at], &line[at + OUTPUT_MARKER.len()..]))
+}
+
+/// Redacts `secrets` from the probe output in a [`failure_message`]. If the output was truncated in
+/// the middle of a secret, that partial secret is redacted too.
+pub fn redact_secrets(message: &str, secrets: &[&str]) -> String {
+    let (code, output) = split_output(message);
+    let mut redacted =
+        crate::domain::workload::rollout::failure_output::last_lines(output.as_bytes(), secrets);
+    let parts = crate::domain::runtime::redact::secret_fragments(secrets);
+    let is_secret_prefix = |end: &str| parts.iter().any(|part| part.starts_with(end));
+    let cut =
+        redacted.char_indices().map(|(at, _)| at).find(|at| is_secret_prefix(&redacted[*at..]));
+    // Output within 4 bytes of the limit may have been truncated, because its next UTF-8 character
+    // may not have fit.
+    if let Some(at) = cut.filter(|_| output.len() + 4 > limits::MAX_HEALTH_MESSAGE_BYTES) {
+        redacted.replace_range(at.., "***");
+    }
+    if redacted.is_empty() { code.to_owned() } else { format!("{code}{OUTPUT_MARKER}{redacted}") }
+}
+
+/// The result of a container's health check, from an inspect or from the agent's own probes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HealthResult {
+    pub health: Health,
+    /// Exit code and output of the last failed probe, as one line of bounded length. Empty while no
+    /// failure counts.
+    pub last_failure: String,
+}
+
+impl HealthResult {
+    /// Returns the text for `errorMessage` and `stateInfo` if the container is unhealthy, and
+    /// `None` otherwise.
+    pub fn error_message(&self) -> Option<String> {
+        match (self.health, self.last_failure.as_str()) {
+            (Health::Starting | Health::Healthy, _) => None,
+            (Health::Unhealthy, "") => Some("unhealthy".to_owned()),
+            (Health::Unhealthy, failure) => Some(format!("unhealthy: {failure}")),
+        }
+    }
+}

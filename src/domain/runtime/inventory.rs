@@ -1,0 +1,134 @@
+//! The inventory of images and named volumes on the device, and what uses them. A user is any
+//! container, even one that bargee did not create, or any workload that may still create a
+//! container.
+
+use std::collections::BTreeSet;
+
+use crate::domain::ids::DnsLabel;
+use crate::domain::spec::workload::MountSource;
+use crate::domain::status::workload::WorkloadStatus;
+
+/// An image on the device.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct StoredImage {
+    /// The image ID that the engine assigned.
+    pub id: String,
+    /// The image's tags, as the engine reports them.
+    pub tags: Vec<String>,
+    /// Size in bytes, including layers shared with other images.
+    pub size_bytes: u64,
+    /// When the image was built, in Unix milliseconds, or 0 if unknown.
+    pub created_ms: u64,
+}
+
+/// A named volume that the agent created.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoredVolume {
+    /// The volume's name on the engine.
+    pub name: String,
+    /// Path of the volume's files, as the engine sees it.
+    pub path: String,
+}
+
+/// A container or workload that uses an image and volumes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ResourceUser {
+    /// `application/name` for a workload, or `container NAME` for a container.
+    pub name: String,
+    /// ID of the image that is used. Empty if the image is not on the device.
+    pub image: String,
+    /// The engine's names of the volumes that are used.
+    pub volumes: Vec<String>,
+}
+
+/// Returns the prefix that an application's volume names have on the engine.
+pub fn volume_prefix(application: &DnsLabel) -> String {
+    format!("{VOLUME_PREFIX}{application}.")
+}
+
+const VOLUME_PREFIX: &str = "bargee-";
+
+/// Splits a volume's name on the engine into application and volume name. Returns `None` if bargee
+/// did not create the volume.
+pub fn volume_parts(name: &str) -> Option<(&str, &str)> {
+    let (application, volume) = name.strip_prefix(VOLUME_PREFIX)?.split_once('.')?;
+    (DnsLabel::parse(application).is_ok() && !volume.is_empty()).then_some((application, volume))
+}
+
+/// Converts a volume name of the form `application/name` to its name on the engine. Any other name
+/// is returned unchanged.
+pub fn volume_name(text: &str) -> String {
+    match text.split_once('/') {
+        Some((application, volume)) => format!("{VOLUME_PREFIX}{application}.{volume}"),
+        None => text.to_owned(),
+    }
+}
+
+/// Returns the images and volumes that a workload needs, for its desired manifest and for any
+/// revision it may roll back to. `image_id` resolves an image reference to its ID, or to an empty
+/// string if the image is missing; its errors are passed on.
+pub fn workload_usage<E>(
+    status: &WorkloadStatus,
+    mut image_id: impl FnMut(&str) -> Result<String, E>,
+) -> Result<Vec<ResourceUser>, E> {
+    let name = status.manifest.key.to_string();
+    let prefix = volume_prefix(&status.manifest.key.application);
+    let mut all_users = Vec::new();
+    for manifest in status.rollback_manifests.iter().chain([&status.manifest]) {
+        let volumes = manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
+            MountSource::Volume(volume) => Some(format!("{prefix}{volume}")),
+            MountSource::Host { .. } => None,
+        });
+        let image = image_id(&manifest.spec.image)?;
+        all_users.push(ResourceUser { name: name.clone(), image, volumes: volumes.collect() });
+    }
+    let kept = status.kept_images.iter().cloned();
+    all_users.extend(kept.map(|image| ResourceUser {
+        name: name.clone(),
+        image,
+        volumes: Vec::new(),
+    }));
+    Ok(all_users)
+}
+
+/// Returns the names of the containers and workloads that use the image with this ID.
+pub fn users_of_image(id: &str, all_users: &[ResourceUser]) -> BTreeSet<String> {
+    let users = all_users.iter().filter(|user| user.image == id);
+    users.map(|user| user.name.clone()).collect()
+}
+
+/// Returns the names of the containers and workloads that use this volume.
+pub fn users_of_volume(name: &str, all_users: &[ResourceUser]) -> BTreeSet<String> {
+    let users = all_users.iter().filter(|user| user.volumes.iter().any(|volume| volume == name));
+    users.map(|user| user.name.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn volume_names_convert_between_user_and_engine_form() {
+        assert_eq!(volume_prefix(&DnsLabel::parse("shop").unwrap()), "bargee-shop.");
+        assert_eq!(volume_parts("bargee-shop.data.old"), Some(("shop", "data.old")));
+        for other in ["data", "bargee-shop", "bargee-shop.", "bargee-.data", "bargee-Shop.data"] {
+            assert_eq!(volume_parts(other), None, "{other}");
+        }
+        assert_eq!(volume_name("shop/data"), "bargee-shop.data");
+        assert_eq!(volume_name("bargee-shop.data"), "bargee-shop.data");
+    }
+
+    #[test]
+    fn each_user_is_listed_once() {
+        let user = |name: &str, image: &str, volume: &str| ResourceUser {
+            name: name.into(),
+            image: image.into(),
+            volumes: vec![volume.into()],
+        };
+        let all = [user("b", "1", "v"), user("a", "1", "w"), user("b", "1", "x")];
+        let users = |users: BTreeSet<String>| users.into_iter().collect::<Vec<_>>();
+        assert_eq!(users(users_of_image("1", &all)), ["a", "b"]);
+        assert_eq!(users(users_of_image("2", &all)), [""; 0]);
+        assert_eq!(users(users_of_volume("w", &all)), ["a"]);
+    }
+}

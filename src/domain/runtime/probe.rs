@@ -1,0 +1,70 @@
+//! Health probes that the agent runs itself, on engines that do not run them.
+
+use std::sync::Arc;
+
+use crate::domain::ids::{ContainerId, Uid};
+use crate::domain::runtime::health::HealthResult;
+use crate::domain::spec::health_check::Check;
+use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::time::{BootInstant, Millis};
+
+/// A container run that the agent sends health probes to.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ProbeTarget {
+    pub container: ContainerId,
+    /// When the container started, in Unix nanoseconds on the engine's clock.
+    pub started_at_ns: u64,
+    /// When the agent first observed this run of the container.
+    pub since: BootInstant,
+    /// The manifest that the container was created from, which contains the health check.
+    pub manifest: Arc<WorkloadManifest>,
+}
+
+impl ProbeTarget {
+    pub(crate) fn check(&self) -> Option<&Check> {
+        self.manifest.spec.check()
+    }
+
+    /// Returns true if both targets refer to the same run of the same container.
+    pub fn is_same_run(&self, other: &Self) -> bool {
+        (&self.container, self.started_at_ns) == (&other.container, other.started_at_ns)
+    }
+}
+
+/// The health of one container run, as determined by the agent's own probes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ProbeResult {
+    pub container: ContainerId,
+    /// Start time of the probed run, as in [`ProbeTarget`].
+    pub started_at_ns: u64,
+    pub health: HealthResult,
+}
+
+/// One execution of a health check command in a container.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Probe {
+    /// Sequential ID of the probe.
+    pub number: u64,
+    pub uid: Uid,
+    pub container: ContainerId,
+    /// The program and its arguments.
+    pub command: Vec<String>,
+    /// The probe fails if it runs longer than this.
+    pub timeout: Millis,
+    /// When the probe was started.
+    pub started_at: BootInstant,
+}
+
+/// How one health probe ended.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ProbeOutcome {
+    /// The probe exited with this code. The string is the beginning of its output.
+    Exited(i32, String),
+    /// The probe exceeded its timeout and was killed.
+    TimedOut,
+    /// The probe could not be started because of a problem in the container.
+    Failed(String),
+    /// The engine did not respond, or the container is not running. This does not affect the
+    /// container's health.
+    Unknown,
+}

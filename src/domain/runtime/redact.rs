@@ -1,0 +1,99 @@
+//! Finds the secret values in a container's environment, so that they can be redacted from its
+//! output.
+//!
+//! The values come from the engine, because the secret files and the manifest may have changed
+//! since the container was created.
+
+use std::fmt;
+
+use crate::domain::spec::workload::Spec;
+use crate::limits;
+
+/// Label value that marks every variable as secret, used when the list of names is too long for a
+/// label.
+const ALL: &str = "*";
+
+/// The environment that a container was created with.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct Environment {
+    /// All variables as `NAME=value`, including those set by the image.
+    pub variables: Vec<String>,
+    /// The value of the container's [`SECRETS`](super::observed::label::SECRETS) label, if it has
+    /// one.
+    pub secret_names: Option<String>,
+}
+
+impl fmt::Debug for Environment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Environment").field("secret_names", &self.secret_names).finish()
+    }
+}
+
+/// Returns the value of the container label that lists the variables `spec` reads from files, or
+/// `None` if there are no such variables.
+pub fn secret_names(spec: &Spec) -> Option<String> {
+    let names = spec.env_files.keys().map(String::as_str).collect::<Vec<_>>().join(",");
+    match names.len() {
+        0 => None,
+        1..=limits::SECRET_NAMES_BYTES => Some(names),
+        _ => Some(ALL.to_owned()),
+    }
+}
+
+impl Environment {
+    /// Returns the values of the variables that were read from secret files. `spec` supplies the
+    /// names for a container that an older agent created without the secrets label.
+    pub fn secrets(&self, declared: Option<&Spec>) -> Vec<&str> {
+        let is_secret = |name: &str| match &self.secret_names {
+            // Search for the name instead of splitting the list, because a variable name may
+            // contain a comma.
+            Some(names) => names == ALL || format!(",{names},").contains(&format!(",{name},")),
+            None => declared.is_some_and(|spec| spec.env_files.contains_key(name)),
+        };
+        let variables = self.variables.iter().filter_map(|variable| variable.split_once('='));
+        variables.filter(|(name, _)| is_secret(name)).map(|(_, value)| value).collect()
+    }
+}
+
+/// Splits `secrets` into the fragments to redact from output, longest first because one may contain
+/// another. Fragments are needed because output may start in the middle of a multi-line secret, be
+/// trimmed, or have its tabs replaced by spaces.
+pub fn secret_fragments<'a>(secrets: &[&'a str]) -> Vec<&'a str> {
+    let parts = secrets.iter().flat_map(|secret| secret.split(char::is_control)).map(str::trim);
+    let mut parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
+    parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
+    parts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::spec::workload::EnvFile;
+
+    fn with_files(names: impl IntoIterator<Item = String>) -> Spec {
+        let file = || EnvFile { path: "/pw".to_owned(), secret_digest: None };
+        let env_files = names.into_iter().map(|name| (name, file())).collect();
+        Spec { env_files, ..Spec::new("image") }
+    }
+
+    fn environment_for(spec: &Spec) -> Environment {
+        let variables = ["A=plain", "PW=x=y", "PW2=z", "junk"].map(str::to_owned).to_vec();
+        Environment { variables, secret_names: secret_names(spec) }
+    }
+
+    #[test]
+    fn container_label_determines_which_values_are_secret() {
+        let (old, new) = (with_files(["PW".into(), "X".into()]), with_files(["PW2".into()]));
+        assert_eq!(environment_for(&old).secrets(Some(&new)), ["x=y"]);
+        assert!(!format!("{:?}", environment_for(&old)).contains("x=y"));
+        let without_label = environment_for(&with_files([]));
+        assert_eq!(without_label.secrets(Some(&new)), ["z"]);
+        assert!(without_label.secrets(None).is_empty());
+    }
+
+    #[test]
+    fn all_values_are_secret_when_names_do_not_fit_in_label() {
+        let many = with_files((0..limits::SECRET_NAMES_BYTES).map(|n| format!("N{n}")));
+        assert_eq!(environment_for(&many).secrets(None), ["plain", "x=y", "z"]);
+    }
+}

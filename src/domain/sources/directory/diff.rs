@@ -1,0 +1,427 @@
+//! Decides what a scan of the manifests directory means for the desired state: which workloads and
+//! registries to apply, remove or keep. Watching, reading and parsing the files happens outside the
+//! pure core.
+//!
+//! An invalid file keeps the workloads it defined before. If the whole directory looks wrong, for
+//! example because it is missing or on another file system, nothing changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use crate::domain::gather::Gather;
+use crate::domain::ids::{Source, Uid, WorkloadKey};
+use crate::domain::protocol::scan::{
+    DirectoryListing, FileContents, FileState, ScanResult, UniqueName,
+};
+use crate::domain::record::Origin;
+use crate::domain::spec::registry::{Registries, Registry};
+use crate::domain::spec::workload::{ValidationError, WorkloadManifest};
+use crate::limits;
+
+#[cfg(test)]
+mod tests;
+
+/// Why syncing from the manifests directory is suspended.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SuspendReason {
+    /// The manifests directory does not exist.
+    Missing,
+    /// The manifests directory cannot be read, for the given reason.
+    Unreadable(String),
+    /// The manifests directory is on a different file system than before.
+    Moved {
+        /// The previous mount source.
+        before: Arc<str>,
+        /// The current mount source.
+        now: Arc<str>,
+    },
+    /// The manifests directory is empty, and the agent did not see its files being removed.
+    Emptied,
+}
+
+/// The existing workload that owns a workload key.
+#[derive(Clone, Copy, Debug)]
+pub struct ExistingWorkload<'a> {
+    pub uid: &'a Uid,
+    /// Whether the workload came from the API or from the manifests directory.
+    pub source: Source,
+    /// The manifest file that defines the workload, if any.
+    pub origin: Option<&'a Origin>,
+}
+
+/// One change to the desired state that results from a scan of the manifests directory.
+#[derive(Clone, PartialEq, Debug)]
+pub enum DirectoryChange {
+    /// Apply a workload's manifest, which may be identical to the stored one.
+    Apply {
+        /// The existing workload with the same key, or `None` if the workload is new.
+        existing: Option<Uid>,
+        /// The UID to assign if the workload is new.
+        new_uid: Uid,
+        manifest: Arc<WorkloadManifest>,
+        /// The manifest file that defines the workload.
+        origin: Origin,
+    },
+    /// Keep the workload, and record this new origin for it.
+    Move(Uid, Origin),
+    /// Remove the workload.
+    Remove(Uid),
+}
+
+/// The changes that bring the desired state in line with the manifests directory.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct SyncPlan {
+    /// The workload changes, at most one per workload.
+    pub changes: Vec<DirectoryChange>,
+    /// The complete set of registries after the sync.
+    pub registries: Registries,
+    /// The errors of each rejected file. A rejected file keeps the workloads it defined before.
+    pub rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
+}
+
+/// Returns the reason if the scan of the manifests directory should not be trusted. `had_files` is
+/// true if files were seen there since sync was last suspended, in which case an empty directory is
+/// intentional.
+pub fn suspend_reason<'a>(
+    result: &ScanResult,
+    mut origins: impl Iterator<Item = &'a Origin>,
+    had_files: bool,
+) -> Option<SuspendReason> {
+    let listing = match result {
+        ScanResult::Missing => return Some(SuspendReason::Missing),
+        ScanResult::Unreadable(reason) => return Some(SuspendReason::Unreadable(reason.clone())),
+        ScanResult::Present(listing) => listing,
+    };
+    let now = &listing.mount;
+    let mut has_origins = false;
+    let moved = origins.find(|origin| {
+        has_origins = true;
+        !origin.mount.is_empty() && !now.is_empty() && origin.mount != *now
+    });
+    if let Some(origin) = moved {
+        return Some(SuspendReason::Moved { before: origin.mount.clone(), now: now.clone() });
+    }
+    (has_origins && !had_files && listing.files.is_empty()).then_some(SuspendReason::Emptied)
+}
+
+/// Compares the contents of the manifests directory at `path` with the existing workloads and
+/// registries, and returns the changes to make.
+pub fn plan_sync(
+    path: &str,
+    listing: &DirectoryListing,
+    new_uids: &[Uid],
+    existing: &BTreeMap<&WorkloadKey, ExistingWorkload<'_>>,
+    registries: &Registries,
+) -> SyncPlan {
+    let mut planner = SyncPlanner::new(path, listing, existing, registries);
+    while planner.reject_conflicting_files() {}
+    let mut changes = Vec::new();
+    let mut kept = BTreeSet::new();
+    let mut new_uids = new_uids.iter();
+    for (file, contents) in planner.valid_files() {
+        let accepted = planner.is_accepted(file);
+        for manifest in contents.workloads.iter() {
+            let Some(new_uid) = new_uids.next().filter(|_| accepted) else { continue };
+            let owner = existing.get(&manifest.key).map(|owner| owner.uid.clone());
+            kept.extend(owner.clone());
+            let (new_uid, manifest) = (new_uid.clone(), manifest.clone());
+            let origin = Origin { file: file.clone(), mount: listing.mount.clone() };
+            changes.push(DirectoryChange::Apply { existing: owner, new_uid, manifest, origin });
+        }
+    }
+    let rest =
+        existing.iter().filter(|(_, h)| h.source == Source::Directory && !kept.contains(h.uid));
+    for (key, owner) in rest {
+        let origin = owner.origin.cloned().unwrap_or_default();
+        if planner.is_gone(UniqueName::Workload(key), &origin) {
+            changes.push(DirectoryChange::Remove(owner.uid.clone()));
+        } else if origin.mount != listing.mount && !listing.mount.is_empty() {
+            let origin = Origin { mount: listing.mount.clone(), ..origin };
+            changes.push(DirectoryChange::Move(owner.uid.clone(), origin));
+        }
+    }
+    SyncPlan { changes, registries: registries_after_sync(&planner), rejected: planner.rejected }
+}
+
+/// Returns the files that define any of the workloads in `keys`, each marked invalid with `message`
+/// as a `spec.dependsOn` error. Used to reject files that would create a dependency cycle.
+pub fn reject_cycle_files(
+    path: &str,
+    listing: &DirectoryListing,
+    keys: &[&WorkloadKey],
+    message: &str,
+) -> Vec<(Arc<str>, FileState)> {
+    let invalid = listing.files.iter().filter_map(|(file, content)| {
+        let FileState::Valid(contents) = content else { return None };
+        let is_in_cycle = contents.workloads.iter().any(|one| keys.contains(&&one.key));
+        let error = || ValidationError {
+            file: format!("{path}/{file}"),
+            line: 0,
+            field: "spec.dependsOn".to_owned(),
+            message: message.to_owned(),
+        };
+        is_in_cycle.then(|| (file.clone(), FileState::Invalid([error()].into())))
+    });
+    invalid.collect()
+}
+
+/// Takes `new_uids`, generated for the workloads in `all`, and returns those for the files that are
+/// still valid in `remaining`. Each workload thus keeps its UID when a scan is evaluated again with
+/// some files rejected.
+pub fn uids_for_remaining(
+    all: &DirectoryListing,
+    remaining: &DirectoryListing,
+    new_uids: &[Uid],
+) -> Vec<Uid> {
+    let mut new_uids = new_uids.iter();
+    let mut kept = Vec::new();
+    for (file, content) in &all.files {
+        let FileState::Valid(contents) = content else { continue };
+        let own = new_uids.by_ref().take(contents.workloads.len());
+        if matches!(remaining.files.get(file), Some(FileState::Valid(_))) {
+            kept.extend(own.cloned());
+        } else {
+            own.for_each(drop);
+        }
+    }
+    kept
+}
+
+fn registries_after_sync(planner: &SyncPlanner<'_>) -> Registries {
+    let mount = &planner.listing.mount;
+    let mut all = Registries::new();
+    for (file, contents) in planner.valid_files().filter(|(file, _)| planner.is_accepted(file)) {
+        for one in contents.registries.iter() {
+            let origin = Some(Origin { file: file.clone(), mount: mount.clone() });
+            let one = Registry { source: Source::Directory, origin, ..one.clone() };
+            all.insert(one.name.clone(), one);
+        }
+    }
+    for one in planner.registries.values() {
+        let mut one = one.clone();
+        if let Some(origin) = one.origin.as_mut().filter(|_| one.source == Source::Directory) {
+            let is_taken = all.values().any(|new| new.name == one.name || new.host == one.host);
+            if is_taken || planner.is_gone(UniqueName::Registry(&one.name), origin) {
+                continue;
+            }
+            if !mount.is_empty() {
+                origin.mount = mount.clone();
+            }
+        }
+        all.insert(one.name.clone(), one);
+    }
+    all
+}
+
+/// Working state for evaluating one scan of the manifests directory.
+struct SyncPlanner<'a> {
+    path: &'a str,
+    listing: &'a DirectoryListing,
+    existing: &'a BTreeMap<&'a WorkloadKey, ExistingWorkload<'a>>,
+    registries: &'a Registries,
+    /// For each name, the parsable files that define it, including files that are rejected for a
+    /// conflict.
+    claims: BTreeMap<UniqueName<'a>, Vec<&'a Arc<str>>>,
+    rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
+    /// Files that cannot be applied until another file has stopped changing.
+    waiting: BTreeSet<&'a Arc<str>>,
+    any_file_changing: bool,
+}
+
+/// Why a parsable manifest file is not applied.
+enum FileRejection {
+    /// The file defines a name that belongs to another file, which is changing and may be about to
+    /// release it.
+    Wait,
+    /// The file conflicts with another definition, as the message explains.
+    Conflict(String),
+}
+
+impl<'a> SyncPlanner<'a> {
+    fn new(
+        path: &'a str,
+        listing: &'a DirectoryListing,
+        existing: &'a BTreeMap<&'a WorkloadKey, ExistingWorkload<'a>>,
+        registries: &'a Registries,
+    ) -> Self {
+        let (claims, waiting) = (BTreeMap::new(), BTreeSet::new());
+        let any_file_changing =
+            listing.files.values().any(|content| *content == FileState::Changing);
+        let rejected = listing.files.iter().filter_map(|(file, content)| match content {
+            FileState::Invalid(errors) => Some((file.clone(), errors.to_vec())),
+            _ => None,
+        });
+        let rejected = rejected.gather();
+        let mut planner = Self {
+            path,
+            listing,
+            existing,
+            registries,
+            claims,
+            rejected,
+            waiting,
+            any_file_changing,
+        };
+        for (file, contents) in planner.valid_files() {
+            for name in contents.names() {
+                planner.claims.entry(name).or_default().push(file);
+            }
+        }
+        planner
+    }
+
+    fn valid_files(&self) -> impl Iterator<Item = (&'a Arc<str>, &'a FileContents)> + use<'a> {
+        self.listing.files.iter().filter_map(|(file, content)| match content {
+            FileState::Valid(contents) => Some((file, contents)),
+            _ => None,
+        })
+    }
+
+    fn is_accepted(&self, file: &Arc<str>) -> bool {
+        !self.rejected.contains_key(file) && !self.waiting.contains(file)
+    }
+
+    /// Checks every still-accepted file for name conflicts, and returns true if any was newly
+    /// rejected or deferred. The caller repeats this, because a rejected file keeps its old names,
+    /// which can block another file.
+    fn reject_conflicting_files(&mut self) -> bool {
+        let mut changed = false;
+        for (file, contents) in self.valid_files() {
+            if !self.is_accepted(file) {
+                continue;
+            }
+            for name in contents.names() {
+                match self.check_name(file, name) {
+                    None => continue,
+                    Some(FileRejection::Wait) => drop(self.waiting.insert(file)),
+                    Some(FileRejection::Conflict(message)) => {
+                        let error = self.conflict_error(file, name, message);
+                        self.rejected.insert(file.clone(), vec![error]);
+                    }
+                }
+                changed = true;
+                break;
+            }
+        }
+        changed
+    }
+
+    fn conflict_error(&self, file: &str, name: UniqueName<'_>, message: String) -> ValidationError {
+        let field = if let UniqueName::Host(_) = name { "spec.url" } else { "metadata.name" };
+        let (file, field) = (format!("{}/{file}", self.path), field.to_owned());
+        ValidationError { file, line: 0, field, message }
+    }
+
+    /// Returns the source that currently defines `name`, its file if any, and the command that
+    /// removes the definition.
+    fn current_owner(&self, name: UniqueName<'_>) -> Option<(Source, Option<&'a Origin>, String)> {
+        let registry = match name {
+            UniqueName::Workload(key) => {
+                let ExistingWorkload { source, origin, .. } = *self.existing.get(key)?;
+                return Some((source, origin, format!("bargee rm {key}")));
+            }
+            UniqueName::Registry(name) => self.registries.get(name)?,
+            UniqueName::Host(host) => self.registries.values().find(|one| one.host == host)?,
+        };
+        let removal = format!("bargee registry rm {}", registry.name);
+        Some((registry.source, registry.origin.as_ref(), removal))
+    }
+
+    /// Returns the reason why `file` may not define `name`, if there is one.
+    fn check_name(&self, file: &Arc<str>, name: UniqueName<'_>) -> Option<FileRejection> {
+        let Some((source, origin, removal)) = self.current_owner(name) else {
+            return self.duplicate_definition(file, name);
+        };
+        if source != Source::Directory {
+            let source = source.as_str();
+            return Some(FileRejection::Conflict(format!(
+                "{name} is already defined by source {source}; remove it with `{removal}`, or \
+                 delete it from this file"
+            )));
+        }
+        let Some(owner) = origin.map(|origin| &origin.file) else {
+            return self.duplicate_definition(file, name);
+        };
+        if owner == file {
+            return None;
+        }
+        match self.listing.files.get(owner) {
+            Some(FileState::Changing) => Some(FileRejection::Wait),
+            Some(_) if self.waiting.contains(owner) => Some(FileRejection::Wait),
+            Some(_) if self.claims.get(&name).is_some_and(|files| files.contains(&owner)) => {
+                self.duplicate_definition(file, name)
+            }
+            Some(_) if self.rejected.contains_key(owner) => Some(FileRejection::Conflict(format!(
+                "{name} is still defined by {owner}, which is invalid and keeps its previous \
+                 definitions"
+            ))),
+            // The file that defined the name was deleted or no longer defines it.
+            _ => self.duplicate_definition(file, name),
+        }
+    }
+
+    /// Returns a conflict if a file other than `file` also defines `name`.
+    fn duplicate_definition(&self, file: &Arc<str>, name: UniqueName<'_>) -> Option<FileRejection> {
+        let mut others = self.claims.get(&name)?.iter().filter(|other| **other != file);
+        let other = others.next()?;
+        let text = format!("{name} is also defined in {other}; remove it from one of the files");
+        Some(FileRejection::Conflict(text))
+    }
+
+    /// Returns true if no file defines `name` any more. Returns false while any file is still
+    /// changing, because the definition may be moving from one file to another.
+    fn is_gone(&self, name: UniqueName<'_>, origin: &Origin) -> bool {
+        let is_released = match self.listing.files.get(&origin.file) {
+            None => true,
+            Some(FileState::Valid(_)) => self.is_accepted(&origin.file),
+            Some(_) => false,
+        };
+        is_released && !self.any_file_changing && !self.claims.contains_key(&name)
+    }
+}
+
+/// Formats the reason as the end of a sentence whose subject is the manifests directory.
+impl fmt::Display for SuspendReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Missing => f.write_str("is missing"),
+            Self::Unreadable(reason) => write!(f, "cannot be read: {reason}"),
+            Self::Moved { before, now } => {
+                write!(
+                    f,
+                    "is on a different file system than before (now {now}, previously {before})"
+                )
+            }
+            Self::Emptied => f.write_str("is empty, but contained files at the last scan"),
+        }
+    }
+}
+
+/// Joins names with commas. A long list is cut short and ends with "and N more".
+pub fn format_names(keys: &[String]) -> String {
+    let listed = keys.len().min(limits::MAX_MANIFEST_NAMES_LISTED);
+    let mut text = keys[..listed].join(", ");
+    if keys.len() > listed {
+        text.push_str(&format!(" and {} more", keys.len() - listed));
+    }
+    text
+}
+
+/// Summarizes rejected manifest files in one line, with the first error of each.
+pub fn summarize_rejected(rejected: &BTreeMap<Arc<str>, Vec<ValidationError>>) -> String {
+    let first = |errors: &Vec<ValidationError>| {
+        let more = match errors.len() {
+            0 | 1 => String::new(),
+            n => format!(" (and {} more)", n - 1),
+        };
+        errors.first().map(|error| format!("{error}{more}"))
+    };
+    let mut lines: Vec<String> =
+        rejected.values().take(limits::MAX_MANIFEST_FILES_LISTED).filter_map(first).collect();
+    if rejected.len() > limits::MAX_MANIFEST_FILES_LISTED {
+        lines
+            .push(format!("and {} more files", rejected.len() - limits::MAX_MANIFEST_FILES_LISTED));
+    }
+    lines.join("; ")
+}

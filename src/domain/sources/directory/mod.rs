@@ -1,0 +1,3 @@
+//! The manifests directory as a workload source.
+
+pub mod diff;

@@ -1,0 +1,3 @@
+//! Workload sources: where desired state comes from besides the API.
+
+pub mod directory;

@@ -1,0 +1,120 @@
+//! Dependencies between workloads: the conditions for starting a workload, and which workloads wait
+//! for which.
+//!
+//! Dependencies only delay starts. A running workload keeps running when one of its dependencies
+//! fails.
+
+use crate::domain::ids::WorkloadKey;
+
+/// One entry of `spec.dependsOn`: how a workload depends on another one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Dependency {
+    /// The condition that the dependency must meet before the dependent workload starts.
+    pub condition: Condition,
+    /// How the dependent workload is treated while the dependency is updated.
+    pub on_update: OnUpdate,
+}
+
+/// The condition that a dependency must meet before a dependent workload starts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Condition {
+    /// The dependency is running.
+    Running,
+    /// The dependency is running and its health check passes.
+    Healthy,
+    /// The dependency exited with code 0 and will not be restarted.
+    Succeeded,
+    /// The dependency failed permanently, or currently cannot be started.
+    Failed,
+}
+
+/// How a workload is treated while one of its dependencies is replaced by a new revision.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OnUpdate {
+    /// The dependent is stopped before the dependency's update and started again after it.
+    Restart,
+    /// The dependency's update waits until the dependent has exited.
+    Wait,
+    /// The dependent keeps running during the dependency's update.
+    Ignore,
+}
+
+impl Condition {
+    /// All conditions, each with its name in manifests.
+    pub const NAMES: &'static [(&'static str, Self)] = &[
+        ("running", Self::Running),
+        ("healthy", Self::Healthy),
+        ("succeeded", Self::Succeeded),
+        ("failed", Self::Failed),
+    ];
+
+    /// Returns the name used in manifests and in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Healthy => "healthy",
+            Self::Succeeded => "succeeded",
+            Self::Failed => "failed",
+        }
+    }
+
+    /// Returns the verb phrase that completes a status message such as `waiting for shop/db to
+    /// run`.
+    pub fn verb_phrase(self) -> &'static str {
+        match self {
+            Self::Running => "run",
+            Self::Healthy => "be healthy",
+            Self::Succeeded => "succeed",
+            Self::Failed => "fail",
+        }
+    }
+
+    /// Returns true if the condition requires a running dependency, as opposed to one that has
+    /// exited.
+    pub fn requires_running(self) -> bool {
+        matches!(self, Self::Running | Self::Healthy)
+    }
+
+    /// Returns the `onUpdate` behavior for a dependency whose manifest entry does not set one.
+    pub fn default_on_update(self) -> OnUpdate {
+        if self.requires_running() { OnUpdate::Restart } else { OnUpdate::Ignore }
+    }
+}
+
+/// A dependency whose condition is not met, and which keeps a workload from starting.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct UnmetDependency {
+    /// The workload that is depended on. It may not exist.
+    pub key: WorkloadKey,
+    pub condition: Condition,
+    /// True if the condition is met, but only by a revision that is about to be replaced.
+    pub is_being_replaced: bool,
+}
+
+/// Formats the status message of a workload that is waiting for its dependencies.
+pub fn unmet_message(unmet: &[UnmetDependency]) -> String {
+    let phrases =
+        unmet.iter().map(|UnmetDependency { key, condition, is_being_replaced: is_replaced }| {
+            match is_replaced {
+                true => format!("for the update of {key}"),
+                false => format!("for {key} to {}", condition.verb_phrase()),
+            }
+        });
+    format!("waiting {}", phrases.collect::<Vec<_>>().join(", "))
+}
+
+/// Maximum number of dependents listed by name in a status message.
+const MAX_DEPENDENTS_LISTED: usize = 5;
+
+/// Formats the status message of a workload that must wait for `dependents`. `action` is a past
+/// participle such as "removed".
+pub fn blocked_message(action: &str, dependents: &[WorkloadKey]) -> String {
+    let names: Vec<String> =
+        dependents.iter().take(MAX_DEPENDENTS_LISTED).map(ToString::to_string).collect();
+    let more = match dependents.len().saturating_sub(MAX_DEPENDENTS_LISTED) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let depend = if dependents.len() == 1 { "depends" } else { "depend" };
+    format!("will be {action} after {}{more}, which {depend} on it", names.join(", "))
+}

@@ -1,0 +1,302 @@
+//! The table of which engine supports which manifest field. Every apply and every create is checked
+//! against it. `docs/manifest.md` shows the same table, and the conformance suite has a case for
+//! each natively supported field.
+//!
+//! A non-default value that the engine does not support is rejected. The default value of such a
+//! field is simply not sent to the engine.
+
+use super::security::SecurityOpt;
+use super::workload::{MountSource, Network, Spec};
+use crate::domain::ids::EngineKind;
+
+/// How a manifest field is supported on one engine.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Support {
+    /// The engine implements the field itself.
+    Native,
+    /// The agent implements the field instead of the engine.
+    Emulated,
+    /// The engine cannot implement the field, or the agent does not pass it on yet. A manifest that
+    /// uses the field is rejected.
+    Unsupported,
+}
+
+/// How each engine supports one manifest field, or specific values of it.
+#[derive(Debug)]
+pub struct FieldSupport {
+    /// The field's path, such as `spec.capAdd`.
+    pub field: &'static str,
+    /// Describes the field values that this entry covers. Empty means all values that no other
+    /// entry for the field covers.
+    pub values: &'static str,
+    /// The support on each engine, in the order of [`EngineKind::ALL`].
+    pub support: [Support; 3],
+    /// Tests whether a spec uses the field or values. Always present if some engine rejects them.
+    pub is_used: Option<fn(&Spec) -> bool>,
+}
+
+impl FieldSupport {
+    /// Returns how the field is supported on `engine`.
+    pub fn support_on(&self, engine: EngineKind) -> Support {
+        let [docker, podman, containerd] = self.support;
+        match engine {
+            EngineKind::Docker => docker,
+            EngineKind::Podman => podman,
+            EngineKind::Containerd => containerd,
+        }
+    }
+
+    /// Returns the error message for using the field on an engine that does not support it. The
+    /// message is printed after the field's name.
+    pub fn unsupported_message(&self, engine: EngineKind) -> String {
+        let engine = engine.as_str();
+        match self.values {
+            "" => format!("is not supported on {engine}; remove it"),
+            values => format!("is not supported on {engine} for {values}; change it"),
+        }
+    }
+}
+
+/// Returns the fields that `spec` uses and `engine` does not support, in table order.
+pub fn unsupported(spec: &Spec, engine: EngineKind) -> impl Iterator<Item = &'static FieldSupport> {
+    TABLE.iter().filter(move |row| {
+        row.support_on(engine) == Support::Unsupported
+            && row.is_used.is_some_and(|is_used| is_used(spec))
+    })
+}
+
+use Support::{Emulated as A, Native as N, Unsupported as R};
+
+/// Returns an entry for a field that the agent implements on every engine.
+const fn emulated(field: &'static str) -> FieldSupport {
+    FieldSupport { field, values: "", support: [A; 3], is_used: None }
+}
+
+/// Returns an entry for a field that every engine implements natively.
+const fn native(field: &'static str) -> FieldSupport {
+    FieldSupport { field, values: "", support: [N; 3], is_used: None }
+}
+
+/// Returns an entry for a field that some engine rejects. `support` is in the order Docker, Podman,
+/// containerd.
+const fn checked(
+    field: &'static str,
+    support: [Support; 3],
+    is_used: fn(&Spec) -> bool,
+) -> FieldSupport {
+    FieldSupport { field, values: "", support, is_used: Some(is_used) }
+}
+
+/// Returns an entry for a field whose support differs by engine but that needs no check of its own,
+/// for example because its parent field is checked.
+const fn unchecked(field: &'static str, support: [Support; 3]) -> FieldSupport {
+    FieldSupport { field, values: "", support, is_used: None }
+}
+
+/// Returns an entry that covers only specific values of a field.
+const fn for_values(
+    (field, values): (&'static str, &'static str),
+    support: [Support; 3],
+    is_used: fn(&Spec) -> bool,
+) -> FieldSupport {
+    FieldSupport { field, values, support, is_used: Some(is_used) }
+}
+
+/// Engine support for every manifest field, in the order of the documentation. containerd supports
+/// many settings that the CRI has no field for, because the agent edits the OCI runtime spec
+/// directly.
+pub const TABLE: &[FieldSupport] = &[
+    emulated("apiVersion"),
+    emulated("kind"),
+    emulated("metadata"),
+    emulated("metadata.name"),
+    emulated("metadata.application"),
+    native("metadata.labels"),
+    emulated("spec"),
+    native("spec.image"),
+    emulated("spec.pull"),
+    // The CRI always uses the node's platform, and Podman's Docker-compatible API ignores the
+    // platform on create.
+    checked("spec.platform", [N, R, R], |s| s.platform.is_some()),
+    native("spec.entrypoint"),
+    native("spec.command"),
+    native("spec.workingDir"),
+    native("spec.user"),
+    native("spec.groupAdd"),
+    // The CRI only accepts numeric group IDs, and resolving a group name would require reading the
+    // image's files.
+    for_values(("spec.groupAdd", "a group by name"), [N, N, R], |s| {
+        s.security_context.groups.iter().any(|group| is_name(group))
+    }),
+    native("spec.env"),
+    emulated("spec.env.NAME.file"),
+    native("spec.ports"),
+    for_values(("spec.ports", "one without a host port"), [N, N, A], |s| {
+        s.ports.iter().any(|port| port.host_port.is_none())
+    }),
+    native("spec.volumes"),
+    for_values(("spec.volumes", "a named volume"), [N, N, A], |s| {
+        s.mounts.iter().any(|mount| matches!(mount.source, MountSource::Volume(_)))
+    }),
+    native("spec.tmpfs"),
+    native("spec.devices"),
+    native("spec.network"),
+    // CRI pods always join the single network that the device's CNI configuration provides.
+    for_values(("spec.network", "the name of one"), [N, N, R], |s| {
+        matches!(s.network, Network::Named(_))
+    }),
+    native("spec.hostname"),
+    // The CRI expects its client to provide `/etc/hosts`.
+    checked("spec.extraHosts", [N, N, R], |s| !s.security_context.extra_hosts.is_empty()),
+    native("spec.dns"),
+    native("spec.privileged"),
+    native("spec.readOnly"),
+    native("spec.capAdd"),
+    native("spec.capDrop"),
+    native("spec.securityOpt"),
+    // The CRI has fields for SELinux labels, but no device with SELinux and containerd was
+    // available to test them.
+    for_values(("spec.securityOpt", "label"), [N, N, R], |s| {
+        s.security_context
+            .security_opts
+            .iter()
+            .any(|option| matches!(option, SecurityOpt::Label(_)))
+    }),
+    native("spec.sysctls"),
+    native("spec.ulimits"),
+    native("spec.ulimits.NAME.soft"),
+    native("spec.ulimits.NAME.hard"),
+    native("spec.pid"),
+    native("spec.ipc"),
+    native("spec.shmSize"),
+    checked("spec.init", [N, N, R], |s| s.security_context.init),
+    native("spec.resources"),
+    native("spec.resources.cpus"),
+    native("spec.resources.memory"),
+    native("spec.resources.memoryReservation"),
+    native("spec.resources.memorySwap"),
+    native("spec.resources.cpuset"),
+    emulated("spec.resources.cpuBind"),
+    native("spec.resources.pids"),
+    emulated("spec.restart"),
+    emulated("spec.restart.policy"),
+    emulated("spec.restart.delay"),
+    emulated("spec.restart.maxDelay"),
+    emulated("spec.restart.stuck"),
+    emulated("spec.rerun"),
+    emulated("spec.stop"),
+    emulated("spec.stop.signal"),
+    emulated("spec.stop.grace"),
+    // The agent runs health checks itself on Podman, which relies on systemd timers for them, and
+    // on containerd, because the CRI has no health checks.
+    unchecked("spec.healthCheck", [N, A, A]),
+    unchecked("spec.healthCheck.test", [N, A, A]),
+    unchecked("spec.healthCheck.interval", [N, A, A]),
+    unchecked("spec.healthCheck.timeout", [N, A, A]),
+    unchecked("spec.healthCheck.startPeriod", [N, A, A]),
+    unchecked("spec.healthCheck.retries", [N, A, A]),
+    emulated("spec.healthCheck.onUnhealthy"),
+    emulated("spec.dependsOn"),
+    emulated("spec.dependsOn.NAME.condition"),
+    emulated("spec.dependsOn.NAME.onUpdate"),
+    emulated("spec.schedule"),
+    // With the CRI, a container log is a file that the client has to manage.
+    unchecked("spec.log", [N, N, A]),
+    unchecked("spec.log.driver", [N, N, A]),
+    for_values(("spec.log.driver", "json-file"), [N, N, R], |s| s.log.driver == "json-file"),
+    for_values(("spec.log.driver", "k8s-file"), [R, N, R], |s| s.log.driver == "k8s-file"),
+    for_values(("spec.log.driver", "journald"), [N, N, R], |s| s.log.driver == "journald"),
+    for_values(("spec.log.driver", "none"), [N, N, A], |s| s.log.driver == "none"),
+    for_values(("spec.log.driver", "local or another of Docker's"), [N, R, R], |s| {
+        DOCKER_ONLY_LOG_DRIVERS.contains(&s.log.driver.as_str())
+    }),
+    unchecked("spec.log.maxSize", [N, N, A]),
+    // Podman keeps only one log file and starts it over when it is full.
+    checked("spec.log.maxFiles", [N, R, A], |s| s.log.max_files != crate::limits::LOG_FILES_KEPT),
+];
+
+/// Log drivers that only Docker supports.
+const DOCKER_ONLY_LOG_DRIVERS: &[&str] =
+    &["local", "syslog", "gelf", "fluentd", "awslogs", "splunk", "gcplogs", "logentries"];
+
+/// Returns the names of all log drivers that at least one engine supports, excluding the unnamed
+/// default.
+pub fn log_drivers() -> impl Iterator<Item = &'static str> {
+    ["json-file", "k8s-file", "journald", "none"].iter().chain(DOCKER_ONLY_LOG_DRIVERS).copied()
+}
+
+/// Returns true if the log driver writes files on the device, so that the manifest's log size
+/// limits apply.
+pub fn keeps_files(driver: &str) -> bool {
+    matches!(driver, "" | "json-file" | "k8s-file" | "local")
+}
+
+/// Returns true if a user or group is given by name, which must be resolved from the image's files,
+/// and not by numeric ID.
+fn is_name(text: &str) -> bool {
+    !text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn unsupported_fields(spec: &Spec, engine: EngineKind) -> Vec<String> {
+        unsupported(spec, engine).map(|row| row.field.to_owned()).collect()
+    }
+
+    #[test]
+    fn every_unsupported_field_has_a_usage_check() {
+        let mut seen = BTreeSet::new();
+        for row in TABLE {
+            assert!(seen.insert((row.field, row.values)), "{} is listed twice", row.field);
+            for engine in EngineKind::ALL {
+                let is_checked =
+                    |other: &FieldSupport| other.support_on(engine) == R && other.is_used.is_some();
+                let is_parent = |other: &&FieldSupport| {
+                    row.field.strip_prefix(other.field).is_some_and(|rest| rest.starts_with('.'))
+                };
+                let is_found = is_checked(row) || TABLE.iter().filter(is_parent).any(is_checked);
+                assert!(row.support_on(engine) != R || is_found, "{}", row.field);
+            }
+        }
+    }
+
+    #[test]
+    fn default_spec_is_supported_on_every_engine() {
+        for engine in EngineKind::ALL {
+            assert_eq!(unsupported_fields(&Spec::new("a"), engine), [""; 0], "{engine:?}");
+        }
+    }
+
+    #[test]
+    fn value_is_rejected_only_on_engines_that_do_not_support_it() {
+        let mut spec = Spec::new("a");
+        spec.security_context.groups = vec!["20".to_owned(), "dialout".to_owned()];
+        spec.security_context.init = true;
+        spec.log.driver = "local".to_owned();
+        assert_eq!(unsupported_fields(&spec, EngineKind::Docker), [""; 0]);
+        assert_eq!(unsupported_fields(&spec, EngineKind::Podman), ["spec.log.driver"]);
+        let rejected = ["spec.groupAdd", "spec.init", "spec.log.driver"];
+        assert_eq!(unsupported_fields(&spec, EngineKind::Containerd), rejected);
+        spec.log.driver = "k8s-file".to_owned();
+        assert_eq!(unsupported_fields(&spec, EngineKind::Docker), ["spec.log.driver"]);
+        let row = super::unsupported(&spec, EngineKind::Docker).next().unwrap();
+        assert_eq!(
+            row.unsupported_message(EngineKind::Docker),
+            "is not supported on docker for k8s-file; change it"
+        );
+    }
+
+    #[test]
+    fn every_log_driver_has_exactly_one_table_entry() {
+        for driver in log_drivers() {
+            let mut spec = Spec::new("a");
+            spec.log.driver = driver.to_owned();
+            let rows = TABLE.iter().filter(|row| row.is_used.is_some_and(|is_used| is_used(&spec)));
+            assert_eq!(rows.count(), 1, "{driver}");
+        }
+    }
+}

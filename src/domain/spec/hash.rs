@@ -1,0 +1,187 @@
+//! The spec hash: a versioned hash of all settings that can only be changed by recreating a
+//! container.
+//!
+//! Drift is detected only by comparing this hash. Defaults that an engine fills in, or values that
+//! it reports differently, therefore never cause a container to be recreated.
+
+use sha2::{Digest, Sha256};
+
+use super::health_check::HealthCheck;
+use super::security::{SecurityContext, SecurityOpt, Ulimit};
+use super::workload::{MountSource, Network, WorkloadManifest};
+use crate::domain::ids::SpecHash;
+
+/// Version of the hashing rules. Change it whenever the rules change. A container whose hash has
+/// another version is adopted and left alone until the next apply.
+pub const VERSION: &str = "2";
+
+/// Returns the hash of the settings that a container is created from. Labels, `pull`, `restart`,
+/// `stop` and `onUnhealthy` are excluded because they only affect the agent's record. Resource
+/// limits are excluded because they are changed in place.
+pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
+    let spec = &manifest.spec;
+    let mut hasher = Hasher(Sha256::new());
+    hasher.field("image", &[&spec.image]);
+    hasher.list("entrypoint", spec.entrypoint.as_deref());
+    hasher.list("command", spec.command.as_deref());
+    hasher.option("workingDir", spec.working_dir.as_deref());
+    hasher.option("user", spec.user.as_deref());
+    for (name, value) in &spec.env {
+        hasher.field("env", &[name, value]);
+    }
+    for port in &spec.ports {
+        let ip = port.host_ip.map(|ip| ip.to_string()).unwrap_or_default();
+        let host = port.host_port.map(|p| p.to_string()).unwrap_or_default();
+        let inner = port.container_port.to_string();
+        hasher.field("port", &[&ip, &host, &inner, port.protocol.as_str()]);
+    }
+    for mount in &spec.mounts {
+        let read_only = if mount.read_only { "ro" } else { "rw" };
+        match &mount.source {
+            MountSource::Volume(name) => hasher.field("volume", &[name, &mount.target, read_only]),
+            // `mounted` is a precondition for starting and not a property of the container, so it
+            // is not hashed.
+            MountSource::Host { path, .. } => {
+                hasher.field("bind", &[path, &mount.target, read_only])
+            }
+        }
+    }
+    hasher.field(
+        "network",
+        &[match &spec.network {
+            Network::Bridge => "bridge",
+            Network::Host => "host",
+            Network::None => "none",
+            Network::Named(name) => name,
+        }],
+    );
+    let (size, files) = (spec.log.max_size_bytes.to_string(), spec.log.max_files.to_string());
+    hasher.field("log", &[&spec.log.driver, &size, &files]);
+    if let Some(check) = &spec.health_check {
+        hasher.health_check(check);
+    }
+    hasher.option("platform", spec.platform.as_deref());
+    for (name, file) in &spec.env_files {
+        // Hash the digest of the secret's value, and not the path of its file.
+        hasher.field("envFile", &[name, file.secret_digest.as_deref().unwrap_or_default()]);
+    }
+    hasher.security_context(&spec.security_context);
+    hasher.finish()
+}
+
+/// Returns true if `hash` was computed with the current hashing rules, so that comparing it is
+/// meaningful.
+pub fn is_comparable(hash: &SpecHash) -> bool {
+    hash.as_str().split_once('-').is_some_and(|(version, _)| version == VERSION)
+}
+
+/// Feeds spec fields to SHA-256. Each field is encoded as its name, its number of parts, and each
+/// part prefixed with its length, so different specs never produce the same bytes.
+struct Hasher(Sha256);
+
+impl Hasher {
+    fn text(&mut self, text: &str) {
+        self.0.update((text.len() as u64).to_be_bytes());
+        self.0.update(text.as_bytes());
+    }
+
+    fn field(&mut self, name: &str, parts: &[&str]) {
+        self.text(name);
+        self.0.update((parts.len() as u64).to_be_bytes());
+        for part in parts {
+            self.text(part);
+        }
+    }
+
+    /// Hashes an optional field. An absent field adds nothing, so adding a new field with a default
+    /// does not change existing hashes.
+    fn option(&mut self, name: &str, value: Option<&str>) {
+        if let Some(value) = value {
+            self.field(name, &[value]);
+        }
+    }
+
+    fn number(&mut self, name: &str, value: Option<impl ToString>) {
+        self.option(name, value.map(|value| value.to_string()).as_deref());
+    }
+
+    fn flag(&mut self, name: &str, is_set: bool) {
+        self.option(name, is_set.then_some("true"));
+    }
+
+    /// Hashes a list, treating an empty list like an absent one.
+    fn texts(&mut self, name: &str, values: &[String]) {
+        self.list(name, Some(values).filter(|values| !values.is_empty()));
+    }
+
+    fn security_context(&mut self, security: &SecurityContext) {
+        self.texts("groupAdd", &security.groups);
+        self.flag("privileged", security.privileged);
+        self.flag("readOnly", security.read_only);
+        self.texts("capAdd", &security.cap_add);
+        self.texts("capDrop", &security.cap_drop);
+        for opt in &security.security_opts {
+            match opt {
+                SecurityOpt::NoNewPrivileges => self.field("noNewPrivileges", &[]),
+                SecurityOpt::SeccompUnconfined => self.field("seccompUnconfined", &[]),
+                SecurityOpt::AppArmor(profile) => self.field("appArmor", &[profile]),
+                SecurityOpt::Label(label) => self.field("label", &[label]),
+            }
+        }
+        for (name, value) in &security.sysctls {
+            self.field("sysctl", &[name, value]);
+        }
+        for (name, Ulimit { soft, hard }) in &security.ulimits {
+            let [soft, hard] = [soft, hard].map(|limit| limit.map(|n| n.to_string()));
+            let none = || "-1".to_owned();
+            let (soft, hard) = (soft.unwrap_or_else(none), hard.unwrap_or_else(none));
+            self.field("ulimit", &[name, &soft, &hard]);
+        }
+        self.flag("hostPid", security.host_pid);
+        self.flag("hostIpc", security.host_ipc);
+        self.number("shmSize", security.shm_bytes);
+        self.flag("init", security.init);
+        self.hosts_and_devices(security);
+    }
+
+    fn hosts_and_devices(&mut self, security: &SecurityContext) {
+        self.option("hostname", security.hostname.as_deref());
+        for (name, ip) in &security.extra_hosts {
+            self.field("extraHost", &[name, &ip.to_string()]);
+        }
+        for ip in &security.dns {
+            self.field("dns", &[&ip.to_string()]);
+        }
+        for tmpfs in &security.tmpfs {
+            let size = tmpfs.size_bytes.map(|n| n.to_string()).unwrap_or_default();
+            let mode = tmpfs.mode.map(|n| n.to_string()).unwrap_or_default();
+            let exec = if tmpfs.exec { "exec" } else { "" };
+            self.field("tmpfs", &[&tmpfs.target, &size, &mode, exec]);
+        }
+        for device in &security.devices {
+            self.field("device", &[&device.path, &device.target, &device.permissions]);
+        }
+    }
+
+    fn list(&mut self, name: &str, values: Option<&[String]>) {
+        if let Some(values) = values {
+            self.field(name, &values.iter().map(String::as_str).collect::<Vec<_>>());
+        }
+    }
+
+    fn health_check(&mut self, check: &HealthCheck) {
+        let HealthCheck::On(check) = check else { return self.field("healthCheck", &["NONE"]) };
+        let times = [check.interval, check.timeout, check.start_period];
+        let [interval, timeout, start_period] = times.map(|duration| duration.0.to_string());
+        let retries = check.retries.to_string();
+        let mut parts = vec![&*interval, &*timeout, &*start_period, &*retries];
+        parts.extend(check.test.to_list());
+        self.field("healthCheck", &parts);
+    }
+
+    fn finish(self) -> SpecHash {
+        let digest = self.0.finalize();
+        let hex: String = digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect();
+        SpecHash::new(format!("{VERSION}-{hex}"))
+    }
+}

@@ -1,0 +1,368 @@
+//! The validated contents of a workload manifest: the workload's desired state.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::dependency::Dependency;
+use super::health_check::HealthCheck;
+use super::security::SecurityContext;
+use crate::domain::ids::WorkloadKey;
+use crate::domain::time::Millis;
+use crate::limits;
+
+/// A validated workload manifest, with defaults filled in.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct WorkloadManifest {
+    pub key: WorkloadKey,
+    /// User-defined labels, copied to the container when it is created.
+    pub labels: BTreeMap<String, String>,
+    pub spec: Spec,
+    /// The whole manifest as JSON, with defaults filled in. This text is stored and returned by the
+    /// API.
+    pub json: Arc<str>,
+}
+
+impl WorkloadManifest {
+    /// Returns this manifest with the secret digests taken from `other`, for each variable that
+    /// both manifests read from the same file.
+    pub fn with_secret_digests_from(&self, other: &Self) -> Cow<'_, Self> {
+        if self.spec.env_files.is_empty() {
+            return Cow::Borrowed(self);
+        }
+        let mut merged = self.clone();
+        for (name, file) in &mut merged.spec.env_files {
+            let known = other.spec.env_files.get(name).filter(|known| known.path == file.path);
+            if let Some(known) = known {
+                file.secret_digest.clone_from(&known.secret_digest);
+            }
+        }
+        Cow::Owned(merged)
+    }
+}
+
+/// The `spec` section of a manifest. The fields are documented in `docs/manifest.md`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Spec {
+    /// The image reference as written in the manifest.
+    pub image: String,
+    /// When the image is pulled from its registry.
+    pub pull: PullPolicy,
+    /// The image platform, such as `linux/arm64`. `None` uses the device's platform.
+    pub platform: Option<String>,
+    /// `None` uses the image's entrypoint.
+    pub entrypoint: Option<Vec<String>>,
+    /// `None` uses the image's command.
+    pub command: Option<Vec<String>>,
+    /// `None` uses the image's working directory.
+    pub working_dir: Option<String>,
+    /// `None` uses the image's user.
+    pub user: Option<String>,
+    /// Environment variables, in addition to the `BARGEE_` variables that the agent injects.
+    pub env: BTreeMap<String, String>,
+    /// Environment variables whose values are read from host files when a container is created.
+    pub env_files: BTreeMap<String, EnvFile>,
+    /// Published ports.
+    pub ports: Vec<Port>,
+    /// Bind mounts and named volumes.
+    pub mounts: Vec<Mount>,
+    pub network: Network,
+    /// Whether and when the container is restarted after it exits.
+    pub restart: RestartSpec,
+    /// Whether a job that succeeded runs again after a reboot.
+    pub rerun: Rerun,
+    /// The stop signal and grace period.
+    pub stop: StopSpec,
+    /// The health check. With `None`, the image's own check applies, and its result is reported but
+    /// never acted on.
+    pub health_check: Option<HealthCheck>,
+    /// CPU, memory and process limits.
+    pub resources: Resources,
+    /// The container's privileges and its access to the host.
+    pub security_context: SecurityContext,
+    /// The workloads that this one depends on, each with the condition it must meet before this one
+    /// starts.
+    pub depends_on: BTreeMap<WorkloadKey, Dependency>,
+    /// Start order. Among workloads that are ready to start at the same time, lower values start
+    /// first.
+    pub schedule: u32,
+    /// The log driver and log size limits.
+    pub log: LogSpec,
+}
+
+/// An image to pull: its reference and platform.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Image {
+    /// The image reference, such as `nginx:1.27`.
+    pub name: Arc<str>,
+    /// The image platform. `None` uses the device's platform.
+    pub platform: Option<Arc<str>>,
+}
+
+/// When a workload's image is pulled from its registry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PullPolicy {
+    /// Pull only if the image is not on the device.
+    Missing,
+    /// Pull once for each new generation of the manifest.
+    Always,
+    /// Never pull; the image must already be on the device.
+    Never,
+}
+
+/// An environment variable whose value is read from a host file. The agent never stores the value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct EnvFile {
+    /// Absolute path of the file on the host.
+    pub path: String,
+    /// Keyed hash of the file's value when the manifest was applied, used to detect changes. `None`
+    /// if the file was unreadable then.
+    pub secret_digest: Option<String>,
+}
+
+/// A container port published on the host.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Port {
+    /// Host address to bind. `None` binds all addresses.
+    pub host_ip: Option<IpAddr>,
+    /// Host port. `None` lets the engine pick one.
+    pub host_port: Option<u16>,
+    pub container_port: u16,
+    pub protocol: Protocol,
+}
+
+/// The transport protocol of a published port.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Protocol {
+    Tcp,
+    Udp,
+}
+
+impl Protocol {
+    /// Returns the protocol name used by engines and manifests.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Tcp => "tcp",
+            Self::Udp => "udp",
+        }
+    }
+}
+
+/// A named volume or host path mounted into the container.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Mount {
+    pub source: MountSource,
+    /// Absolute path of the mount point in the container.
+    pub target: String,
+    pub read_only: bool,
+}
+
+/// The source of a mount: a named volume or a host path.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum MountSource {
+    /// A named volume, by its name in the manifest, without the application prefix that it has on
+    /// the engine.
+    Volume(String),
+    /// An absolute host path, which must exist before the container starts.
+    Host {
+        path: String,
+        /// If true, the host path must also be on a different file system than `/`.
+        mounted: bool,
+    },
+}
+
+/// The network that a workload's container joins.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Network {
+    /// The bridge network that the agent creates for the application. Workloads on it can resolve
+    /// each other by name.
+    Bridge,
+    /// The host's network namespace.
+    Host,
+    /// No network except loopback.
+    None,
+    /// An existing engine network with this name. The agent uses it but never creates or removes
+    /// it.
+    Named(String),
+}
+
+/// Whether and when a container is restarted after it exits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RestartSpec {
+    pub policy: RestartPolicy,
+    /// Initial delay of the restart backoff.
+    pub delay: Millis,
+    /// Maximum delay of the restart backoff.
+    pub max_delay: Millis,
+    /// The behavior when the container is in a crash loop.
+    pub crash_loop_policy: CrashLoopPolicy,
+}
+
+/// How the agent treats a container that is in a crash loop, that is, restarted many times in a
+/// short period.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CrashLoopPolicy {
+    /// Log a warning and keep restarting the container, waiting the maximum backoff delay each
+    /// time.
+    Retry,
+    /// Stop restarting the container.
+    GiveUp,
+}
+
+/// Which container exits lead to a restart.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RestartPolicy {
+    /// Restart after every exit.
+    Always,
+    /// Restart after a non-zero exit code.
+    OnFailure,
+    /// Never restart.
+    Never,
+}
+
+/// When a job that succeeded runs again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Rerun {
+    /// The job runs again only on a user's request or when its manifest changes.
+    #[default]
+    Never,
+    /// The job runs once after every boot of the device.
+    Boot,
+}
+
+/// How a workload's container is stopped.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StopSpec {
+    /// The stop signal, with its `SIG` prefix. `None` uses the image's stop signal, or SIGTERM if
+    /// it has none.
+    pub signal: Option<String>,
+    /// Time between the stop signal and SIGKILL.
+    pub grace: Millis,
+}
+
+/// CPU, memory and process limits of a container.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Resources {
+    /// CPU limit in thousandths of a CPU.
+    pub cpus_milli: Option<u32>,
+    /// Memory limit in bytes.
+    pub memory_bytes: Option<u64>,
+    /// Memory in bytes that the container keeps when the device is low on memory.
+    pub memory_reservation_bytes: Option<u64>,
+    /// Limit for memory plus swap, in bytes.
+    pub memory_swap_bytes: Option<u64>,
+    /// CPUs that the container may run on, such as `0-1,3`.
+    pub cpuset: Option<String>,
+    /// If true, the container gets dedicated CPUs, as many as `cpus_milli` specifies.
+    pub cpu_bind: bool,
+    /// Maximum number of processes and threads.
+    pub pids: Option<u32>,
+}
+
+/// A container's log driver and log size limits. Every container has these settings.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LogSpec {
+    /// The engine's name for the log driver. Empty selects the default driver, which writes files
+    /// on the device.
+    pub driver: String,
+    /// Maximum size of one log file in bytes.
+    pub max_size_bytes: u64,
+    /// Number of log files to keep.
+    pub max_files: u32,
+}
+
+impl Default for RestartSpec {
+    fn default() -> Self {
+        Self {
+            policy: RestartPolicy::Always,
+            delay: Millis(limits::RESTART_DELAY_MS),
+            max_delay: Millis(limits::RESTART_MAX_DELAY_MS),
+            crash_loop_policy: CrashLoopPolicy::Retry,
+        }
+    }
+}
+
+impl Default for StopSpec {
+    fn default() -> Self {
+        Self { signal: None, grace: Millis(limits::STOP_GRACE_MS) }
+    }
+}
+
+impl Default for LogSpec {
+    fn default() -> Self {
+        let (max_size_bytes, max_files) = (limits::LOG_FILE_BYTES, limits::LOG_FILES_KEPT);
+        Self { driver: String::new(), max_size_bytes, max_files }
+    }
+}
+
+impl Spec {
+    /// Returns the spec of a manifest that sets only `image`.
+    pub fn new(image: impl Into<String>) -> Self {
+        Self {
+            image: image.into(),
+            pull: PullPolicy::Missing,
+            platform: None,
+            entrypoint: None,
+            command: None,
+            working_dir: None,
+            user: None,
+            env: BTreeMap::new(),
+            env_files: BTreeMap::new(),
+            ports: Vec::new(),
+            mounts: Vec::new(),
+            network: Network::Bridge,
+            restart: RestartSpec::default(),
+            rerun: Rerun::default(),
+            stop: StopSpec::default(),
+            health_check: None,
+            resources: Resources::default(),
+            security_context: SecurityContext::default(),
+            depends_on: BTreeMap::new(),
+            schedule: limits::DEFAULT_SCHEDULE,
+            log: LogSpec::default(),
+        }
+    }
+
+    /// Returns the image reference and platform to pull for this spec.
+    pub fn image_ref(&self) -> Image {
+        let name = self.image.as_str().into();
+        Image { name, platform: self.platform.as_deref().map(Arc::from) }
+    }
+
+    /// Returns the host paths that must exist before the container starts, each with a flag that is
+    /// true if the path must be on a different file system than `/`.
+    pub fn host_paths(&self) -> impl Iterator<Item = (&str, bool)> {
+        self.mounts.iter().filter_map(|m| match &m.source {
+            MountSource::Host { path, mounted } => Some((path.as_str(), *mounted)),
+            MountSource::Volume(_) => None,
+        })
+    }
+}
+
+/// An error in a manifest, with its location.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ValidationError {
+    /// Name of the manifest file, as given by the caller.
+    pub file: String,
+    /// Line number, starting at 1. 0 means the whole file.
+    pub line: usize,
+    /// Path of the field, such as `spec.ports[1]`. Empty means the whole document.
+    pub field: String,
+    /// One sentence that says what was found and what is allowed.
+    pub message: String,
+}
+
+impl std::fmt::Display for ValidationError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.file)?;
+        if self.line > 0 {
+            write!(f, ":{}", self.line)?;
+        }
+        if self.field.is_empty() {
+            write!(f, ": {}", self.message)
+        } else {
+            write!(f, ": {}: {}", self.field, self.message)
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! Published state: the immutable snapshots of workloads, tasks and the node that the API serves.
+
+pub(crate) mod dependency;
+pub mod node;
+pub mod state;
+pub mod task;
+pub mod transition;
+pub mod workload;

@@ -1,0 +1,88 @@
+//! The published status of the node: its engine, conditions, registries and manifests directory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::domain::ids::{DnsLabel, EngineKind, Source};
+use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::record::quiesce::Quiesce;
+use crate::domain::runtime::capabilities::EngineInfo;
+use crate::domain::time::{BootInstant, Now};
+
+/// The published status of the agent and its node.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct NodeStatus {
+    /// True if the container engine is reachable.
+    pub engine_up: bool,
+    /// The engine's description of itself from the last time it was reachable.
+    pub engine: EngineInfo,
+    /// The kind of engine that responded most recently, including to earlier agent processes.
+    /// `None` if none ever has.
+    pub engine_kind: Option<EngineKind>,
+    /// Named volumes that the user has agreed to leave behind in a migration to another engine.
+    pub abandoned_volumes: BTreeSet<String>,
+    /// Engines that the agent migrated away from, and that still have containers to remove.
+    pub old_engines: BTreeSet<EngineKind>,
+    /// Why the engine is unreachable. Empty if it is reachable.
+    pub engine_error: String,
+    /// Since when the engine has been unreachable, or `None` if it is not.
+    pub unreachable_since: Option<BootInstant>,
+    /// True if the engine's event stream is open and is not suspected of missing events.
+    pub stream_up: bool,
+    /// True once the engine's containers have been listed since the agent started.
+    pub listed: bool,
+    /// Progress of the journal replay at startup, as (entries done, total entries). `None` once the
+    /// agent accepts changes.
+    pub recovering: Option<(usize, usize)>,
+    /// The number of journal entries, and how many of them failed to replay or are unreadable.
+    pub journal: (usize, usize),
+    /// Number of unfinished tasks.
+    pub tasks: usize,
+    /// Set while reconciliation is paused.
+    pub quiesced: Option<Quiesce>,
+    /// The configured registries, sorted by name.
+    pub registries: Vec<RegistryStatus>,
+    /// The images that the agent pulled and has not removed.
+    pub managed_images: Arc<ManagedImages>,
+    /// The state of the manifests directory, or `None` if it does not exist.
+    pub manifests: Option<Arc<ManifestDirStatus>>,
+    /// Node conditions that need the user's attention, as a map from condition type to message.
+    pub conditions: BTreeMap<&'static str, String>,
+}
+
+/// The published status of a configured registry.
+#[derive(Clone, PartialEq, Debug)]
+pub struct RegistryStatus {
+    /// The registry's name in its manifest.
+    pub name: DnsLabel,
+    /// The registry host as it appears in image references.
+    pub host: String,
+    /// Where the registry's manifest came from.
+    pub source: Source,
+    /// The result of the last pull from this registry. `None` if there was none since the agent
+    /// started or the registry's settings changed.
+    pub last: Option<LastPull>,
+}
+
+/// The result of the last pull from a registry.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct LastPull {
+    /// `ok`, the reason for the failure, or `failed` if the reason is unknown.
+    pub result: &'static str,
+    /// Since when every pull from the registry has had this result.
+    pub since: Now,
+}
+
+/// The state of the manifests directory at its last scan.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ManifestDirStatus {
+    pub path: Arc<str>,
+    /// Number of manifest files in the directory.
+    pub files: usize,
+    /// Number of manifest files that are still changing.
+    pub changing: usize,
+    /// The names of the first few directory entries that are not manifest files.
+    pub ignored: Vec<String>,
+    /// Total number of directory entries that are not manifest files.
+    pub ignored_count: usize,
+}

@@ -1,0 +1,59 @@
+//! Tasks track actions that finish after the API has responded, such as a restart.
+
+use crate::domain::ids::{TaskId, Uid};
+use crate::domain::runtime::error::PullErrorReason;
+use crate::domain::status::workload::PullProgress;
+
+/// A workload action or image pull that was accepted and runs in the background.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Task {
+    pub id: TaskId,
+    /// One of `start`, `stop`, `restart`, `rebuild`, `kill`, `rm` or `pull`.
+    pub action: &'static str,
+    /// The workload that the task acts on, or `None` for an image pull.
+    pub uid: Option<Uid>,
+    /// The workload's `application/name`, or the image reference.
+    pub key: String,
+    pub state: TaskState,
+    /// Why the task failed, what superseded it, or a note about its result.
+    pub message: String,
+    /// Progress of the task's image pull.
+    pub progress: Option<PullProgress>,
+    /// Why the task's image pull failed, if the reason is known.
+    pub pull_error_reason: Option<PullErrorReason>,
+}
+
+impl Task {
+    /// Returns true if the task acts on the workload `uid`.
+    pub fn belongs_to(&self, uid: &Uid) -> bool {
+        self.uid.as_ref() == Some(uid)
+    }
+}
+
+/// The state of a background task.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TaskState {
+    /// The task was accepted but has not started.
+    Pending,
+    /// An engine operation for the task was sent.
+    Running,
+    /// The task reached the requested state.
+    Done,
+    /// The task cannot reach the requested state without user action.
+    Failed,
+    /// A newer action on the same workload replaced the task.
+    Superseded,
+}
+
+impl TaskState {
+    /// Returns the name used in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Running => "running",
+            Self::Done => "done",
+            Self::Failed => "failed",
+            Self::Superseded => "superseded",
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! The reason attached to each state transition of a workload.
+
+use super::state::State;
+use super::workload::WorkloadStatus;
+use crate::domain::ids::{BootId, ContainerId, Uid};
+use crate::domain::protocol::event::Event;
+use crate::domain::record::Desired;
+use crate::domain::runtime::health::Health;
+use crate::domain::time::BootInstant;
+
+/// Why a workload changed state.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TransitionReason {
+    /// The agent started and loaded this state from its store.
+    AgentStart,
+    /// The agent is shutting down.
+    AgentStop,
+    /// The workload's manifest is new or changed.
+    SpecChanged,
+    /// An API request, such as a stop, caused the transition.
+    Request,
+    /// A dependency or a dependent of the workload changed.
+    Dependency,
+    /// The container's process exited without being asked to stop.
+    Exit,
+    /// The result of the container's health check changed.
+    Health,
+    /// A timer, such as a backoff, expired.
+    Timer,
+    /// The container engine reported a change or completed an operation.
+    Engine,
+}
+
+const NAMES: [(TransitionReason, &str); 9] = [
+    (TransitionReason::AgentStart, "agentStart"),
+    (TransitionReason::AgentStop, "agentStop"),
+    (TransitionReason::SpecChanged, "declared"),
+    (TransitionReason::Request, "request"),
+    (TransitionReason::Dependency, "dependency"),
+    (TransitionReason::Exit, "exit"),
+    (TransitionReason::Health, "health"),
+    (TransitionReason::Timer, "timer"),
+    (TransitionReason::Engine, "engine"),
+];
+
+impl TransitionReason {
+    /// Returns the name used in the API and in the store.
+    pub fn as_str(self) -> &'static str {
+        NAMES.iter().find(|(cause, _)| *cause == self).map_or("", |(_, word)| word)
+    }
+
+    /// Parses a name produced by [`TransitionReason::as_str`].
+    pub fn parse(text: &str) -> Option<Self> {
+        NAMES.iter().find(|(_, word)| *word == text).map(|(cause, _)| *cause)
+    }
+
+    /// Returns the reason that can be derived from `event` alone. `has_pending_request` is true if
+    /// a change of desired state is waiting for its commit.
+    pub(crate) fn from_event(event: &Event, has_pending_request: bool) -> Self {
+        match event {
+            Event::Deadline => Self::Timer,
+            Event::Stopping | Event::Drain(_) => Self::AgentStop,
+            Event::Request(..) => Self::Request,
+            Event::Committed(..) if has_pending_request => Self::Request,
+            Event::ProbeResult(..) => Self::Health,
+            _ => Self::Engine,
+        }
+    }
+
+    /// Returns a more specific reason by comparing the workload's status before and after the
+    /// event.
+    pub(crate) fn refine(self, before: Option<&WorkloadStatus>, after: &WorkloadStatus) -> Self {
+        let is_waiting_on_others = |status: &WorkloadStatus| {
+            !status.unmet_dependencies.is_empty() || !status.blocking_dependents.is_empty()
+        };
+        let is_updating = after.desired == Desired::Running
+            && after.observed_generation < after.generation
+            && after.failed_update.is_none();
+        match before {
+            _ if matches!(self, Self::AgentStart | Self::AgentStop) => self,
+            None => Self::SpecChanged,
+            Some(before) if before.generation != after.generation => Self::SpecChanged,
+            Some(before) if before.desired != after.desired => Self::Request,
+            Some(_) if self == Self::Request => self,
+            Some(before) if before.state == after.state => Self::Health,
+            Some(before) if before.state == State::RunningOk && after.pid == 0 => Self::Exit,
+            Some(_) if after.state == State::StoppingRequestedAtRuntime && is_updating => {
+                Self::SpecChanged
+            }
+            Some(before) if is_waiting_on_others(before) || is_waiting_on_others(after) => {
+                Self::Dependency
+            }
+            Some(_) => self,
+        }
+    }
+}
+
+/// A change of a workload's state or health, as returned by `GET /v1/events`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Transition {
+    /// When the transition happened, in Unix milliseconds.
+    pub at_ms: u64,
+    /// When the transition happened, on the boot clock.
+    pub at: BootInstant,
+    /// The boot that `at` belongs to.
+    pub boot: BootId,
+    pub reason: TransitionReason,
+    pub uid: Uid,
+    /// The workload's `application/name`.
+    pub key: String,
+    /// The workload's desired generation at the time of the transition.
+    pub generation: u64,
+    /// The state before the transition, or `None` for a new workload.
+    pub from: Option<State>,
+    /// The state after the transition.
+    pub to: State,
+    /// The health after the transition.
+    pub health: Option<Health>,
+    /// The workload's status message after the transition.
+    pub message: String,
+    /// The container that the transition concerns, if any.
+    pub container: Option<ContainerId>,
+}

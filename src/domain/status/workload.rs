@@ -1,0 +1,127 @@
+//! The published status of workloads, tasks and the node, as read by the API.
+
+use std::sync::Arc;
+
+use crate::domain::ids::{ContainerId, Source, Uid, WorkloadKey};
+use crate::domain::record::Desired;
+use crate::domain::runtime::error::PullErrorReason;
+use crate::domain::runtime::health::Health;
+use crate::domain::spec::dependency::UnmetDependency;
+use crate::domain::spec::workload::{Resources, WorkloadManifest};
+use crate::domain::status::state::{RuntimeState, State};
+use crate::domain::time::{BootInstant, Now};
+
+/// The published status of one workload. Readers share it through an `Arc` instead of copying it.
+#[derive(Clone, PartialEq, Debug)]
+pub struct WorkloadStatus {
+    pub uid: Uid,
+    /// The desired manifest.
+    pub manifest: Arc<WorkloadManifest>,
+    /// Manifests of older revisions that may still be needed to recreate a container, on engines
+    /// that cannot restart containers.
+    pub rollback_manifests: Vec<Arc<WorkloadManifest>>,
+    /// IDs of images that are needed to recreate a container and that no existing container may be
+    /// using.
+    pub kept_images: Vec<String>,
+    /// Where the workload's manifest came from.
+    pub source: Source,
+    /// True if the workload was started by `bargee run` and has not been deployed since.
+    pub is_one_off: bool,
+    pub desired: Desired,
+    /// The generation of the desired manifest.
+    pub generation: u64,
+    /// The generation that the running container matches, or 0 if there is none.
+    pub observed_generation: u64,
+    pub state: State,
+    /// One line that explains the workload's state, such as what it is waiting for. May be empty.
+    pub message: String,
+    /// The time of the next attempt or deadline that `message` refers to.
+    pub next_attempt: Option<BootInstant>,
+    /// True if the workload has pending work that is deferred because reconciliation is paused.
+    pub awaits_resume: bool,
+    /// The unmet dependencies that keep the workload from starting.
+    pub unmet_dependencies: Vec<UnmetDependency>,
+    /// The dependents that keep the workload from being removed.
+    pub blocking_dependents: Vec<WorkloadKey>,
+    /// When this agent process first saw the workload in its current state.
+    pub state_since: BootInstant,
+    pub runtime_state: RuntimeState,
+    /// The running container's health, whether its check comes from the manifest or the image.
+    /// `None` if it has no check.
+    pub health: Option<Health>,
+    /// Progress of the image pull that the workload is waiting for.
+    pub pull: Option<PullProgress>,
+    /// When the image pull last made progress. `None` if the engine is not pulling at the moment.
+    pub pull_progress_at: Option<BootInstant>,
+    /// Why the last image pull failed, for as long as that is the workload's current error.
+    pub pull_error_reason: Option<PullErrorReason>,
+    /// ID of the current container.
+    pub container: Option<ContainerId>,
+    /// Name of the current container on the engine.
+    pub container_name: Option<String>,
+    /// The resource limits that the container should have.
+    pub limits: Resources,
+    /// PID of the container's main process, or 0 if it is not running.
+    pub pid: u32,
+    /// Container ID and PID of the rollback container, if the engine reports it as running although
+    /// it should be stopped.
+    pub previous_process: Option<(ContainerId, u32)>,
+    /// When the container last started, in Unix milliseconds on the engine's clock, or 0 if it
+    /// never did.
+    pub started_at_ms: u64,
+    /// Both clocks at the time the running container was first observed in this boot. Used to
+    /// correct the start time if the wall clock has been set since.
+    pub run_observed_at: Option<Now>,
+    /// The container's IP address, if it has one.
+    pub ip: Option<String>,
+    /// The published ports, in the form `0.0.0.0:8080->80/tcp`.
+    pub ports: Vec<String>,
+    /// The container's image reference, if it differs from the one in the desired manifest.
+    pub image: Option<String>,
+    pub image_id: String,
+    /// When the workload was first accepted, in Unix milliseconds.
+    pub created_at_ms: u64,
+    /// Exit code of the container's last run.
+    pub exit_code: Option<i32>,
+    /// The error message of the container's last exit, if any.
+    pub exit_error: String,
+    /// The workload's current error, or an empty string if there is none.
+    pub error_message: String,
+    /// The workload's most recent error, kept after it has recovered.
+    pub last_error: String,
+    /// When `last_error` occurred, in Unix milliseconds, or 0 if there was no error.
+    pub last_error_at_ms: u64,
+    /// Number of automatic restarts after an exit.
+    pub restart_count: u64,
+    /// Number of consecutive start attempts that did not result in a running container.
+    pub failure_count: u32,
+    /// True if an update is not stable yet, so the previous revision is kept for rollback.
+    pub is_verifying_rollout: bool,
+    /// The generation and error message of a failed update.
+    pub failed_update: Option<(u64, String)>,
+    /// The last lines of output from the failed update's container.
+    pub failed_output: Arc<str>,
+    /// True if the output of the failed update's container has not been read yet.
+    pub output_pending: bool,
+    /// True if the failed update will be retried automatically.
+    pub update_will_retry: bool,
+}
+
+impl WorkloadStatus {
+    /// Returns the container ID and PID of each process that the engine reports as running for this
+    /// workload.
+    pub fn processes(&self) -> impl Iterator<Item = (&ContainerId, u32)> {
+        let current = self.container.as_ref().map(|id| (id, self.pid));
+        let previous = self.previous_process.as_ref().map(|(id, pid)| (id, *pid));
+        current.into_iter().chain(previous).filter(|(_, pid)| *pid != 0)
+    }
+}
+
+/// Progress of an image pull. `total_bytes` is 0 while the size is unknown.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct PullProgress {
+    /// Bytes of image layers downloaded so far.
+    pub done_bytes: u64,
+    /// Total size in bytes of the image layers known so far.
+    pub total_bytes: u64,
+}

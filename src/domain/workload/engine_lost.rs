@@ -1,0 +1,94 @@
+//! Handles workloads whose containers are on a lost engine: the engine that responds now has a
+//! different ID or data root. The containers are not recreated until the lost engine has had time
+//! to return, or the user confirms that it will not.
+
+use super::restart::policy;
+use super::{Context, Slot, Workload};
+use crate::domain::record::{BootScopedInstant, Desired};
+use crate::domain::runtime::container::Observation;
+use crate::domain::spec::workload::MountSource;
+use crate::domain::status::state::{RuntimeState, State};
+use crate::domain::time::{BootInstant, Millis};
+use crate::limits;
+
+impl Workload {
+    /// Returns true if the workload's containers are on an engine that was replaced, and the
+    /// workload is waiting for that engine to return.
+    pub fn is_engine_lost(&self) -> bool {
+        // A workload that is being deleted does not wait for the lost engine.
+        self.record.engine_lost_since.is_some() && self.record.desired != Desired::Deleted
+    }
+
+    /// Returns true if the workload has exited and its restart policy does not restart it, as with
+    /// a completed job.
+    pub fn has_finished(&self) -> bool {
+        let policy = self.record.manifest.spec.restart.policy;
+        self.record.last_exit.as_ref().is_some_and(|exit| !policy::should_restart(policy, exit))
+    }
+
+    /// Returns when the workload stops waiting for the lost engine. Returns `None` if it has named
+    /// volumes on that engine, because then only the user can end the wait.
+    pub fn engine_lost_deadline(&self) -> Option<BootInstant> {
+        let since = self.record.engine_lost_since.as_ref()?;
+        let may_recreate = self.named_volumes().next().is_none();
+        may_recreate.then_some(since.instant + Millis(limits::ENGINE_REPLACED_MS))
+    }
+
+    fn named_volumes(&self) -> impl Iterator<Item = &str> {
+        self.record.manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
+            MountSource::Volume(name) => Some(name.as_str()),
+            MountSource::Host { .. } => None,
+        })
+    }
+
+    /// Records that a different engine is responding, and discards everything that was observed on
+    /// the previous one.
+    pub fn mark_engine_lost(&mut self, context: Context) {
+        let since = BootScopedInstant { boot: context.boot.clone(), instant: context.now.instant };
+        self.record.engine_lost_since = Some(since);
+        self.dirty = true;
+        for slot in [Slot::Current, Slot::Next, Slot::Previous, Slot::Retired] {
+            self.set_observation(slot, Observation::Unknown);
+        }
+        self.untracked.clear();
+        self.stop_deadline = None;
+        self.retired_deadline = None;
+        self.previous_deadline = None;
+        self.retry_at = None;
+        self.blocked_on = None;
+        self.start_expected = None;
+    }
+
+    /// Ends the wait for a lost engine. A container that exited in the meantime counts as
+    /// interrupted along with its engine, not as crashed.
+    pub fn clear_engine_lost(&mut self) {
+        self.record.engine_lost_since = None;
+        self.dirty = true;
+        self.missed_events = true;
+        self.pulled_generation = 0;
+        self.retry_at = None;
+    }
+
+    /// Returns the status of a workload that is waiting for a lost engine: state, runtime state,
+    /// message, and the time at which the wait ends.
+    pub fn engine_lost_status(&self) -> (State, RuntimeState, String, Option<BootInstant>) {
+        let volumes: Vec<&str> = self.named_volumes().collect();
+        let mut message =
+            "engineReplaced: the container is on a different engine, which may come back";
+        let volumes = match volumes.as_slice() {
+            [] => String::new(),
+            names => {
+                message = "engineReplaced: the container and its volumes are on a different engine";
+                let names = names.join(", ");
+                format!(" ({names}); run `bargee confirm` to recreate it with empty volumes")
+            }
+        };
+        if self.record.desired == Desired::Stopped {
+            return (State::StoppedOk, RuntimeState::Stopped, format!("{message}{volumes}"), None);
+        }
+        let until = self.engine_lost_deadline();
+        let then = if until.is_some() { "; recreating it" } else { "" };
+        let text = format!("{message}{volumes}{then}");
+        (State::PendingWaitingToStart, RuntimeState::Unknown, text, until)
+    }
+}

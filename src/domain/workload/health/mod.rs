@@ -1,0 +1,244 @@
+//! Decides how a workload reacts to health check results. A result belongs to one run of a
+//! container, identified by container ID and start time, and every run begins without a result.
+
+pub mod scheduler;
+
+use std::sync::Arc;
+
+use super::{Context, Slot, Workload};
+use crate::domain::ids::ContainerId;
+use crate::domain::record::container::{Run, StopRequest};
+use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::runtime::container::{ContainerDetails, ContainerState};
+use crate::domain::runtime::health::{Health, HealthResult};
+use crate::domain::runtime::probe::{ProbeResult, ProbeTarget};
+use crate::domain::spec::hash::is_comparable;
+use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy};
+use crate::domain::spec::workload::{CrashLoopPolicy, RestartPolicy, Spec, WorkloadManifest};
+use crate::domain::time::{BootInstant, Millis};
+
+/// The health of one run of a container. Times are on the boot clock of the boot in which the run
+/// was first observed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RunHealth {
+    /// The latest health status.
+    pub health: Health,
+    /// When this health status was first observed.
+    pub since: BootInstant,
+    /// True if the run had already been healthy for the stabilization period before `since`.
+    pub was_stable: bool,
+}
+
+impl RunHealth {
+    /// Returns the run's health after an inspect, given what was `known` of the same run. The
+    /// health of a container that is not running is ignored, because engines either keep its last
+    /// value or report it as unhealthy.
+    pub fn after_inspect(
+        known: Option<&Self>,
+        details: &ContainerDetails,
+        now: BootInstant,
+        stable: Millis,
+    ) -> Option<Self> {
+        let result = details.health.as_ref().filter(|_| details.state == ContainerState::Running);
+        let Some(result) = result else { return known.cloned() };
+        if let Some(same) = known.filter(|known| known.health == result.health) {
+            return Some(same.clone());
+        }
+        let stable_reached = known.is_some_and(|known| known.is_stable(now, stable));
+        Some(Self { health: result.health, since: now, was_stable: stable_reached })
+    }
+
+    /// Returns true if the run has been healthy for `stable` without a break, now or earlier.
+    pub(crate) fn is_stable(&self, now: BootInstant, stable: Millis) -> bool {
+        let lasted = now.since(self.since) >= stable;
+        self.was_stable || self.health == Health::Healthy && lasted
+    }
+}
+
+impl Spec {
+    /// Returns the health check defined in the manifest, unless it is absent or disabled.
+    pub fn check(&self) -> Option<&Check> {
+        match &self.health_check {
+            Some(HealthCheck::On(check)) => Some(check),
+            Some(HealthCheck::Off) | None => None,
+        }
+    }
+
+    /// Returns true if an unhealthy container should be restarted. That is never the case with the
+    /// restart policy `never`.
+    fn restarts_unhealthy(&self) -> bool {
+        let check = self.check().is_some_and(|c| c.on_unhealthy == OnUnhealthy::Restart);
+        check && self.restart.policy != RestartPolicy::Never
+    }
+}
+
+impl Workload {
+    /// Returns the health of the running container, whether its check comes from the manifest or
+    /// from the image.
+    pub fn health(&self) -> Option<&HealthResult> {
+        let running =
+            self.observed.details().filter(|details| details.state == ContainerState::Running);
+        running.and_then(|details| details.health.as_ref())
+    }
+
+    /// Returns the manifest of the container in `slot`, if it has a health check that the agent
+    /// must run itself.
+    fn manifest_to_probe(&self, slot: Slot) -> Option<&Arc<WorkloadManifest>> {
+        let container = self.container(slot).filter(|_| self.agent_runs_probes)?;
+        let uses_desired_spec =
+            container.spec_hash == self.desired_hash || !is_comparable(&container.spec_hash);
+        let manifest = &self.record.manifest;
+        let manifest = if uses_desired_spec { Some(manifest) } else { container.manifest.as_ref() };
+        manifest.filter(|manifest| manifest.spec.check().is_some())
+    }
+
+    /// Returns true if the agent, and not the engine, runs the health check of the container in
+    /// `slot`.
+    pub(crate) fn is_probed(&self, slot: Slot) -> bool {
+        self.manifest_to_probe(slot).is_some()
+    }
+
+    /// Returns the container run that the agent should probe, if any.
+    pub(crate) fn desired_probe_target(&self, context: Context) -> Option<ProbeTarget> {
+        let manifest = self.manifest_to_probe(Slot::Current)?;
+        let run = self.active_run(context)?;
+        Some(ProbeTarget {
+            container: self.record.current.as_ref()?.id.clone()?,
+            started_at_ns: run.started_at_ns,
+            since: run.since.instant,
+            manifest: manifest.clone(),
+        })
+    }
+
+    /// Fills in the health of an inspected container whose health check the agent runs. Uses the
+    /// latest probe result, or else the health that a previous agent process recorded.
+    pub(crate) fn add_probe_result(&self, slot: Slot, details: &mut ContainerDetails) {
+        if details.state != ContainerState::Running || !self.is_probed(slot) {
+            return;
+        }
+        let probed = self.probe_result_for(&details.id, details.started_at_ns);
+        let probed = probed.map(|judged| judged.health.clone());
+        let recorded = || {
+            let health = self.known_health(slot, details)?;
+            Some(HealthResult { health, last_failure: String::new() })
+        };
+        let starting = || HealthResult { health: Health::Starting, last_failure: String::new() };
+        details.health = Some(probed.or_else(recorded).unwrap_or_else(starting));
+    }
+
+    /// Returns this agent process's latest probe result for the given container run.
+    fn probe_result_for(&self, id: &ContainerId, started_at_ns: u64) -> Option<&ProbeResult> {
+        let result = self.probe_result.as_ref();
+        result.filter(|j| (&j.container, j.started_at_ns) == (id, started_at_ns))
+    }
+
+    /// Returns true if an update is being verified and this agent process has no probe result for
+    /// the new container yet. The health stored by an earlier process may be outdated. It is
+    /// accepted anyway if a newer revision is pending, because that replaces the container
+    /// regardless.
+    pub(crate) fn awaits_probe_result(&self) -> bool {
+        let current = self.record.current.as_ref();
+        let container_run =
+            current.and_then(|container| container.id.as_ref().zip(container.run.as_ref()));
+        self.is_verifying_rollout()
+            && !self.needs_update()
+            && self.is_probed(Slot::Current)
+            && container_run
+                .is_none_or(|(id, run)| self.probe_result_for(id, run.started_at_ns).is_none())
+    }
+
+    fn is_unhealthy(&self) -> bool {
+        self.health().is_some_and(|result| result.health == Health::Unhealthy)
+    }
+
+    /// Returns the health of `run` if it counts toward stability. A check that only the image
+    /// defines does not count, because the user did not ask for it. If the manifest has changed
+    /// since, the running revision may have had its own check, so its health does count.
+    pub(crate) fn relevant_health<'a>(&self, run: &'a Run) -> Option<&'a RunHealth> {
+        let has_check = self.record.manifest.spec.check().is_some();
+        run.health.as_ref().filter(|_| has_check || !self.is_on_desired_revision())
+    }
+
+    /// Returns since when `run` has been ready: running, and healthy if the manifest defines a
+    /// health check. Returns `None` if it is not ready.
+    pub(crate) fn ready_since(&self, run: &Run) -> Option<BootInstant> {
+        match self.relevant_health(run) {
+            None => Some(run.since.instant),
+            Some(checked) => (checked.health == Health::Healthy).then_some(checked.since),
+        }
+    }
+
+    /// Returns the previously recorded health of the container run that `details` describes.
+    pub(crate) fn known_health(&self, slot: Slot, details: &ContainerDetails) -> Option<Health> {
+        let run = self.container(slot)?.run.as_ref()?;
+        let known = run.health.as_ref().filter(|_| run.started_at_ns == details.started_at_ns);
+        known.map(|known| known.health)
+    }
+
+    /// Records an error each time a health check defined in the manifest turns unhealthy.
+    pub(crate) fn record_health_change(&mut self, before: Option<Health>, context: Context) {
+        let became_unhealthy = self.is_unhealthy() && before != Some(Health::Unhealthy);
+        let has_check = self.record.manifest.spec.check().is_some();
+        let should_run = self.record.desired == Desired::Running;
+        // Ignore health check failures of a container that is being stopped.
+        if became_unhealthy && has_check && should_run && !self.stop_is_recorded(Slot::Current) {
+            let message = self.health().and_then(HealthResult::error_message).unwrap_or_default();
+            self.record_error(message, context);
+        }
+    }
+
+    /// Records the health check failure just before an unhealthy container is stopped. The failure
+    /// may not be recorded yet if it began while the workload had another desired state.
+    pub fn record_unhealthy_stop(&mut self, context: Context) {
+        let message = self.health().and_then(HealthResult::error_message);
+        if let Some(message) = message.filter(|new| *new != self.record.error_message) {
+            self.record_error(message, context);
+        }
+    }
+
+    /// Returns true if the current container must be stopped because it is unhealthy. That includes
+    /// a persisted stop request for that reason, which a previous agent process may not have sent.
+    pub fn must_stop_for_health(&self) -> bool {
+        if self.record.desired != Desired::Running {
+            return false;
+        }
+        if self.stop_is_recorded(Slot::Current) {
+            let is_for_health =
+                self.record.stop_request.as_ref().is_some_and(|stop| stop.unhealthy);
+            return is_for_health && self.may_be_running(Slot::Current);
+        }
+        let spec = &self.record.manifest.spec;
+        if !self.is_unhealthy() || spec.check().is_none() {
+            return false;
+        }
+        // Do not stop a container that would not be restarted because the agent gave up on its
+        // crash loop.
+        let gave_up =
+            self.record.crash_looping && spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;
+        // While an update is being verified, an unhealthy container is rolled back regardless of
+        // its restart settings.
+        self.can_roll_back() || spec.restarts_unhealthy() && !gave_up
+    }
+
+    /// Returns true if the current container is being stopped because it is unhealthy, and not
+    /// because of an update.
+    pub fn stop_is_for_health(&self) -> bool {
+        let replaced = self.needs_update() && !self.pulling;
+        self.must_stop_for_health() && !replaced
+    }
+
+    /// Returns true if the exit caused by `stop` counts as a restart for being unhealthy, which
+    /// requires that no other stop or restart was requested since.
+    pub(crate) fn is_health_restart(&self, stop: &StopRequest, context: Context) -> bool {
+        let WorkloadRecord {
+            desired,
+            boot,
+            restarts_requested: restarts_asked,
+            restarts_completed: restarts_done,
+            ..
+        } = &self.record;
+        let this_boot = boot.as_ref().is_none_or(|boot| boot == context.boot);
+        let restart_requested = restarts_asked != restarts_done;
+        stop.unhealthy && *desired == Desired::Running && this_boot && !restart_requested
+    }
+}

@@ -1,0 +1,113 @@
+//! One-off runs (`bargee run`): jobs that a client waits for and that behave like shell commands. A
+//! job that cannot be started finishes with an exit code that says so, and a job that exceeds its
+//! timeout is stopped.
+
+use crate::domain::ids::ContainerId;
+use crate::domain::record::Desired;
+use crate::domain::record::container::Exit;
+use crate::domain::runtime::container::ContainerState;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::status::state::State;
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::workload::{Context, Slot, Workload};
+use crate::limits;
+
+/// Exit code of a job that exceeded its timeout, the same as `timeout(1)` uses.
+const EXIT_TIMED_OUT: i32 = 124;
+/// Exit code of a job that failed to start for a reason other than its command, the same as `docker
+/// run` uses.
+const EXIT_NOT_STARTED: i32 = 125;
+
+impl Workload {
+    /// Returns when a one-off run will exceed its timeout. Returns `None` if a stop, restart or
+    /// rebuild is already pending, because that takes precedence.
+    pub(crate) fn timeout_at(&self, context: Context) -> Option<BootInstant> {
+        let one_off = self.record.one_off.filter(|one_off| !one_off.timed_out)?;
+        let is_stopping = self.stop_is_recorded(Slot::Current)
+            || self.rebuild_pending()
+            || self.record.restarts_requested != self.record.restarts_completed;
+        Some(self.running_since(context)? + one_off.timeout.filter(|_| !is_stopping)?)
+    }
+
+    /// Marks a one-off run as timed out once its timeout has passed. The flag is persisted before
+    /// the container is stopped.
+    pub(crate) fn check_timeout(&mut self, context: Context) {
+        if self.timeout_at(context).is_some_and(|at| at <= context.now.instant)
+            && let Some(one_off) = &mut self.record.one_off
+        {
+            one_off.timed_out = true;
+            self.dirty = true;
+        }
+    }
+
+    /// Returns true if a one-off run has timed out and its container is still running.
+    pub(crate) fn must_stop_for_timeout(&self) -> bool {
+        let is_running =
+            self.observed.details().is_some_and(|details| details.state == ContainerState::Running);
+        is_running && self.record.one_off.is_some_and(|one_off| one_off.timed_out)
+    }
+
+    /// Returns `exit` unchanged, unless the one-off run timed out. A timeout overrides any other
+    /// reason for the exit.
+    pub(crate) fn override_if_timed_out(&self, exit: Exit) -> Exit {
+        let one_off = self.record.one_off.filter(|one_off| one_off.timed_out);
+        let Some(timeout) = one_off.and_then(|one_off| one_off.timeout) else { return exit };
+        let error = format!("timed out after {timeout} and was stopped");
+        Exit { code: Some(EXIT_TIMED_OUT), error, interrupted: false, ..exit }
+    }
+
+    /// Returns true if the workload has run before, which shows that its prerequisites existed and
+    /// can be expected to return.
+    pub(crate) fn ran_before(&self) -> bool {
+        let run = self.record.current.as_ref().and_then(|current| current.run.as_ref());
+        run.is_some() || self.record.last_exit.as_ref().is_some_and(|exit| exit.started_at_ns != 0)
+    }
+
+    /// Finishes a one-off run with a failure exit code if `error` is permanent or no attempts are
+    /// left. Returns true if it did.
+    pub(crate) fn finish_failed_one_off(&mut self, slot: Slot, error: &EngineError) -> bool {
+        let is_final = matches!(
+            error.kind,
+            EngineErrorKind::InvalidSpec | EngineErrorKind::Pull(_) | EngineErrorKind::HostPath
+        );
+        let is_last = is_final || self.record.failure_count >= limits::MAX_ONE_OFF_ATTEMPTS;
+        if self.record.one_off.is_none() || !is_last {
+            return false;
+        }
+        let container = self.container(slot).and_then(|record| record.id.clone());
+        self.record.last_exit = Some(Exit {
+            container: container.unwrap_or_else(|| ContainerId::new("")),
+            started_at_ns: 0,
+            code: Some(if error.exit_code == 0 { EXIT_NOT_STARTED } else { error.exit_code }),
+            oom_killed: false,
+            error: error.to_string(),
+            interrupted: false,
+            unhealthy: false,
+            maybe_shutdown: false,
+        });
+        self.record.failure_count = 0;
+        self.record.rejections = 0;
+        self.flush_now = true;
+        self.dirty = true;
+        true
+    }
+
+    /// Returns true if the workload is a one-off run that has finished, whether or not its
+    /// container ever started.
+    pub(crate) fn is_finished_one_off(&self) -> bool {
+        self.record.one_off.is_some() && self.has_finished()
+    }
+
+    /// Returns when the agent removes a finished one-off run, in case the waiting client does not
+    /// remove it first.
+    pub(crate) fn auto_remove_at(&self) -> Option<BootInstant> {
+        self.record.one_off.filter(|one_off| one_off.auto_remove)?;
+        let status = self.status.as_ref().filter(|_| self.record.desired != Desired::Deleted)?;
+        let is_finished = match status.state {
+            State::SucceededOk | State::StoppedOk => true,
+            State::FailedExecFailed | State::FailedLost => self.has_finished(),
+            _ => false,
+        };
+        is_finished.then(|| status.state_since + Millis(limits::ONE_OFF_RETENTION_MS))
+    }
+}

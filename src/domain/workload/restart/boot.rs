@@ -1,0 +1,56 @@
+//! Adjusts a workload's stored state when the agent starts after a reboot of the device.
+
+use super::policy;
+use crate::domain::record::container::NextStart;
+use crate::domain::spec::workload::Rerun;
+use crate::domain::workload::{Context, Workload};
+
+impl Workload {
+    /// Prepares a record that was just loaded from the store. After a reboot, a workload whose
+    /// retries were exhausted gets a fresh set of attempts, and a job that succeeded either stays
+    /// done or runs again, depending on `spec.rerun`.
+    pub fn restore(&mut self, context: Context) {
+        let record = &mut self.record;
+        let is_same_boot = record.boot.as_ref().is_none_or(|boot| boot == context.boot);
+        let maybe_shutdown = record.last_exit.as_mut().is_some_and(|exit| {
+            let maybe_shutdown = std::mem::take(&mut exit.maybe_shutdown);
+            exit.interrupted |= maybe_shutdown && !is_same_boot;
+            maybe_shutdown
+        });
+        self.dirty |= maybe_shutdown;
+        if is_same_boot {
+            return;
+        }
+        record.rejections = 0;
+        if maybe_shutdown {
+            record.next_start = NextStart::Fresh;
+            return;
+        }
+        let run = record.current.as_ref().and_then(|current| current.run.as_ref());
+        let last_started_at_ns = run.map(|run| run.started_at_ns);
+        let Some(exit) = &mut record.last_exit else { return };
+        if last_started_at_ns.is_some_and(|began| began != exit.started_at_ns) {
+            // The container was started again after the recorded exit, and the result of that run
+            // has not been observed yet.
+            return;
+        }
+        if exit.code != Some(0) || policy::should_restart(record.manifest.spec.restart.policy, exit)
+        {
+            return;
+        }
+        match record.manifest.spec.rerun {
+            Rerun::Boot => {
+                // The stored boot ID only changes once the job is started, so an agent that
+                // restarts before then makes the same decision.
+                exit.interrupted = true;
+                record.next_start = NextStart::Fresh;
+            }
+            Rerun::Never => {
+                // Record that the job also counts as done for this boot, so that a later manifest
+                // change does not rerun it.
+                record.boot = Some(context.boot.clone());
+                self.dirty = true;
+            }
+        }
+    }
+}

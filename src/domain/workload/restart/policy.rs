@@ -1,0 +1,96 @@
+//! Decides from the restart policy whether a workload is restarted after an exit.
+
+use crate::domain::record::container::Exit;
+use crate::domain::spec::workload::RestartPolicy;
+
+/// Returns true if a workload with `policy` is restarted after `exit`.
+///
+/// An interrupted workload is restarted under every policy. A container that vanished did not exit
+/// cleanly, so it is recreated unless the policy is `never`.
+pub fn should_restart(policy: RestartPolicy, exit: &Exit) -> bool {
+    if exit.interrupted {
+        return true;
+    }
+    match policy {
+        RestartPolicy::Always => true,
+        // A container that was stopped for being unhealthy has failed, even if it then exited with
+        // code 0.
+        RestartPolicy::OnFailure => exit.unhealthy || exit.code != Some(0),
+        RestartPolicy::Never => false,
+    }
+}
+
+/// Describes a failed exit for `errorMessage` and `stateInfo`. Returns `None` for a clean exit.
+pub fn crash_message(exit: &Exit) -> Option<String> {
+    let Some(code) = exit.code else {
+        let vanished = || "the container vanished".to_owned();
+        return Some(Some(exit.error.clone()).filter(|e| !e.is_empty()).unwrap_or_else(vanished));
+    };
+    if code == 0 && !exit.oom_killed {
+        return None;
+    }
+    let mut text = format!("exitCode={code} oomKilled={}", exit.oom_killed);
+    if !exit.error.is_empty() {
+        text.push_str(" error=");
+        text.push_str(&exit.error);
+    }
+    Some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::ids::ContainerId;
+
+    fn exit(code: Option<i32>, interrupted: bool) -> Exit {
+        Exit {
+            container: ContainerId::new("c"),
+            started_at_ns: 1,
+            code,
+            oom_killed: false,
+            error: String::new(),
+            interrupted,
+            unhealthy: false,
+            maybe_shutdown: false,
+        }
+    }
+
+    #[test]
+    fn restart_depends_on_policy_and_exit_code() {
+        use RestartPolicy::{Always, Never, OnFailure};
+        let table = [
+            (Always, Some(0), true),
+            (Always, Some(1), true),
+            (Always, None, true),
+            (OnFailure, Some(0), false),
+            (OnFailure, Some(1), true),
+            (OnFailure, Some(137), true),
+            (OnFailure, None, true),
+            (Never, Some(0), false),
+            (Never, Some(1), false),
+            (Never, None, false),
+        ];
+        for (policy, code, expected) in table {
+            assert_eq!(should_restart(policy, &exit(code, false)), expected, "{policy:?} {code:?}");
+            assert!(should_restart(policy, &exit(code, true)), "interrupted {policy:?} {code:?}");
+        }
+    }
+
+    #[test]
+    fn unhealthy_exit_is_a_failure_regardless_of_code() {
+        let unhealthy = Exit { unhealthy: true, ..exit(Some(0), false) };
+        for (policy, expected) in [
+            (RestartPolicy::Always, true),
+            (RestartPolicy::OnFailure, true),
+            (RestartPolicy::Never, false),
+        ] {
+            assert_eq!(should_restart(policy, &unhealthy), expected, "{policy:?}");
+        }
+    }
+
+    #[test]
+    fn clean_exit_has_no_crash_message() {
+        assert_eq!(crash_message(&exit(Some(0), false)), None);
+        assert_eq!(crash_message(&exit(Some(3), false)).unwrap(), "exitCode=3 oomKilled=false");
+    }
+}

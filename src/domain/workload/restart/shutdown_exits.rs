@@ -1,0 +1,89 @@
+//! Reclassifies container exits as interruptions when the agent is told to stop within seconds of
+//! them.
+//!
+//! In a system shutdown, containers may get their signal just before the agent does. Their exits
+//! would otherwise count as crashes, or as the success of a job.
+
+use crate::domain::record::FailedUpdate;
+use crate::domain::record::container::NextStart;
+use crate::domain::record::restart_history::RestartHistory;
+use crate::domain::time::BootInstant;
+use crate::domain::workload::{Context, Workload};
+
+/// A workload's restart and error state before a container exit, kept so that the exit's effects
+/// can be undone.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ExitUndo {
+    at: BootInstant,
+    restart_count: u64,
+    backoff_exponent: u32,
+    error_message: String,
+    last_error: String,
+    last_error_at_ms: u64,
+    failed_update: Option<FailedUpdate>,
+    restart_history: RestartHistory,
+    crash_looping: bool,
+}
+
+impl Workload {
+    /// Saves the restart and error state before a container exit is counted, in case a shutdown
+    /// follows.
+    pub(crate) fn save_exit_undo(&mut self, context: Context) {
+        let record = &self.record;
+        let before = ExitUndo {
+            at: context.now.instant,
+            restart_count: record.restart_count,
+            backoff_exponent: record.backoff_exponent,
+            error_message: record.error_message.clone(),
+            last_error: record.last_error.clone(),
+            last_error_at_ms: record.last_error_at_ms,
+            failed_update: record.failed_update.clone(),
+            restart_history: record.restart_history.clone(),
+            crash_looping: record.crash_looping,
+        };
+        self.recent_exits.retain(|before| is_recent(before.at, context));
+        self.recent_exits.push(before);
+    }
+
+    /// Treats exits just before a shutdown as interruptions: they are not counted, and the workload
+    /// runs again. Returns true if there was such an exit.
+    ///
+    /// A job that already succeeded must not run twice just because the agent restarts. So if
+    /// `engine_is_up`, its success stands unless the next agent finds that the device rebooted.
+    pub(crate) fn reclassify_recent_exits(&mut self, engine_is_up: bool, context: Context) -> bool {
+        let mut recent = std::mem::take(&mut self.recent_exits).into_iter();
+        let Some(before) = recent.find(|before| is_recent(before.at, context)) else {
+            return false;
+        };
+        let is_done = self.has_finished();
+        let record = &mut self.record;
+        if let Some(exit) = &mut record.last_exit
+            && exit.code == Some(0)
+            && is_done
+            && engine_is_up
+        {
+            exit.maybe_shutdown = true;
+            self.dirty = true;
+            return true;
+        }
+        record.restart_count = before.restart_count;
+        record.backoff_exponent = before.backoff_exponent;
+        record.error_message = before.error_message;
+        record.last_error = before.last_error;
+        record.last_error_at_ms = before.last_error_at_ms;
+        record.failed_update = before.failed_update;
+        record.restart_history = before.restart_history;
+        record.crash_looping = before.crash_looping;
+        record.backoff_until = None;
+        record.next_start = NextStart::Fresh;
+        if let Some(exit) = &mut record.last_exit {
+            exit.interrupted = true;
+        }
+        self.dirty = true;
+        true
+    }
+}
+
+fn is_recent(at: BootInstant, context: Context) -> bool {
+    context.now.instant.since(at) <= context.timing.shutdown_exit
+}

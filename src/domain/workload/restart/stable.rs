@@ -1,0 +1,150 @@
+//! Decides when a container is stable: it has run for 30 s, and has been healthy for that long if
+//! it has a health check. Becoming stable completes an update and resets the backoff and the error
+//! message.
+
+use crate::domain::record::container::{ContainerRecord, Run};
+use crate::domain::runtime::container::ContainerState;
+use crate::domain::time::{BootInstant, Millis, Now};
+use crate::domain::workload::{Context, Slot, Workload};
+
+/// The backoff state from before a run was marked stable. It is restored if the run turns out to
+/// have exited before then.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StableUndo {
+    /// Start time of the run, in Unix nanoseconds.
+    started_at_ns: u64,
+    backoff_exponent: u32,
+    was_stable: bool,
+}
+
+impl Workload {
+    /// Returns the current container's run, if the container is running and was first observed in
+    /// this boot.
+    pub(crate) fn active_run(&self, context: Context) -> Option<&Run> {
+        let running = self.observed.details().is_some_and(|r| r.state == ContainerState::Running);
+        let run = self.record.current.as_ref()?.run.as_ref()?;
+        (running && run.since.boot == *context.boot).then_some(run)
+    }
+
+    /// Returns since when the current container has been running continuously, as far as the agent
+    /// has observed.
+    pub fn running_since(&self, context: Context) -> Option<BootInstant> {
+        self.active_run(context).map(|run| run.since.instant)
+    }
+
+    /// Returns when the running container will count as stable. Returns `None` if becoming stable
+    /// would change nothing, because it is already marked stable and has no backoff or error to
+    /// reset.
+    pub fn stable_at(&self, context: Context) -> Option<BootInstant> {
+        let not_yet_stable = self.record.current.as_ref().is_some_and(|current| !current.stable);
+        // A container that keeps running after a stop request does not become stable.
+        let is_stopping = self.stop_is_recorded(Slot::Current);
+        let counts = (not_yet_stable || self.has_failures_to_clear())
+            && !self.awaits_probe_result()
+            && !is_stopping;
+        let run = self.active_run(context).filter(|_| counts);
+        run.and_then(|run| self.ready_since(run)).map(|since| since + context.timing.stable)
+    }
+
+    /// Returns true if the running container has been ready for long enough to be marked stable
+    /// now.
+    pub(crate) fn is_stable(&self, context: Context) -> bool {
+        self.stable_at(context).is_some_and(|at| at <= context.now.instant)
+    }
+
+    /// Returns when `run`, which began in this boot, ended on the boot clock, or now if it is still
+    /// running. All run durations are measured up to this time.
+    ///
+    /// An exit may be observed late, on a busy device or after agent downtime, so the wall-clock
+    /// time since the exit is subtracted. Measuring from start to exit on the wall clock would be
+    /// wrong if the clock was set during the run, as after booting in 1970. If the clock is set
+    /// between the exit and the inspect, a forward jump shortens the run, which only costs a
+    /// backoff, and a backward jump gives at most the observed length.
+    fn run_end(&self, run: &Run, now: Now) -> BootInstant {
+        let observed =
+            self.observed.details().filter(|seen| seen.started_at_ns == run.started_at_ns);
+        match observed.map_or(0, |seen| seen.ended_at_ns) {
+            0 => now.instant,
+            ended_at_ns => {
+                now.instant - Millis(now.wall_ms.saturating_sub(ended_at_ns / 1_000_000))
+            }
+        }
+    }
+
+    /// Returns how long `run`, which began in this boot, lasted or has lasted so far.
+    pub(crate) fn run_duration(&self, run: &Run, now: Now) -> Millis {
+        self.run_end(run, now).since(run.since.instant)
+    }
+
+    /// Returns true if `run`, which has ended, was stable at any point.
+    pub(crate) fn was_stable(&self, run: &Run, context: Context) -> bool {
+        let (now, stable) = (context.now, context.timing.stable);
+        match self.relevant_health(run) {
+            None => self.run_duration(run, now) >= stable,
+            Some(health) => health.is_stable(self.run_end(run, now), stable),
+        }
+    }
+
+    /// Restores the backoff and the stable flag if the current run was marked stable but had in
+    /// fact already exited.
+    pub(crate) fn undo_mark_stable(&mut self) {
+        let Some(undo) = self.stable_undo.take() else { return };
+        let current = self.record.current.as_mut();
+        let run =
+            |container: &&mut ContainerRecord| container.run.as_ref().map(|run| run.started_at_ns);
+        if let Some(container) =
+            current.filter(|container| run(container) == Some(undo.started_at_ns))
+        {
+            container.stable = undo.was_stable;
+            self.record.backoff_exponent = self.record.backoff_exponent.max(undo.backoff_exponent);
+        }
+    }
+
+    /// Returns true if becoming stable would reset something: the backoff, or an error message that
+    /// no longer applies.
+    fn has_failures_to_clear(&self) -> bool {
+        self.record.backoff_exponent > 0 || self.record.error_message != self.persistent_error()
+    }
+
+    /// Returns the error that remains even when the container is stable. A failed update's error
+    /// stays until a retry succeeds, or until a rebuild or a newer generation.
+    fn persistent_error(&self) -> &str {
+        self.failed_update().map_or("", |failed| failed.reason.as_str())
+    }
+
+    /// Applies the workload's expired timers: the end of a crash loop, an unconfirmed stop, a
+    /// one-off timeout, and becoming stable. A container whose update is being verified is
+    /// inspected before it is marked stable, because it cannot be rolled back afterward.
+    pub fn apply_timers(&mut self, context: Context) {
+        self.expire_crash_loop(context);
+        self.expire_unconfirmed_stop(context);
+        self.check_timeout(context);
+        if !self.is_stable(context) || self.stale[Slot::Current as usize] {
+            return;
+        }
+        if self.is_verifying_rollout() {
+            return self.mark_stale(Slot::Current);
+        }
+        self.save_stable_undo();
+        self.mark_stable();
+        self.record.backoff_exponent = 0;
+        self.record.error_message = self.persistent_error().to_owned();
+        self.dirty = true;
+    }
+
+    /// Saves the backoff state before the run is marked stable, because the container may have
+    /// exited without the agent knowing yet.
+    fn save_stable_undo(&mut self) {
+        let container = self.record.current.as_ref();
+        let Some((container, run)) =
+            container.and_then(|container| Some((container, container.run.as_ref()?)))
+        else {
+            return;
+        };
+        let (started_at_ns, backoff_exponent, was_stable) =
+            (run.started_at_ns, self.record.backoff_exponent, container.stable);
+        if self.stable_undo.is_none_or(|known| known.started_at_ns != started_at_ns) {
+            self.stable_undo = Some(StableUndo { started_at_ns, backoff_exponent, was_stable });
+        }
+    }
+}

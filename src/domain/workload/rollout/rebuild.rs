@@ -1,0 +1,92 @@
+//! Implements `bargee rebuild`, which pulls the image again and recreates the container. A rebuild
+//! runs like an update: the old container is kept until the new one runs, and is restored if it
+//! does not.
+
+use crate::domain::record::WorkloadRecord;
+use crate::domain::runtime::error::EngineError;
+use crate::domain::spec::workload::PullPolicy;
+use crate::domain::workload::Workload;
+
+impl Workload {
+    /// Returns true if a rebuild was requested and has not completed.
+    pub fn rebuild_pending(&self) -> bool {
+        self.record.rebuilds_requested != self.record.rebuilds_completed
+    }
+
+    /// Returns true if the container being created predates the pending rebuild request, and so
+    /// does not satisfy it.
+    pub fn next_precedes_rebuild(&self) -> bool {
+        let next = self.record.next.as_ref();
+        let older = next.is_some_and(|next| next.rebuild != self.record.rebuilds_requested);
+        self.rebuild_pending() && older && !self.recreates_same_revision()
+    }
+
+    /// Returns true if the image must be pulled before a container is created: once per rebuild,
+    /// and once per generation with `pull: always`. A generation that has already run was pulled,
+    /// possibly by an earlier agent process.
+    pub fn must_pull_before_create(&self) -> bool {
+        let WorkloadRecord {
+            manifest,
+            generation,
+            observed_generation,
+            rebuilds_requested: rebuilds_asked,
+            ..
+        } = &self.record;
+        let rebuild = self.rebuild_pending() && self.pulled_rebuild != *rebuilds_asked;
+        match manifest.spec.pull {
+            PullPolicy::Never => false,
+            PullPolicy::Missing => rebuild,
+            PullPolicy::Always => {
+                rebuild
+                    || (self.pulled_generation != *generation && observed_generation != generation)
+            }
+        }
+    }
+
+    /// Handles a failed pull for a rebuild, and returns true if the rebuild continues with the
+    /// local image. With `pull: missing` it does, so that a rebuild works offline. If there is no
+    /// local image, the pull is tried once more and that failure counts.
+    pub(crate) fn fall_back_to_local_image(&mut self, error: &EngineError) -> bool {
+        let rebuild = self.record.rebuilds_requested;
+        let use_local_image = self.rebuild_pending()
+            && self.pulled_rebuild != rebuild
+            && self.record.manifest.spec.pull == PullPolicy::Missing;
+        if use_local_image {
+            self.pulled_rebuild = rebuild;
+            self.rebuild_pull_error = Some((rebuild, error.to_string()));
+        }
+        use_local_image
+    }
+
+    /// Returns a note for the user if the given rebuild used the local image because the pull
+    /// failed, and an empty string otherwise.
+    pub(crate) fn rebuild_message(&self, rebuild: u64) -> String {
+        let pull_error = self.rebuild_pull_error.as_ref().filter(|(number, _)| *number == rebuild);
+        pull_error.map_or_else(String::new, |(_, reason)| {
+            format!("rebuilt from the local image because the pull failed: {reason}")
+        })
+    }
+
+    /// Marks the given rebuild as completed, because its container has become the current one.
+    pub(crate) fn complete_rebuild(&mut self, rebuild: u64) {
+        self.record.rebuilds_completed = self.record.rebuilds_completed.max(rebuild);
+    }
+
+    /// Marks the pending rebuild as failed. A rebuild is not retried; the failure is reported to
+    /// the user who requested it.
+    pub(crate) fn fail_rebuild(&mut self) {
+        if self.rebuild_pending() && !self.next_precedes_rebuild() {
+            self.record.rebuilds_completed = self.record.rebuilds_requested;
+            self.rebuild_failed = self.record.rebuilds_requested;
+            self.dirty = true;
+        }
+    }
+
+    /// Marks the given rebuild as failed because its container never ran, unless a newer rebuild
+    /// was requested.
+    pub(crate) fn fail_rebuild_if_latest(&mut self, rebuild: u64) {
+        if rebuild > 0 && rebuild == self.record.rebuilds_requested {
+            self.rebuild_failed = rebuild;
+        }
+    }
+}

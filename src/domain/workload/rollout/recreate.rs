@@ -1,0 +1,310 @@
+//! Restarts and updates on engines that cannot start an exited container again, such as
+//! containerd's CRI.
+//!
+//! Every restart creates a new container, and a new container is never created while the old one
+//! runs. So the record keeps the *revision* in place of a stopped container: a `ContainerRecord`
+//! without an ID, which describes what to create.
+
+use std::sync::Arc;
+
+use crate::domain::ids::{ContainerName, SpecHash};
+use crate::domain::reconcile::plan::{Decision, plan_stop};
+use crate::domain::record::WorkloadRecord;
+use crate::domain::record::container::{ContainerRecord, RollbackTarget};
+use crate::domain::record::resources::AppliedResources;
+use crate::domain::runtime::capabilities::Capabilities;
+use crate::domain::runtime::container::Observation;
+use crate::domain::spec::hash::{is_comparable, spec_hash};
+use crate::domain::spec::workload::{Image, Resources, WorkloadManifest};
+use crate::domain::time::BootInstant;
+use crate::domain::workload::{Slot, Workload};
+
+impl Workload {
+    // --- queries ---
+
+    /// Returns true if the workload has no current container on the engine.
+    pub fn has_no_container(&self) -> bool {
+        self.record.current.as_ref().is_none_or(|current| current.id.is_none())
+    }
+
+    /// Returns the revision to recreate the workload's container from, if the exited container has
+    /// been removed.
+    pub fn revision_to_recreate(&self) -> Option<&ContainerRecord> {
+        self.record.current.as_ref().filter(|current| current.id.is_none())
+    }
+
+    /// Returns true if the next container recreates the existing revision, and is not an update to
+    /// a new one.
+    pub fn recreates_same_revision(&self) -> bool {
+        self.revision_to_recreate().is_some() && (self.pulling || !self.needs_update())
+    }
+
+    /// Returns the spec hash of the next container to be created.
+    pub fn next_hash(&self) -> &SpecHash {
+        let revision = self.revision_to_recreate().filter(|_| self.recreates_same_revision());
+        revision.map_or(&self.desired_hash, |revision| &revision.spec_hash)
+    }
+
+    /// Returns the manifest for the next container: the desired one, unless an older revision is
+    /// being recreated in its place.
+    pub fn next_manifest(&self) -> &Arc<WorkloadManifest> {
+        let revision = self.revision_to_recreate().filter(|revision| {
+            let is_older = revision.spec_hash != self.desired_hash;
+            is_older && self.recreates_same_revision()
+        });
+        revision.and_then(|revision| revision.manifest.as_ref()).unwrap_or(&self.record.manifest)
+    }
+
+    /// Returns the image to pull: that of the pending update if there is one, and otherwise that of
+    /// the next container.
+    pub fn image_to_pull(&self) -> Image {
+        let update = self.needs_update();
+        let manifest = if update { &self.record.manifest } else { self.next_manifest() };
+        manifest.spec.image_ref()
+    }
+
+    /// Returns the record for the next container, which will be created under `name`.
+    pub(crate) fn new_container_record(&self, name: ContainerName) -> ContainerRecord {
+        let record = &self.record;
+        let fresh = ContainerRecord {
+            name,
+            id: None,
+            generation: record.generation,
+            rebuild: record.rebuilds_requested,
+            spec_hash: self.next_hash().clone(),
+            run: None,
+            stable: false,
+            manifest: None,
+            image: None,
+            image_id: None,
+            resources: AppliedResources::at_creation(
+                self.with_assigned_cpus(&self.next_manifest().spec.resources),
+            ),
+        };
+        let Some(revision) = self.revision_to_recreate().filter(|_| self.recreates_same_revision())
+        else {
+            return fresh;
+        };
+        let is_old_revision = revision.spec_hash != self.desired_hash;
+        ContainerRecord {
+            generation: if is_old_revision { revision.generation } else { record.generation },
+            rebuild: revision.rebuild,
+            stable: revision.stable,
+            manifest: revision.manifest.clone(),
+            image: revision.image.clone(),
+            image_id: revision.known_image_id().map(str::to_owned),
+            ..fresh
+        }
+    }
+
+    /// Returns true if the current container failed to start and must be recreated, because the
+    /// engine cannot start it a second time.
+    pub(crate) fn must_recreate_after_failed_start(&self) -> bool {
+        let current = self.container(Slot::Current).and_then(|current| current.id.as_ref());
+        self.recreate_on_restart && current.is_some() && current == self.failed_to_start.as_ref()
+    }
+
+    /// Returns the revision of `container`, which is its record without the ID, or `None` if its
+    /// manifest is no longer known.
+    fn revision_of(&self, made: &ContainerRecord) -> Option<ContainerRecord> {
+        // A spec hash from an older agent version cannot be compared, so use the generation to
+        // recognize the desired revision.
+        let has_legacy_hash =
+            !is_comparable(&made.spec_hash) && made.generation >= self.record.generation;
+        let is_desired = has_legacy_hash || made.spec_hash == self.desired_hash;
+        if !is_desired && made.manifest.is_none() {
+            return None;
+        }
+        let hash = if is_desired { &self.desired_hash } else { &made.spec_hash };
+        Some(ContainerRecord { id: None, spec_hash: hash.clone(), ..made.clone() })
+    }
+
+    /// Returns true if the engine recreates containers on restart and the current container's
+    /// manifest is known, so it can be recreated after removal.
+    pub(crate) fn can_be_recreated(&self) -> bool {
+        let current = self.record.current.as_ref().filter(|_| self.recreate_on_restart);
+        current.is_some_and(|current| self.revision_of(current).is_some())
+    }
+
+    /// Returns true if the preflight check for the update to the current generation has passed.
+    pub fn preflight_passed(&self) -> bool {
+        self.preflight_generation == Some(self.record.generation)
+    }
+
+    // --- state changes ---
+
+    /// Copies the engine capabilities that affect this workload.
+    pub fn set_capabilities(&mut self, capabilities: Capabilities) {
+        self.recreate_on_restart = capabilities.recreate_on_restart;
+        self.agent_runs_probes = capabilities.agent_runs_probes;
+    }
+
+    /// Queues the exited current container for removal, and keeps its revision so that an identical
+    /// container can be created.
+    pub fn retire_for_restart(&mut self) {
+        let Some(current) = &self.record.current else { return };
+        let revision = self.revision_of(current).filter(|_| self.recreate_on_restart);
+        let is_absent = self.observed == Observation::Absent;
+        self.retire_slot(Slot::Current);
+        if is_absent && let Some(gone) = self.record.retired.last_mut() {
+            // The container's ID no longer exists, so look up any remains of it by name.
+            gone.id = None;
+        }
+        self.record.current = revision;
+        self.set_observation(Slot::Current, Observation::Absent);
+        self.dirty = true;
+    }
+
+    /// Queues the exited current container for removal so that the desired revision can be created.
+    /// Its revision becomes the rollback target, unless it never became stable; then any existing
+    /// rollback target is kept.
+    pub fn retire_for_update(&mut self) {
+        let Some(current) = &self.record.current else { return };
+        let revision = self.revision_of(current).filter(|_| self.has_rollback_candidate());
+        let last_exit = self.record.last_exit.take();
+        if let Some(container) = revision.filter(|_| !self.is_verifying_rollout()) {
+            let observed_generation = self.record.observed_generation;
+            self.record.previous =
+                Some(RollbackTarget { container, last_exit, observed_generation });
+        }
+        self.retire_slot(Slot::Current);
+        self.record.stop_request = None;
+        self.stop_deadline = None;
+        self.record.restarts_completed = self.record.restarts_requested;
+        // The old revision's backoff does not apply to the new revision.
+        self.record.backoff_until = None;
+        self.record.backoff_exponent = 0;
+        self.record.rejections = 0;
+        self.record.failure_count = 0;
+        self.preflight_generation = None;
+        self.dirty = true;
+    }
+
+    /// Makes `found` the workload's current container. It has the workload's labels but was not in
+    /// its record.
+    pub fn adopt_as_current(&mut self, found: ContainerRecord) {
+        if self.recreate_on_restart && !self.may_be_running(Slot::Current) {
+            self.retire_for_restart();
+        }
+        let hash = &found.spec_hash;
+        let is_other = |revision: &ContainerRecord| revision.spec_hash != *hash;
+        if self.revision_to_recreate().is_some_and(is_other) {
+            self.retire_for_update();
+        }
+        let previous = self.record.previous.as_ref().map(|previous| &previous.container);
+        let is_rollback_target = previous.is_some_and(|p| p.id.is_none() && p.spec_hash == *hash);
+        if self.has_no_container() && is_rollback_target && *hash != self.desired_hash {
+            self.roll_back();
+        }
+        let revision = self.revision_to_recreate().cloned();
+        self.retire_slot(Slot::Current);
+        let rebuild = revision.as_ref().map_or(found.rebuild, |revision| revision.rebuild);
+        self.record.current = Some(ContainerRecord { rebuild, ..found });
+        self.set_observation(Slot::Current, Observation::Unknown);
+        if let Some(revision) = revision {
+            self.inherit_revision(revision);
+        }
+        self.record.last_exit = None;
+    }
+
+    /// Copies the stable flag, manifest and image from `revision` to the current container, if that
+    /// container was created from this revision.
+    pub(crate) fn inherit_revision(&mut self, revision: ContainerRecord) {
+        let Some(current) = &mut self.record.current else { return };
+        let created_for =
+            |container: &ContainerRecord| (container.spec_hash.clone(), container.rebuild);
+        if created_for(current) == created_for(&revision) {
+            current.stable |= revision.stable;
+            current.manifest = revision.manifest;
+            current.image = revision.image;
+        }
+    }
+}
+
+impl WorkloadRecord {
+    /// Drops revisions that have neither a container nor a manifest to recreate one from. Returns
+    /// the spec hash of the desired manifest.
+    pub(crate) fn drop_unrecoverable_revisions(&mut self) -> SpecHash {
+        let desired_hash = spec_hash(&self.manifest);
+        self.upgrade_spec_hash(&desired_hash);
+        let is_lost = |container: &ContainerRecord| {
+            container.id.is_none()
+                && container.manifest.is_none()
+                && container.spec_hash != desired_hash
+        };
+        self.current.take_if(|current| is_lost(current));
+        self.previous.take_if(|previous| is_lost(&previous.container));
+        desired_hash
+    }
+
+    /// Replaces a spec hash computed by an older agent version with the current one, if the
+    /// container matches the desired manifest. This keeps an agent upgrade from recreating
+    /// containers.
+    fn upgrade_spec_hash(&mut self, desired_hash: &SpecHash) {
+        let is_up_to_date = self.observed_generation == self.generation;
+        let limits = &self.manifest.spec.resources;
+        if let Some(current) = &mut self.current
+            && !is_comparable(&current.spec_hash)
+            && (is_up_to_date || current.generation >= self.generation)
+        {
+            current.spec_hash = desired_hash.clone();
+            current.resources =
+                AppliedResources::at_creation(Resources { cpu_bind: false, ..limits.clone() });
+        }
+    }
+
+    /// Prepares the record for a change of manifest to `new`. Containers of the outgoing revision
+    /// remember their image name, and if `keep_manifest` is true their whole manifest, so that they
+    /// can be recreated.
+    pub fn preserve_revisions(&mut self, new: &WorkloadManifest, keep_manifest: bool) {
+        let old_image = &self.manifest.spec.image;
+        let image = (new.spec.image != *old_image).then(|| old_image.clone());
+        let (old, new) = (spec_hash(&self.manifest), spec_hash(new));
+        let generation = self.generation;
+        let previous = self.previous.as_mut().map(|previous| &mut previous.container);
+        // Include the container that is being created, because it may still become the current one.
+        for container in self.current.iter_mut().chain(&mut self.next).chain(previous) {
+            let has_legacy_hash =
+                !is_comparable(&container.spec_hash) && container.generation >= generation;
+            if container.spec_hash == new {
+                (container.manifest, container.image) = (None, None);
+            } else if (container.spec_hash == old || has_legacy_hash) && old != new {
+                if keep_manifest && container.manifest.is_none() {
+                    container.manifest = Some(self.manifest.clone());
+                }
+                container.image = container.image.take().or_else(|| image.clone());
+            }
+        }
+    }
+}
+
+/// Decides the next step of an update on an engine that cannot restart containers: pull the image,
+/// run the preflight check, stop the old container, and only then create the new one. The old
+/// revision is kept until the new container is stable.
+pub(crate) fn plan_update(workload: &Workload, now: BootInstant) -> Decision {
+    let next_exists = workload.record.next.as_ref().is_some_and(|next| next.id.is_some());
+    if next_exists {
+        // The agent never creates a second container on this kind of engine, so this one came from
+        // elsewhere and must go.
+        return plan_stop(workload, Slot::Next, now).unwrap_or(Decision::Retire(Slot::Next));
+    }
+    if workload.rebuild_pending() && workload.must_pull_before_create() {
+        // Pull first, so that an exited container is left untouched if the rebuild fails.
+        return Decision::Pull;
+    }
+    if !workload.may_be_running(Slot::Current) && !workload.has_rollback_candidate() {
+        // The old container exited without ever becoming stable. There is nothing to roll back to,
+        // so treat the update as a first deployment.
+        return Decision::Retire(Slot::Current);
+    }
+    if workload.previous_matches_desired() {
+        return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RollBack);
+    }
+    if workload.must_pull_before_create() {
+        return Decision::Pull;
+    }
+    if !workload.preflight_passed() {
+        return Decision::Preflight;
+    }
+    plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RetireForUpdate)
+}

@@ -1,0 +1,261 @@
+//! Builds the CRI pod sandbox and container configurations for a workload. Performs no I/O.
+
+use std::collections::BTreeMap;
+
+use super::annotations::{self, Annotations};
+use super::convert::Image;
+use super::wire::cri::{
+    ContainerConfig, ContainerMetadata, ImageSpec, KeyValue, LinuxContainerConfig,
+    LinuxPodSandboxConfig, Mount, PodSandboxConfig, PodSandboxMetadata, PortMapping,
+};
+use super::{resources, runtime_spec, security};
+use crate::domain::protocol::operation::NewContainer;
+use crate::domain::spec::workload::{MountSource, Network, Port, Protocol, Spec};
+
+/// The name of the current log file in a container's log directory.
+pub(super) const LOG_FILE: &str = "log";
+/// The Kubernetes namespace of all of bargee's pod sandboxes. It is only used as a part of their
+/// names.
+const NAMESPACE: &str = "bargee";
+
+/// Values besides the manifest that are needed to build a container's CRI configuration.
+#[derive(Debug)]
+pub(super) struct CreateInputs<'a> {
+    pub image: &'a Image,
+    /// The manifest's ports, each with a host port assigned.
+    pub ports: Vec<Port>,
+    /// The directory in which containerd writes the container's log.
+    pub log_directory: String,
+    /// The host path of each named volume, keyed by the volume's name in the manifest.
+    pub volumes: BTreeMap<String, String>,
+    /// Whether the kernel supports seccomp. If it does not, containerd rejects any seccomp profile.
+    pub has_seccomp: bool,
+}
+
+/// Builds the CRI configurations of the pod sandbox and of the container inside it.
+pub(super) fn build_configs(
+    request: &NewContainer,
+    inputs: CreateInputs<'_>,
+) -> (PodSandboxConfig, ContainerConfig) {
+    let spec = &request.manifest.spec;
+    let metadata = Annotations {
+        ports: inputs.ports.clone(),
+        image_id: Some(inputs.image.id.clone()),
+        stop_signal: spec.stop.signal.clone().or_else(|| inputs.image.stop_signal.clone()),
+        log_limits: annotations::log_limits(&spec.log),
+        oci_patch: runtime_spec::build_patch(spec, hostname(request)),
+    };
+    let annotations = metadata.encode();
+    let container = container_config(request, &inputs, annotations.clone());
+    (sandbox_config(request, inputs, annotations), container)
+}
+
+/// Returns the hostname for a container that does not share the host's: the one in the manifest, or
+/// else the workload's name.
+fn hostname(request: &NewContainer) -> &str {
+    request
+        .manifest
+        .spec
+        .security_context
+        .hostname
+        .as_deref()
+        .unwrap_or(request.manifest.key.name.as_str())
+}
+
+fn sandbox_config(
+    request: &NewContainer,
+    inputs: CreateInputs<'_>,
+    annotations: BTreeMap<String, String>,
+) -> PodSandboxConfig {
+    let name = request.name.to_string();
+    let spec = &request.manifest.spec;
+    let has_own_hostname = !matches!(spec.network, Network::Host | Network::None);
+    PodSandboxConfig {
+        metadata: Some(PodSandboxMetadata {
+            uid: name.clone(),
+            name,
+            namespace: NAMESPACE.into(),
+            attempt: 0,
+        }),
+        // A sandbox on the host network uses the host's hostname.
+        hostname: if has_own_hostname { hostname(request).to_owned() } else { String::new() },
+        log_directory: inputs.log_directory,
+        dns_config: security::dns(&spec.security_context),
+        port_mappings: inputs.ports.iter().map(port_mapping).collect(),
+        labels: request.labels.clone(),
+        annotations,
+        linux: Some(LinuxPodSandboxConfig {
+            security_context: Some(security::sandbox_security_context(spec, inputs.has_seccomp)),
+        }),
+    }
+}
+
+fn container_config(
+    request: &NewContainer,
+    inputs: &CreateInputs<'_>,
+    annotations: BTreeMap<String, String>,
+) -> ContainerConfig {
+    let spec = &request.manifest.spec;
+    let env = request.env.iter();
+    ContainerConfig {
+        metadata: Some(ContainerMetadata { name: request.name.to_string(), attempt: 0 }),
+        // Refer to the image by ID, because the tag could move to another image and the image ID in
+        // the annotations must stay correct.
+        image: Some(ImageSpec { image: inputs.image.id.clone() }),
+        command: spec.entrypoint.clone().unwrap_or_default(),
+        args: spec.command.clone().unwrap_or_default(),
+        working_dir: spec.working_dir.clone().unwrap_or_default(),
+        envs: env.map(|(key, value)| KeyValue { key: key.clone(), value: value.clone() }).collect(),
+        mounts: mounts(spec, inputs),
+        devices: security::devices(&spec.security_context),
+        labels: request.labels.clone(),
+        annotations,
+        log_path: if spec.log.driver == "none" { String::new() } else { LOG_FILE.into() },
+        linux: Some(LinuxContainerConfig {
+            resources: Some(resources::for_create(&spec.resources)),
+            security_context: Some(security::container_security_context(spec, inputs.has_seccomp)),
+        }),
+    }
+}
+
+fn mounts(spec: &Spec, inputs: &CreateInputs<'_>) -> Vec<Mount> {
+    let mount = |mount: &crate::domain::spec::workload::Mount| {
+        let host_path = match &mount.source {
+            MountSource::Host { path, .. } => path.clone(),
+            MountSource::Volume(name) => inputs.volumes.get(name).cloned().unwrap_or_default(),
+        };
+        Mount { container_path: mount.target.clone(), host_path, readonly: mount.read_only }
+    };
+    spec.mounts.iter().map(mount).collect()
+}
+
+fn port_mapping(port: &Port) -> PortMapping {
+    PortMapping {
+        protocol: match port.protocol {
+            Protocol::Tcp => 0,
+            Protocol::Udp => 1,
+        },
+        container_port: port.container_port.into(),
+        host_port: port.host_port.unwrap_or_default().into(),
+        host_ip: port.host_ip.map(|ip| ip.to_string()).unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::super::wire::cri::namespace;
+    use super::*;
+    use crate::domain::ids::{ContainerName, DnsLabel, WorkloadKey};
+    use crate::domain::protocol::operation::AppNetwork;
+    use crate::domain::spec::workload::{Mount as Declare, WorkloadManifest};
+
+    fn new_container(spec: Spec, network: bool) -> NewContainer {
+        let label = |text| DnsLabel::parse(text).unwrap();
+        let key = WorkloadKey { application: label("shop"), name: label("web") };
+        let declared = WorkloadManifest { key, labels: BTreeMap::new(), spec, json: "{}".into() };
+        NewContainer {
+            name: ContainerName::new("bargee-web-1"),
+            manifest: Arc::new(declared),
+            image_id: None,
+            labels: BTreeMap::from([("owner".to_owned(), "me".to_owned())]),
+            env: BTreeMap::from([("A".to_owned(), "1".to_owned())]),
+            network: network.then(|| AppNetwork {
+                name: "n".into(),
+                labels: Some(BTreeMap::new()),
+                aliases: Vec::new(),
+            }),
+            volume_prefix: "bargee-shop.".into(),
+            ports_to_check: Vec::new(),
+        }
+    }
+
+    fn build(spec: Spec, network: bool) -> (PodSandboxConfig, ContainerConfig) {
+        let image = Image {
+            id: "sha256:1".into(),
+            size: 1,
+            created_ms: 0,
+            stop_signal: Some("SIGQUIT".into()),
+        };
+        let ports = spec.ports.clone();
+        let inputs = CreateInputs {
+            image: &image,
+            ports,
+            log_directory: "/d/logs/bargee-web-1".into(),
+            volumes: BTreeMap::from([("data".to_owned(), "/d/volumes/x".to_owned())]),
+            has_seccomp: true,
+        };
+        build_configs(&new_container(spec, network), inputs)
+    }
+
+    #[test]
+    fn maps_manifest_fields_to_cri_config() {
+        let mut spec = Spec::new("nginx:1");
+        spec.entrypoint = Some(vec!["/entry".into()]);
+        spec.command = Some(vec!["-g".into(), "off".into()]);
+        spec.working_dir = Some("/srv".into());
+        spec.user = Some("app:1000".into());
+        spec.resources.cpus_milli = Some(250);
+        spec.resources.memory_bytes = Some(64 << 20);
+        let volume = MountSource::Volume("data".into());
+        let host = MountSource::Host { path: "/etc/x".into(), mounted: false };
+        spec.mounts = vec![
+            Declare { source: volume, target: "/data".into(), read_only: false },
+            Declare { source: host, target: "/x".into(), read_only: true },
+        ];
+        let (sandbox, container) = build(spec, true);
+        assert_eq!(container.command, ["/entry"]);
+        assert_eq!(container.args, ["-g", "off"]);
+        assert_eq!(container.working_dir, "/srv");
+        assert_eq!(container.image.unwrap().image, "sha256:1");
+        assert_eq!(container.envs, [KeyValue { key: "A".into(), value: "1".into() }]);
+        let mounts: Vec<_> = container
+            .mounts
+            .iter()
+            .map(|mount| (mount.host_path.as_str(), mount.container_path.as_str(), mount.readonly))
+            .collect();
+        assert_eq!(mounts, [("/d/volumes/x", "/data", false), ("/etc/x", "/x", true)]);
+        let linux = container.linux.unwrap();
+        let resources = linux.resources.unwrap();
+        assert_eq!((resources.cpu_quota, resources.cpu_period), (25_000, 100_000));
+        assert_eq!(resources.memory_limit_in_bytes, 64 << 20);
+        assert_eq!(linux.security_context.unwrap().run_as_username, "app:1000");
+        assert_eq!(container.annotations["bargee.stop-signal"], "SIGQUIT");
+        assert_eq!(container.annotations["bargee.log"], "10485760 3");
+        assert_eq!(container.labels["owner"], "me");
+        assert_eq!((sandbox.hostname.as_str(), &sandbox.labels), ("web", &container.labels));
+        assert_eq!(sandbox.annotations, container.annotations);
+    }
+
+    #[test]
+    fn unset_fields_keep_image_and_engine_defaults() {
+        let on_host = Spec { network: Network::Host, ..Spec::new("nginx") };
+        let (sandbox, container) = build(on_host, false);
+        assert!(container.command.is_empty() && container.args.is_empty());
+        let linux = container.linux.unwrap();
+        assert_eq!(linux.resources, Some(Default::default()));
+        assert_eq!(linux.security_context.unwrap().run_as_username, "");
+        // The sandbox uses the host network, so it has no hostname of its own.
+        let security = sandbox.linux.unwrap().security_context.unwrap();
+        assert_eq!(security.namespace_options.unwrap().network, namespace::NODE);
+        assert_eq!((sandbox.hostname.as_str(), sandbox.port_mappings.len()), ("", 0));
+    }
+
+    #[test]
+    fn maps_ports_and_stop_signal_from_manifest() {
+        let mut spec = Spec::new("nginx");
+        spec.stop.signal = Some("SIGINT".into());
+        let host_ip = Some("127.0.0.1".parse().unwrap());
+        let (host_port, protocol) = (Some(5353), Protocol::Udp);
+        spec.ports = vec![Port { host_ip, host_port, container_port: 53, protocol }];
+        let (sandbox, container) = build(spec, true);
+        let [mapping] = &sandbox.port_mappings[..] else { panic!("{sandbox:?}") };
+        assert_eq!((mapping.protocol, mapping.container_port, mapping.host_port), (1, 53, 5353));
+        assert_eq!(mapping.host_ip, "127.0.0.1");
+        assert_eq!(container.annotations["bargee.ports"], "127.0.0.1:5353->53/udp");
+        assert_eq!(container.annotations["bargee.stop-signal"], "SIGINT");
+        let security = sandbox.linux.unwrap().security_context.unwrap();
+        assert_eq!(security.namespace_options.unwrap().network, namespace::POD);
+    }
+}

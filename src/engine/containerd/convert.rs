@@ -1,0 +1,453 @@
+//! Converts containerd's responses to the engine-independent domain types. Performs no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Deserialize;
+
+use super::annotations::{self, Annotations};
+use super::wire::{containerd, cri};
+use crate::domain::gather::Gather;
+use crate::domain::ids::ContainerId;
+use crate::domain::runtime::container::{
+    ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
+};
+use crate::domain::time::rfc3339;
+use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
+
+/// Builds the container list from the CRI's sandboxes and containers, omitting those without
+/// bargee's labels. A sandbox without a container is left over from an interrupted create or
+/// removal, and is reported as a dead container.
+pub(super) fn list(
+    sandboxes: Vec<cri::PodSandbox>,
+    containers: Vec<cri::Container>,
+) -> Vec<ContainerSummary> {
+    let ready: BTreeSet<&str> = sandboxes
+        .iter()
+        .filter(|sandbox| sandbox.state == cri::sandbox_state::READY)
+        .map(|sandbox| sandbox.id.as_str())
+        .gather();
+    let occupied: BTreeSet<&str> =
+        containers.iter().map(|container| container.pod_sandbox_id.as_str()).gather();
+    let empty_sandboxes =
+        sandboxes.iter().filter(|sandbox| !occupied.contains(sandbox.id.as_str()));
+    let empty_sandboxes = empty_sandboxes.filter_map(|sandbox| {
+        let name = sandbox.metadata.as_ref().map(|metadata| metadata.name.as_str());
+        summary(&sandbox.id, name, &sandbox.labels, ContainerState::Dead)
+    });
+    let summaries = containers.iter().filter_map(|container| {
+        let name = container.metadata.as_ref().map(|metadata| metadata.name.as_str());
+        let container_state =
+            state_from_cri(container.state, ready.contains(container.pod_sandbox_id.as_str()));
+        summary(&container.id, name, &container.labels, container_state)
+    });
+    summaries.chain(empty_sandboxes).collect()
+}
+
+/// Returns the names of all the given sandboxes and containers.
+pub(super) fn names<'a>(
+    sandboxes: &'a [cri::PodSandbox],
+    containers: &'a [cri::Container],
+) -> BTreeSet<&'a str> {
+    let container_names =
+        containers.iter().filter_map(|container| Some(container.metadata.as_ref()?.name.as_str()));
+    let sandbox_names =
+        sandboxes.iter().filter_map(|sandbox| Some(sandbox.metadata.as_ref()?.name.as_str()));
+    container_names.chain(sandbox_names).gather()
+}
+
+fn summary(
+    id: &str,
+    name: Option<&str>,
+    labels: &BTreeMap<String, String>,
+    container_state: ContainerState,
+) -> Option<ContainerSummary> {
+    let owner_labels = parse_owner_labels(labels)?;
+    Some(ContainerSummary {
+        id: ContainerId::new(id),
+        state: container_state,
+        misnamed: name.is_some_and(|name| name != owner_labels.container_name.as_str()),
+        labels: owner_labels,
+        health: None,
+    })
+}
+
+fn parse_owner_labels(labels: &BTreeMap<String, String>) -> Option<OwnerLabels> {
+    OwnerLabels::read(|name| labels.get(name).map(String::as_str))
+}
+
+fn state_from_cri(state: i32, is_sandbox_ready: bool) -> ContainerState {
+    match state {
+        cri::state::CREATED if is_sandbox_ready => ContainerState::Created,
+        // A created container whose sandbox is not ready, for example after a reboot, can never be
+        // started.
+        cri::state::CREATED => ContainerState::Dead,
+        cri::state::RUNNING => ContainerState::Running,
+        cri::state::EXITED => ContainerState::Exited,
+        _ => ContainerState::Unknown("unknown".into()),
+    }
+}
+
+/// containerd-specific fields from the verbose part of a CRI container status.
+#[derive(Deserialize, Debug, Default)]
+#[serde(default, rename_all = "camelCase")]
+struct Info {
+    #[serde(rename = "sandboxID")]
+    sandbox_id: String,
+    pid: u32,
+    removing: bool,
+}
+
+fn info(response: &cri::ContainerStatusResponse) -> Info {
+    let text = response.info.get("info").map_or("", String::as_str);
+    serde_json::from_str(text).unwrap_or_default()
+}
+
+/// Returns the ID of a container's pod sandbox, or `None` if containerd does not report it.
+pub(super) fn sandbox_id(response: &cri::ContainerStatusResponse) -> Option<String> {
+    Some(info(response).sandbox_id).filter(|id| !id.is_empty())
+}
+
+/// Converts the CRI statuses of a container and its sandbox to an inspect result. Fails if a field
+/// that the reconciler depends on is missing or invalid.
+pub(super) fn container_details(
+    response: cri::ContainerStatusResponse,
+    sandbox: Option<cri::PodSandboxStatus>,
+) -> Result<ContainerDetails, String> {
+    let info = info(&response);
+    let status = response.status.ok_or("the response has no container status")?;
+    let started_at_ns = u64::try_from(status.started_at)
+        .map_err(|_| format!("invalid start time {}", status.started_at))?;
+    let is_ready = sandbox.as_ref().is_none_or(|item| item.state == cri::sandbox_state::READY);
+    let container_state = match state_from_cri(status.state, is_ready) {
+        _ if info.removing => ContainerState::Removing,
+        // The container failed to start, and containerd cannot start it again.
+        ContainerState::Exited if started_at_ns == 0 => ContainerState::Dead,
+        container_state => container_state,
+    };
+    let is_running = container_state == ContainerState::Running;
+    let annotations = Annotations::decode(&status.annotations);
+    let ip = sandbox.and_then(|sandbox| sandbox.network).map(|network| network.ip);
+    Ok(ContainerDetails {
+        id: ContainerId::new(status.id),
+        labels: parse_owner_labels(&status.labels),
+        started_at_ns,
+        ended_at_ns: u64::try_from(status.finished_at).unwrap_or(0),
+        exit_code: status.exit_code,
+        oom_killed: status.reason == "OOMKilled",
+        // When containerd starts up and finds a container without a task, it reports the reason
+        // `Unknown` and exit code 255.
+        exit_code_unreliable: container_state == ContainerState::Exited
+            && status.reason == "Unknown",
+        error: if container_state == ContainerState::Dead {
+            truncate_message(&status.message)
+        } else {
+            String::new()
+        },
+        pid: if is_running { info.pid } else { 0 },
+        ip: ip.filter(|ip| is_running && !ip.is_empty()),
+        ports: if is_running {
+            annotations.ports.iter().map(annotations::format_port).collect()
+        } else {
+            Vec::new()
+        },
+        image_id: annotations.image_id.unwrap_or(status.image_ref),
+        stop_signal: annotations.stop_signal,
+        health: None,
+        state: container_state,
+    })
+}
+
+/// Describes a pod sandbox that has no container as a dead container.
+pub(super) fn empty_sandbox_details(sandbox: cri::PodSandboxStatus) -> ContainerDetails {
+    ContainerDetails {
+        id: ContainerId::new(sandbox.id),
+        state: ContainerState::Dead,
+        labels: parse_owner_labels(&sandbox.labels),
+        started_at_ns: 0,
+        ended_at_ns: 0,
+        exit_code: 0,
+        oom_killed: false,
+        exit_code_unreliable: false,
+        error: "the pod sandbox has no container".into(),
+        pid: 0,
+        ip: None,
+        ports: Vec::new(),
+        image_id: String::new(),
+        stop_signal: None,
+        health: None,
+    }
+}
+
+/// Truncates an engine error message to the maximum length, at a character boundary.
+fn truncate_message(message: &str) -> String {
+    let mut end = message.len().min(MAX_ENGINE_MESSAGE_BYTES);
+    while !message.is_char_boundary(end) {
+        end -= 1;
+    }
+    message[..end].to_owned()
+}
+
+/// An image that is present in containerd's image store.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Image {
+    pub id: String,
+    /// The size in bytes of the content that was pulled for the image.
+    pub size: u64,
+    /// The image's build time in Unix milliseconds, or 0 if unknown.
+    pub created_ms: u64,
+    /// The stop signal from the image's configuration, if it sets one.
+    pub stop_signal: Option<String>,
+}
+
+/// containerd-specific fields from the verbose part of a CRI image status.
+#[derive(Deserialize, Debug, Default)]
+#[serde(default, rename_all = "camelCase")]
+struct ImageInfo {
+    image_spec: ImageSpec,
+}
+
+#[derive(Deserialize, Debug, Default)]
+#[serde(default)]
+struct ImageSpec {
+    created: String,
+    config: ImageConfig,
+}
+
+#[derive(Deserialize, Debug, Default)]
+#[serde(default, rename_all = "PascalCase")]
+struct ImageConfig {
+    stop_signal: String,
+}
+
+/// Converts a CRI image status response. Returns `None` if the image is not present.
+pub(super) fn image(response: cri::ImageStatusResponse) -> Option<Image> {
+    let text = response.info.get("info").map_or("", String::as_str);
+    let info: ImageInfo = serde_json::from_str(text).unwrap_or_default();
+    let stop_signal = Some(info.image_spec.config.stop_signal).filter(|signal| !signal.is_empty());
+    let cri::Image { id, size, .. } = response.image?;
+    let created_ms = rfc3339::unix_ns(&info.image_spec.created).unwrap_or(0) / 1_000_000;
+    Some(Image { id, size, created_ms, stop_signal })
+}
+
+/// containerd's configuration, from the verbose part of the CRI status. Fields that containerd does
+/// not report are empty.
+#[derive(Deserialize, Debug, Default)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Settings {
+    /// The path of containerd's data directory.
+    pub containerd_root_dir: String,
+    /// The image from which containerd creates pod sandboxes. containerd 2 does not report it.
+    pub sandbox_image: String,
+    pub containerd: RuntimeSettings,
+    /// containerd's registry configuration. containerd 2.0 and later do not report it.
+    pub registry: Option<RegistrySettings>,
+}
+
+/// The registry section of containerd's CRI configuration.
+#[derive(Deserialize, Debug, Default)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct RegistrySettings {
+    /// The directories in which containerd looks for per-registry settings. If empty, containerd
+    /// reads none.
+    pub config_path: String,
+}
+
+/// The container runtime section of containerd's CRI configuration.
+#[derive(Deserialize, Debug, Default)]
+#[serde(default)]
+pub(super) struct RuntimeSettings {
+    /// The snapshotter that stores container file systems. containerd 2 does not report it.
+    pub snapshotter: String,
+}
+
+/// Parses containerd's configuration from the verbose CRI status. Returns empty settings if it is
+/// missing or invalid.
+pub(super) fn settings(info: &BTreeMap<String, String>) -> Settings {
+    let config = info.get("config").and_then(|text| serde_json::from_str(text).ok());
+    config.unwrap_or_default()
+}
+
+/// Returns a display name for any container: `application/name` if it is bargee's, and otherwise
+/// its pod name or ID.
+pub(super) fn display_name(container: &containerd::Container) -> String {
+    let label = |name: &str| container.labels.get(name).map(String::as_str);
+    match OwnerLabels::read(label) {
+        Some(owner_labels) => owner_labels.key.to_string(),
+        None => {
+            let name = label("io.kubernetes.pod.name").unwrap_or(&container.id);
+            format!("container {name}")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::runtime::container::label;
+
+    fn labels(instance: &str) -> BTreeMap<String, String> {
+        let pairs = [
+            (label::UID, "u"),
+            (label::APPLICATION, "shop"),
+            (label::NAME, "web"),
+            (label::INSTANCE, instance),
+            (label::GENERATION, "3"),
+            (label::SPEC_HASH, "1-a"),
+            (label::STORE, "s"),
+            (label::NODE, "n"),
+        ];
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+    }
+
+    fn sandbox(id: &str, state: i32) -> cri::PodSandbox {
+        let name = format!("i-{id}");
+        let labels = labels(&name);
+        let metadata = Some(cri::PodSandboxMetadata { name, ..Default::default() });
+        cri::PodSandbox { id: id.into(), metadata, state, labels, ..Default::default() }
+    }
+
+    fn container(id: &str, sandbox: &str, state: i32) -> cri::Container {
+        let name = format!("i-{sandbox}");
+        cri::Container {
+            id: id.into(),
+            pod_sandbox_id: sandbox.into(),
+            labels: labels(&name),
+            metadata: Some(cri::ContainerMetadata { name, attempt: 0 }),
+            state,
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn list_includes_containers_and_empty_sandboxes() {
+        let mut foreign = container("f", "6", 1);
+        foreign.labels.remove(label::STORE);
+        let mut renamed = container("r", "5", 1);
+        renamed.metadata = None;
+        let listed = list(
+            vec![sandbox("1", 0), sandbox("2", 0), sandbox("3", 1), sandbox("4", 1)],
+            vec![
+                container("a", "1", 1),
+                container("b", "3", 0),
+                container("c", "4", 2),
+                renamed,
+                foreign,
+                container("d", "none", 3),
+            ],
+        );
+        let states: Vec<_> = listed.iter().map(|item| (item.id.as_str(), &item.state)).collect();
+        let unknown = ContainerState::Unknown("unknown".into());
+        assert_eq!(
+            states,
+            [
+                ("a", &ContainerState::Running),
+                ("b", &ContainerState::Dead),
+                ("c", &ContainerState::Exited),
+                ("r", &ContainerState::Running),
+                ("d", &unknown),
+                ("2", &ContainerState::Dead),
+            ]
+        );
+        assert_eq!(listed[0].labels.key.to_string(), "shop/web");
+        assert!(listed.iter().all(|one| !one.misnamed));
+        let mut other = container("a", "1", 1);
+        other.metadata = Some(cri::ContainerMetadata { name: "other".into(), attempt: 0 });
+        assert!(list(vec![], vec![other])[0].misnamed);
+    }
+
+    fn status(state: i32, started_at: i64) -> cri::ContainerStatusResponse {
+        let info = r#"{"sandboxID":"s1","pid":77,"removing":false,"config":{"x":1}}"#;
+        cri::ContainerStatusResponse {
+            status: Some(cri::ContainerStatus {
+                id: "c1".into(),
+                state,
+                started_at,
+                finished_at: if state == cri::state::EXITED { 9 } else { 0 },
+                exit_code: 137,
+                reason: "OOMKilled".into(),
+                message: "words".into(),
+                image_ref: "docker.io/x@sha256:1".into(),
+                labels: labels("i"),
+                annotations: BTreeMap::from([
+                    ("bargee.ports".to_owned(), "127.0.0.1:8080->80/tcp".to_owned()),
+                    ("bargee.stop-signal".to_owned(), "SIGINT".to_owned()),
+                ]),
+                ..Default::default()
+            }),
+            info: BTreeMap::from([("info".to_owned(), info.to_owned())]),
+        }
+    }
+
+    fn pod(state: i32) -> Option<cri::PodSandboxStatus> {
+        let network = Some(cri::PodSandboxNetworkStatus { ip: "10.0.0.2".into() });
+        Some(cri::PodSandboxStatus { state, network, ..Default::default() })
+    }
+
+    #[test]
+    fn converts_running_container() {
+        assert_eq!(sandbox_id(&status(1, 5)).as_deref(), Some("s1"));
+        let details = container_details(status(1, 5), pod(0)).unwrap();
+        assert_eq!((details.state, details.pid), (ContainerState::Running, 77));
+        assert_eq!((details.started_at_ns, details.ended_at_ns), (5, 0));
+        assert_eq!(details.ip.as_deref(), Some("10.0.0.2"));
+        assert_eq!(details.ports, ["127.0.0.1:8080->80/tcp"]);
+        assert_eq!(details.stop_signal.as_deref(), Some("SIGINT"));
+        assert_eq!(details.image_id, "docker.io/x@sha256:1");
+        assert_eq!(details.labels.unwrap().generation, 3);
+    }
+
+    #[test]
+    fn converts_exited_unstarted_and_removing_containers() {
+        let exited = container_details(status(2, 5), pod(0)).unwrap();
+        assert_eq!((exited.state, exited.pid, exited.exit_code), (ContainerState::Exited, 0, 137));
+        assert!(exited.oom_killed && exited.ports.is_empty() && exited.error.is_empty());
+        assert_eq!((exited.started_at_ns, exited.ended_at_ns), (5, 9));
+        assert_eq!(exited.ip, None);
+        let failed = container_details(status(2, 0), pod(0)).unwrap();
+        assert_eq!((failed.state, failed.error.as_str()), (ContainerState::Dead, "words"));
+        assert_eq!(container_details(status(0, 0), pod(0)).unwrap().state, ContainerState::Created);
+        assert_eq!(container_details(status(0, 0), pod(1)).unwrap().state, ContainerState::Dead);
+        let mut going = status(2, 5);
+        going.info.insert("info".into(), r#"{"removing":true}"#.into());
+        assert_eq!(container_details(going, None).unwrap().state, ContainerState::Removing);
+    }
+
+    #[test]
+    fn tolerates_invalid_optional_fields_but_not_required_ones() {
+        let mut malformed = status(1, 5);
+        malformed.info.insert("info".into(), "[nonsense".into());
+        assert_eq!(sandbox_id(&malformed), None);
+        assert_eq!(container_details(malformed, None).unwrap().pid, 0);
+        assert!(container_details(status(1, -5), None).is_err());
+        let none = cri::ContainerStatusResponse { status: None, info: BTreeMap::new() };
+        assert!(container_details(none, None).is_err());
+    }
+
+    #[test]
+    fn reads_stop_signal_size_and_build_time_of_image() {
+        let convert = |info: &str, id: Option<&str>| {
+            image(cri::ImageStatusResponse {
+                image: id.map(|id| cri::Image { id: id.into(), size: 7, ..Default::default() }),
+                info: BTreeMap::from([("info".to_owned(), info.to_owned())]),
+            })
+        };
+        let info = r#"{"imageSpec":{"created":"1970-01-01T00:00:05Z",
+            "config":{"StopSignal":"SIGQUIT","Env":["A=b"]}}}"#;
+        assert_eq!(convert(info, None), None);
+        let image = convert(info, Some("sha256:1")).unwrap();
+        assert_eq!((image.stop_signal.as_deref(), image.size), (Some("SIGQUIT"), 7));
+        assert_eq!(image.created_ms, 5_000);
+        assert_eq!(convert("{}", Some("i")).unwrap().stop_signal, None);
+    }
+
+    #[test]
+    fn parses_settings_and_defaults_missing_ones() {
+        let config = r#"{"containerdRootDir":"/var/lib/containerd","sandboxImage":"pause:1",
+            "containerd":{"snapshotter":"native","runtimes":{}}}"#;
+        let parsed = settings(&BTreeMap::from([("config".to_owned(), config.to_owned())]));
+        assert_eq!(parsed.containerd_root_dir, "/var/lib/containerd");
+        assert_eq!(parsed.sandbox_image, "pause:1");
+        assert_eq!(parsed.containerd.snapshotter, "native");
+        assert_eq!(settings(&BTreeMap::new()).containerd_root_dir, "");
+    }
+}

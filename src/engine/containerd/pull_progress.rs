@@ -1,0 +1,278 @@
+//! Tracks the progress of a containerd image pull.
+//!
+//! The CRI does not report progress, so this module polls the writes in progress (ingests) in
+//! containerd's content store. Labels identify the ingests of this image: before containerd fetches
+//! an image's layers, it labels the manifest with the source repository and the layer digests.
+
+use std::collections::BTreeMap;
+
+use super::client::Client;
+use super::transport::{Rpc, decode};
+use super::wire::containerd;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::image_ref::{host_of, path_of};
+use crate::domain::status::workload::PullProgress;
+use crate::limits::{PULL_LAYERS, QUIET_PULL_MS};
+use crate::os::clock;
+
+const LIST_INGESTS: &str = "/containerd.services.content.v1.Content/ListStatuses";
+const LIST_CONTENT: &str = "/containerd.services.content.v1.Content/List";
+const LIST_SNAPSHOTS: &str = "/containerd.services.snapshots.v1.Snapshots/List";
+
+/// The observed progress of one containerd image pull.
+#[derive(Debug)]
+pub(super) struct ProgressTracker {
+    /// The registry and repository from which the image is pulled.
+    origin: Origin,
+    /// The current and finished writes to containerd's content store, keyed by ingest reference.
+    blobs: BTreeMap<String, BlobProgress>,
+    /// The boot-clock time in milliseconds at which all started downloads were complete. From then
+    /// on containerd is unpacking the image, and no progress can be observed.
+    unpacking_since_ms: Option<u64>,
+    last_progress_ms: u64,
+}
+
+#[derive(Debug)]
+struct Origin {
+    label: String,
+    repository: String,
+}
+
+/// The download progress of one layer or other blob, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct BlobProgress {
+    /// Whether the blob belongs to the image being tracked, and not to a concurrent pull.
+    is_ours: bool,
+    done: u64,
+    total: u64,
+}
+
+impl ProgressTracker {
+    /// Starts tracking a pull of `image`.
+    pub fn new(image: &str) -> Self {
+        // containerd's source label has the registry's host name without the port or IPv6 brackets.
+        let host = host_of(image);
+        let is_port = |end: &str| end.bytes().all(|byte| byte.is_ascii_digit());
+        let name = host.rsplit_once(':').filter(|(_, end)| is_port(end)).map_or(host, |(n, _)| n);
+        let name = name.trim_matches(['[', ']']);
+        let label = format!("containerd.io/distribution.source.{name}");
+        let origin = Origin { label, repository: path_of(image) };
+        let moved_at = clock::boot_ms();
+        Self {
+            origin,
+            blobs: BTreeMap::new(),
+            unpacking_since_ms: None,
+            last_progress_ms: moved_at,
+        }
+    }
+
+    /// Returns the boot-clock time in milliseconds at which the pull last made progress.
+    pub fn last_progress_ms(&self) -> u64 {
+        self.last_progress_ms
+    }
+
+    /// Returns the downloaded and total bytes, summed over the image's blobs whose download has
+    /// started.
+    pub fn totals(&self) -> PullProgress {
+        let ours = self.blobs.values().filter(|blob| blob.is_ours);
+        ours.fold(PullProgress::default(), |totals, blob| PullProgress {
+            done_bytes: totals.done_bytes.saturating_add(blob.done),
+            total_bytes: totals.total_bytes.saturating_add(blob.total),
+        })
+    }
+
+    /// Queries containerd and returns true if the pull has made progress. A failed query counts as
+    /// no progress.
+    pub fn poll(&mut self, client: &Client) -> bool {
+        let progressed = self.query(client).unwrap_or(false);
+        if progressed {
+            self.last_progress_ms = clock::boot_ms();
+        }
+        progressed
+    }
+
+    fn query(&mut self, client: &Client) -> Result<bool, EngineError> {
+        let rpc = Rpc::read("get progress of", "a pull", LIST_INGESTS);
+        let response = client.transport.call(&rpc, &containerd::ListStatusesRequest {})?;
+        let containerd::ListStatusesResponse { statuses } =
+            response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
+        let is_new = |ingest: &containerd::Ingest| !self.blobs.contains_key(&ingest.reference);
+        let registry_content = match statuses.iter().any(is_new) {
+            true => list_content(client, &self.origin.label)?,
+            false => Vec::new(),
+        };
+        // An earlier attempt may have downloaded everything, so that only unpacking remains.
+        let unpacking = self.totals().total_bytes == 0 && is_unpacking(client).unwrap_or(false);
+        Ok(self.update(&statuses, &registry_content, unpacking, clock::boot_ms()))
+    }
+
+    /// Updates the pull's progress from containerd's current ingests, and returns true if it
+    /// advanced. Unpacking counts as progress for a limited time.
+    ///
+    /// `registry_content` is the stored content from the image's registry, and is only needed if
+    /// there is a new ingest. `unpacking` means that nothing of this image was downloaded yet and
+    /// some image is being unpacked.
+    fn update(
+        &mut self,
+        ingests: &[containerd::Ingest],
+        registry_content: &[containerd::Content],
+        unpacking: bool,
+        now: u64,
+    ) -> bool {
+        let before = self.totals();
+        let is_in_progress = |name: &String| ingests.iter().any(|ingest| ingest.reference == *name);
+        for (_, blob) in self.blobs.iter_mut().filter(|(name, _)| !is_in_progress(name)) {
+            blob.done = blob.total;
+        }
+        let mut is_downloading = false;
+        for ingest in ingests {
+            let bytes = |count: i64| u64::try_from(count).unwrap_or_default();
+            let (done, total) = (bytes(ingest.offset), bytes(ingest.total.max(ingest.offset)));
+            if !self.blobs.contains_key(&ingest.reference) && self.blobs.len() >= PULL_LAYERS {
+                continue;
+            }
+            let blob = self.blobs.entry(ingest.reference.clone()).or_insert_with(|| {
+                let is_ours = self.origin.owns_ingest(&ingest.reference, registry_content);
+                BlobProgress { is_ours, ..BlobProgress::default() }
+            });
+            is_downloading |= blob.is_ours;
+            (blob.done, blob.total) = (done, total);
+        }
+        let totals = self.totals();
+        if is_downloading || (totals.total_bytes == 0 && !unpacking) {
+            self.unpacking_since_ms = None;
+            return totals != before;
+        }
+        let since = *self.unpacking_since_ms.get_or_insert(now);
+        now.saturating_sub(since) < QUIET_PULL_MS
+    }
+}
+
+impl Origin {
+    /// Returns true if a manifest from this repository refers to the blob that is being written as
+    /// `ingest`. An ingest's reference ends with the blob's digest.
+    fn owns_ingest(&self, ingest: &str, registry_content: &[containerd::Content]) -> bool {
+        let is_from_repository = |content: &&containerd::Content| {
+            let repositories =
+                content.labels.get(&self.label).into_iter().flat_map(|all| all.split(','));
+            repositories.into_iter().any(|repository| repository == self.repository)
+        };
+        let labels =
+            registry_content.iter().filter(is_from_repository).flat_map(|item| &item.labels);
+        let mut references =
+            labels.filter(|(key, _)| key.starts_with("containerd.io/gc.ref.content"));
+        references.any(|(_, digest)| ingest.ends_with(digest.as_str()))
+    }
+}
+
+/// Lists all content in containerd's content store that has the given label.
+fn list_content(client: &Client, label: &str) -> Result<Vec<containerd::Content>, EngineError> {
+    let rpc = Rpc::read("list content of", "an image", LIST_CONTENT);
+    let request = containerd::ListContentRequest { filters: vec![format!("labels.\"{label}\"")] };
+    let responses = collect_stream::<containerd::ListContentResponse>(client, &rpc, &request)?;
+    Ok(responses.into_iter().flat_map(|response| response.content).collect())
+}
+
+/// Returns true if containerd is unpacking any image.
+fn is_unpacking(client: &Client) -> Result<bool, EngineError> {
+    let rpc = Rpc::read("list snapshots of", "an image", LIST_SNAPSHOTS);
+    let snapshotter = match client.settings()?.containerd.snapshotter {
+        unset if unset.is_empty() => "overlayfs".to_owned(),
+        name => name,
+    };
+    let filters = vec!["kind==active,name~=/^extract-/".to_owned()];
+    let request = containerd::ListSnapshotsRequest { snapshotter, filters };
+    Ok(!collect_stream::<containerd::Empty>(client, &rpc, &request)?.is_empty())
+}
+
+/// Makes a server-streaming call to containerd and collects all response messages.
+fn collect_stream<R: prost::Message + Default>(
+    client: &Client,
+    rpc: &Rpc,
+    request: &impl prost::Message,
+) -> Result<Vec<R>, EngineError> {
+    let mut stream = client.transport.stream(client.transport.connect(rpc)?, rpc, request)?;
+    let timeout = client.transport.timeouts.read;
+    let deadline_ms = clock::boot_ms_after(timeout);
+    let mut messages = Vec::new();
+    loop {
+        let response = stream.next(Some(deadline_ms));
+        let response =
+            response.map_err(|failure| client.transport.to_engine_error(rpc, &failure, timeout))?;
+        match response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))? {
+            Some(bytes) => messages.push(decode(rpc, bytes)?),
+            None => return Ok(messages),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ingest(name: &str, offset: i64, total: i64) -> containerd::Ingest {
+        containerd::Ingest { reference: format!("layer-sha256:{name}"), offset, total }
+    }
+
+    /// Returns the manifests of two images from one registry. Each image has two layers, and they
+    /// share layer `b`.
+    fn manifests() -> Vec<containerd::Content> {
+        let manifest = |repository: &str, layers: [&str; 2]| {
+            let layer = |(n, name): (usize, &&str)| {
+                (format!("containerd.io/gc.ref.content.l.{n}"), format!("sha256:{name}"))
+            };
+            let mut labels: BTreeMap<String, String> =
+                layers.iter().enumerate().map(layer).collect();
+            let source = "containerd.io/distribution.source.r1".to_owned();
+            labels.insert(source, format!("old/name,{repository}"));
+            containerd::Content { labels }
+        };
+        vec![manifest("shop/web", ["a", "b"]), manifest("shop/db", ["b", "c"])]
+    }
+
+    fn totals(progress: &ProgressTracker) -> (u64, u64) {
+        let PullProgress { done_bytes, total_bytes } = progress.totals();
+        (done_bytes, total_bytes)
+    }
+
+    #[test]
+    fn reports_progress_while_downloading_then_until_unpack_timeout() {
+        let mut progress = ProgressTracker::new("r1:5000/shop/web:1");
+        assert!(!progress.update(&[], &[], false, 0), "nothing was downloaded yet");
+        assert!(progress.update(&[ingest("a", 1, 10), ingest("b", 5, 0)], &manifests(), false, 1));
+        assert_eq!(totals(&progress), (6, 15));
+        assert!(!progress.update(&[ingest("a", 1, 10), ingest("b", 5, 0)], &[], false, 2));
+        // The finished layer still counts toward the totals.
+        assert!(progress.update(&[ingest("a", 2, 10)], &[], false, 3));
+        assert_eq!(totals(&progress), (7, 15));
+        assert!(progress.update(&[], &[], false, 4));
+        assert_eq!(totals(&progress), (15, 15));
+        assert!(progress.update(&[], &[], false, 3 + QUIET_PULL_MS));
+        assert!(!progress.update(&[], &[], false, 4 + QUIET_PULL_MS));
+    }
+
+    #[test]
+    fn unpack_only_pull_reports_progress_until_unpack_timeout() {
+        let mut progress = ProgressTracker::new("r1:5000/shop/web:1");
+        assert!(!progress.update(&[], &[], false, 0));
+        assert!(progress.update(&[], &[], true, 1));
+        assert!(progress.update(&[], &[], true, QUIET_PULL_MS));
+        assert!(!progress.update(&[], &[], true, 1 + QUIET_PULL_MS));
+        assert!(!progress.update(&[], &[], false, 2 + QUIET_PULL_MS));
+    }
+
+    #[test]
+    fn ignores_downloads_of_other_pulls() {
+        let mut progress = ProgressTracker::new("r1:5000/shop/web@sha256:0");
+        assert!(!progress.update(&[ingest("c", 1, 10)], &manifests(), false, 0));
+        assert!(progress.update(&[ingest("c", 2, 10), ingest("a", 1, 10)], &manifests(), false, 1));
+        assert!(!progress.update(&[ingest("c", 3, 10), ingest("a", 1, 10)], &[], false, 2));
+        assert_eq!(totals(&progress), (1, 10));
+        assert!(progress.origin.label.ends_with(".r1"));
+        assert!(ProgressTracker::new("[::1]/shop/web").origin.label.ends_with(".::1"));
+        // Another pull's active download does not delay reporting that this pull's download is
+        // complete.
+        assert!(progress.update(&[ingest("c", 4, 10)], &[], false, 3));
+        assert_eq!(totals(&progress), (10, 10));
+    }
+}

@@ -1,0 +1,100 @@
+//! Converts CPU, memory and PID limits to their CRI form, and updates the limits of running
+//! containerd containers.
+
+use serde_json::{Map, json};
+
+use super::client::Client;
+use super::grpc::{Code, Status};
+use super::runtime_spec;
+use super::transport::Rpc;
+use super::wire::cri::{Empty, LinuxContainerResources, UpdateContainerResourcesRequest};
+use crate::domain::ids::ContainerId;
+use crate::domain::record::resources::ResourceUpdate;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::workload::Resources;
+use crate::os::capacity;
+
+/// The CPU quota period in microseconds. This is the kernel's default.
+const PERIOD_US: i64 = 100_000;
+
+/// Values that stand for unlimited memory, in bytes: first the memory limit, then the limit for
+/// memory plus swap, which must not be lower.
+const NO_LIMIT: [i64; 2] = [1 << 62, i64::MAX & !0xfff];
+
+/// Returns the CRI resources for creating a container. In a create request, 0 and the empty string
+/// mean unlimited.
+pub(super) fn for_create(resources: &Resources) -> LinuxContainerResources {
+    let bytes = |bytes: Option<u64>| bytes.map_or(0, |n| i64::try_from(n).unwrap_or(i64::MAX));
+    let quota = resources.cpus_milli.map(|milli| i64::from(milli) * PERIOD_US / 1_000);
+    LinuxContainerResources {
+        cpu_period: if quota.is_some() { PERIOD_US } else { 0 },
+        cpu_quota: quota.unwrap_or_default(),
+        memory_limit_in_bytes: bytes(resources.memory_bytes),
+        cpuset_cpus: resources.cpuset.clone().unwrap_or_default(),
+        memory_swap_limit_in_bytes: bytes(resources.memory_swap_bytes),
+    }
+}
+
+/// Returns the CRI resources for updating an existing container. In an update request, 0 and the
+/// empty string mean unchanged, so removing a limit needs an explicit value.
+fn for_update(limits: &ResourceUpdate) -> LinuxContainerResources {
+    let mut resources = for_create(&limits.to);
+    if limits.touches(|item| item.cpus_milli) && limits.to.cpus_milli.is_none() {
+        (resources.cpu_period, resources.cpu_quota) = (PERIOD_US, -1);
+    }
+    if limits.touches(|item| item.memory_bytes) {
+        if limits.to.memory_bytes.is_none() {
+            [resources.memory_limit_in_bytes, resources.memory_swap_limit_in_bytes] = NO_LIMIT;
+        } else if limits.to.memory_swap_bytes.is_none() {
+            // Set the memory-plus-swap limit equal to the memory limit, as containerd does when it
+            // creates a container.
+            resources.memory_swap_limit_in_bytes = resources.memory_limit_in_bytes;
+        }
+    }
+    if limits.touches(|item| item.cpuset.clone()) && limits.to.cpuset.is_none() {
+        resources.cpuset_cpus = capacity::cpus_online().unwrap_or_default();
+    }
+    resources
+}
+
+/// Returns an OCI spec patch for the limits that the CRI has no field for: the PID limit and the
+/// memory reservation. A value of -1 removes a limit.
+fn oci_spec_patch(limits: &ResourceUpdate) -> Option<String> {
+    let Resources { pids, memory_reservation_bytes: reserved, .. } = limits.to;
+    let mut resources = Map::new();
+    if limits.touches(|item| item.pids) {
+        resources.insert("pids".into(), json!({"limit": pids.map_or(-1, i64::from)}));
+    }
+    if limits.touches(|item| item.memory_reservation_bytes) {
+        let reservation = reserved.map_or(-1, u64::cast_signed);
+        resources.insert("memory".into(), json!({"reservation": reservation}));
+    }
+    (!resources.is_empty()).then(|| json!({"linux": {"resources": resources}}).to_string())
+}
+
+/// Updates the resource limits of a running containerd container. See
+/// [`Engine::update_resources`](crate::engine::Engine::update_resources) for the errors.
+pub(super) fn update_resources(
+    client: &Client,
+    id: &ContainerId,
+    limits: &ResourceUpdate,
+) -> Result<(), EngineError> {
+    let method = "/runtime.v1.RuntimeService/UpdateContainerResources";
+    let rpc = Rpc::write("limit container", id.as_str(), method);
+    // Patch the OCI spec first. The CRI update preserves the fields that it does not know, and
+    // passes the whole spec to the runtime.
+    if let Some(patch) = oci_spec_patch(limits) {
+        runtime_spec::apply_patch(client, &rpc, &patch)?;
+    }
+    let linux = Some(for_update(limits));
+    let request = UpdateContainerResourcesRequest { container_id: id.to_string(), linux };
+    let response: Result<Empty, Status> = client.transport.call(&rpc, &request)?;
+    response.map(drop).map_err(|status| {
+        let kind = match status.code {
+            Code::InvalidArgument => EngineErrorKind::InvalidSpec,
+            Code::NotFound => EngineErrorKind::ContainerNotFound,
+            _ => EngineErrorKind::Transient,
+        };
+        rpc.status_error(kind, status)
+    })
+}

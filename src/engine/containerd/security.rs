@@ -1,0 +1,159 @@
+//! Converts a workload's security settings, DNS servers and devices to their CRI representation.
+//! Performs no I/O.
+
+use super::wire::cri::{
+    Capability, Device, DnsConfig, LinuxContainerSecurityContext, LinuxSandboxSecurityContext,
+    NamespaceOption, SecurityProfile, namespace, profile,
+};
+use crate::domain::spec::security::{SecurityContext, SecurityOpt};
+use crate::domain::spec::workload::{Network, Spec};
+
+/// Kernel paths that are hidden from containers because they expose information about the host or
+/// can damage it. The CRI requires the client to list them; these are Docker's defaults.
+const MASKED_PATHS: &[&str] = &[
+    "/proc/acpi",
+    "/proc/asound",
+    "/proc/kcore",
+    "/proc/keys",
+    "/proc/latency_stats",
+    "/proc/sched_debug",
+    "/proc/scsi",
+    "/proc/timer_list",
+    "/proc/timer_stats",
+    "/sys/devices/virtual/powercap",
+    "/sys/firmware",
+];
+/// Kernel paths that are mounted read-only in containers.
+const READ_ONLY_PATHS: &[&str] =
+    &["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
+
+/// Builds the CRI security context of a pod sandbox. `has_seccomp` says whether the kernel supports
+/// seccomp; if it does not, containerd rejects any seccomp profile.
+pub(super) fn sandbox_security_context(
+    spec: &Spec,
+    has_seccomp: bool,
+) -> LinuxSandboxSecurityContext {
+    LinuxSandboxSecurityContext {
+        namespace_options: Some(namespaces(spec)),
+        // A container can only be privileged if its sandbox is.
+        privileged: spec.security_context.privileged,
+        seccomp: has_seccomp.then(|| builtin_profile(profile::RUNTIME_DEFAULT)),
+    }
+}
+
+/// Builds the CRI security context of a container.
+pub(super) fn container_security_context(
+    spec: &Spec,
+    has_seccomp: bool,
+) -> LinuxContainerSecurityContext {
+    let isolation = &spec.security_context;
+    let has = |option: &SecurityOpt| isolation.security_opts.contains(option);
+    let to_strings = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect();
+    LinuxContainerSecurityContext {
+        capabilities: Some(Capability {
+            add_capabilities: isolation.cap_add.clone(),
+            drop_capabilities: isolation.cap_drop.clone(),
+        }),
+        privileged: isolation.privileged,
+        namespace_options: Some(namespaces(spec)),
+        // containerd parses this field as `user:group` and also accepts numeric IDs
+        // (containerd/pkg/cri/server/container_create.go, generateUserString).
+        run_as_username: spec.user.clone().unwrap_or_default(),
+        readonly_rootfs: isolation.read_only,
+        // The CRI only takes numeric group IDs. Manifests with group names are rejected earlier on
+        // containerd.
+        supplemental_groups: isolation.groups.iter().filter_map(|id| id.parse().ok()).collect(),
+        no_new_privs: has(&SecurityOpt::NoNewPrivileges),
+        masked_paths: to_strings(MASKED_PATHS),
+        readonly_paths: to_strings(READ_ONLY_PATHS),
+        // Request the default seccomp profile explicitly. Without one, containerd allows every
+        // system call, unlike Docker.
+        seccomp: has_seccomp.then(|| {
+            let is_unconfined = has(&SecurityOpt::SeccompUnconfined);
+            builtin_profile(if is_unconfined {
+                profile::UNCONFINED
+            } else {
+                profile::RUNTIME_DEFAULT
+            })
+        }),
+        apparmor: isolation.security_opts.iter().find_map(apparmor),
+    }
+}
+
+fn namespaces(spec: &Spec) -> NamespaceOption {
+    let isolation = &spec.security_context;
+    let mode = |is_hosts, default| if is_hosts { namespace::NODE } else { default };
+    NamespaceOption {
+        // The host network is the CRI's only alternative to the pod network. A container with
+        // networking disabled therefore requests the host network, and gets an empty network
+        // namespace when its OCI spec is patched before the start.
+        network: mode(matches!(spec.network, Network::Host | Network::None), namespace::POD),
+        pid: mode(isolation.host_pid, namespace::CONTAINER),
+        ipc: mode(isolation.host_ipc, namespace::POD),
+    }
+}
+
+fn builtin_profile(profile_type: i32) -> SecurityProfile {
+    SecurityProfile { profile_type, localhost_ref: String::new() }
+}
+
+fn apparmor(option: &SecurityOpt) -> Option<SecurityProfile> {
+    match option {
+        SecurityOpt::AppArmor(name) if name == "unconfined" => {
+            Some(builtin_profile(profile::UNCONFINED))
+        }
+        SecurityOpt::AppArmor(name) => {
+            Some(SecurityProfile { profile_type: profile::LOCALHOST, localhost_ref: name.clone() })
+        }
+        _ => None,
+    }
+}
+
+/// Returns the container's DNS configuration, or `None` to use the host's name servers.
+pub(super) fn dns(isolation: &SecurityContext) -> Option<DnsConfig> {
+    let servers: Vec<String> = isolation.dns.iter().map(ToString::to_string).collect();
+    (!servers.is_empty()).then_some(DnsConfig { servers })
+}
+
+/// Returns the host devices to expose in the container, in CRI form.
+pub(super) fn devices(isolation: &SecurityContext) -> Vec<Device> {
+    let device = |device: &crate::domain::spec::security::Device| Device {
+        container_path: device.target.clone(),
+        host_path: device.path.clone(),
+        permissions: device.permissions.clone(),
+    };
+    isolation.devices.iter().map(device).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_apparmor_profile_by_name() {
+        let mut spec = Spec::new("a");
+        assert_eq!(container_security_context(&spec, true).apparmor, None);
+        spec.security_context.security_opts = vec![SecurityOpt::AppArmor("till".into())];
+        let requested = container_security_context(&spec, true).apparmor.unwrap();
+        assert_eq!(
+            (requested.profile_type, requested.localhost_ref.as_str()),
+            (profile::LOCALHOST, "till")
+        );
+        spec.security_context.security_opts = vec![SecurityOpt::AppArmor("unconfined".into())];
+        assert_eq!(
+            container_security_context(&spec, true).apparmor,
+            Some(builtin_profile(profile::UNCONFINED))
+        );
+    }
+
+    #[test]
+    fn omits_seccomp_profile_if_kernel_lacks_seccomp() {
+        let spec = Spec::new("a");
+        assert_eq!(container_security_context(&spec, false).seccomp, None);
+        assert_eq!(sandbox_security_context(&spec, false).seccomp, None);
+        assert_eq!(
+            container_security_context(&spec, true).seccomp,
+            Some(builtin_profile(profile::RUNTIME_DEFAULT))
+        );
+    }
+}

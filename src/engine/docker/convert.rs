@@ -1,0 +1,267 @@
+//! Converts Docker and Podman responses to the engine-independent domain types. Performs no I/O.
+
+use serde_json::value::RawValue;
+
+use super::{health, podman, wire};
+use crate::domain::ids::ContainerId;
+use crate::domain::runtime::container::{
+    ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
+};
+use crate::domain::time::rfc3339;
+
+/// Converts Docker's container list, skipping entries that are malformed or lack bargee's labels. A
+/// response that is not a list has already failed to parse, so it is never mistaken for an empty
+/// list.
+pub(super) fn list(body: Option<Vec<&RawValue>>) -> Vec<ContainerSummary> {
+    body.unwrap_or_default().into_iter().filter_map(summary).collect()
+}
+
+fn summary(entry: &RawValue) -> Option<ContainerSummary> {
+    let entry: wire::ListedContainer = serde_json::from_str(entry.get()).ok()?;
+    let tags = OwnerLabels::read(|name| entry.labels.get(name).map(String::as_str))?;
+    let is_expected_name =
+        |name: &String| name.trim_start_matches('/') == tags.container_name.as_str();
+    Some(ContainerSummary {
+        // A partially removed container may have no name.
+        misnamed: !entry.names.is_empty() && !entry.names.iter().any(is_expected_name),
+        labels: tags,
+        id: ContainerId::new(entry.id),
+        state: parse_state(&entry.state),
+        health: health::from_status_text(&entry.status),
+    })
+}
+
+fn parse_state(state: &str) -> ContainerState {
+    match state {
+        "created" => ContainerState::Created,
+        "running" => ContainerState::Running,
+        "restarting" => ContainerState::Restarting,
+        "paused" => ContainerState::Paused,
+        "stopping" => ContainerState::Stopping,
+        "removing" => ContainerState::Removing,
+        "exited" => ContainerState::Exited,
+        "dead" => ContainerState::Dead,
+        other => {
+            podman::parse_state(other).unwrap_or_else(|| ContainerState::Unknown(other.to_owned()))
+        }
+    }
+}
+
+/// Converts Docker's inspect response. Fails if a field that the reconciler depends on is invalid.
+pub(super) fn container_details(container: wire::Container) -> Result<ContainerDetails, String> {
+    let state = container.state;
+    let config = container.config.unwrap_or_default();
+    let phase = parse_state(&state.status);
+    // While a restarted container is running, `FinishedAt` still holds the end of its previous run.
+    let ended_at = Some(&state.finished_at).filter(|_| !phase.is_live());
+    Ok(ContainerDetails {
+        labels: OwnerLabels::read(|name| config.labels.get(name).map(String::as_str)),
+        id: ContainerId::new(container.id),
+        state: phase,
+        started_at_ns: parse_time(&state.started_at)?,
+        ended_at_ns: ended_at.and_then(|text| rfc3339::unix_ns(text)).unwrap_or(0),
+        exit_code: i32::try_from(state.exit_code).unwrap_or(i32::MAX),
+        oom_killed: state.oom_killed,
+        exit_code_unreliable: false,
+        error: wire::normalize_message(&state.error),
+        pid: state.pid,
+        ip: address(&container.network_settings),
+        ports: ports(&container.network_settings),
+        image_id: container.image,
+        stop_signal: config
+            .stop_signal
+            .filter(|signal| !signal.is_empty())
+            .map(podman::signal_name),
+        health: state.health.as_ref().and_then(health::health_result),
+    })
+}
+
+fn parse_time(text: &str) -> Result<u64, String> {
+    rfc3339::unix_ns(text).ok_or_else(|| format!("invalid timestamp {text:?} from the engine"))
+}
+
+/// Returns the container's IP address on the first network that has one, preferring IPv4.
+fn address(settings: &wire::NetworkSettings) -> Option<String> {
+    let addresses = settings
+        .networks
+        .values()
+        .flat_map(|endpoint| [&endpoint.ip_address, &endpoint.ipv6_address]);
+    addresses.into_iter().find(|address| !address.is_empty()).cloned()
+}
+
+/// Returns the published ports formatted like `0.0.0.0:8080->80/tcp`, sorted by container port and
+/// then by host address.
+fn ports(settings: &wire::NetworkSettings) -> Vec<String> {
+    let mut ports: Vec<_> = settings
+        .ports
+        .iter()
+        .flat_map(|(container_port, hosts)| {
+            hosts.iter().flatten().map(move |host| (container_port, host))
+        })
+        .map(|(container_port, host)| {
+            let (number, protocol) =
+                container_port.split_once('/').unwrap_or((container_port, "tcp"));
+            let number = number.parse::<u16>().unwrap_or_default();
+            (number, protocol, container_port.as_str(), host)
+        })
+        .collect();
+    ports.sort_unstable();
+    ports.dedup();
+    ports
+        .into_iter()
+        .map(|(_, _, container_port, host)| format_port(container_port, host))
+        .collect()
+}
+
+fn format_port(container_port: &str, host: &wire::HostPort) -> String {
+    let wire::HostPort { host_ip, host_port } = host;
+    if host_ip.contains(':') {
+        format!("[{host_ip}]:{host_port}->{container_port}")
+    } else {
+        format!("{host_ip}:{host_port}->{container_port}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(body: &str) -> Result<Vec<ContainerSummary>, serde_json::Error> {
+        serde_json::from_str(body).map(list)
+    }
+
+    fn inspect(body: &str) -> ContainerDetails {
+        container_details(serde_json::from_str(body).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn parses_container_list_from_docker_20_10() {
+        let listed = parse(include_str!("fixtures/list.json")).unwrap();
+        assert_eq!(listed.len(), 1, "the second container has no labels");
+        assert_eq!(listed[0].state, ContainerState::Running);
+        assert_eq!(listed[0].labels.key.to_string(), "shop/web");
+        assert_eq!(listed[0].labels.generation, 3);
+        assert!(listed[0].id.as_str().starts_with("ce9e3fda6528"));
+    }
+
+    #[test]
+    fn b16_parses_known_states_and_preserves_unknown_ones() {
+        let known = [
+            ("created", ContainerState::Created),
+            ("running", ContainerState::Running),
+            ("restarting", ContainerState::Restarting),
+            ("paused", ContainerState::Paused),
+            ("stopping", ContainerState::Stopping),
+            ("removing", ContainerState::Removing),
+            ("exited", ContainerState::Exited),
+            ("dead", ContainerState::Dead),
+            // The remaining states exist only in Podman.
+            ("configured", ContainerState::Created),
+            ("initialized", ContainerState::Created),
+            ("stopped", ContainerState::Exited),
+        ];
+        for (text, expected) in known {
+            assert_eq!(parse_state(text), expected);
+        }
+        for text in ["", "Running", "up", "flurb"] {
+            assert_eq!(parse_state(text), ContainerState::Unknown(text.to_owned()));
+        }
+    }
+
+    #[test]
+    fn skips_malformed_list_entries() {
+        let good = include_str!("fixtures/list.json").trim();
+        let (first, _) = good.split_once("\n },").unwrap();
+        let body = format!("{first}}}, 7, null, {{}}, {{\"Id\":5}}, [\"x\"]]");
+        assert_eq!(parse(&body).unwrap().len(), 1);
+        assert_eq!(parse("null").unwrap().len(), 0);
+        assert_eq!(parse("[]").unwrap().len(), 0);
+    }
+
+    #[test]
+    fn truncated_list_is_an_error() {
+        let good = include_str!("fixtures/list.json").trim();
+        for bad in ["", "{}", "7", "[{}", &good[..good.len() / 2], &good[..good.len() - 1]] {
+            assert!(parse(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn converts_running_container() {
+        let details = inspect(include_str!("fixtures/running.json"));
+        assert_eq!(details.state, ContainerState::Running);
+        assert_eq!((details.started_at_ns, details.ended_at_ns), (1_796_040_982_037_599_756, 0));
+        assert!(details.pid > 0);
+        assert_eq!(details.ip.as_deref(), Some("10.239.0.2"));
+        assert_eq!(
+            details.ports,
+            ["0.0.0.0:18080->80/tcp", "[::]:18080->80/tcp", "[::]:18081->80/tcp"]
+        );
+        assert_eq!(details.stop_signal.as_deref(), Some("SIGINT"));
+        assert!(details.image_id.starts_with("sha256:"));
+        assert_eq!(details.labels.unwrap().container_name.as_str(), "bargee-web-1a2b3c4d");
+    }
+
+    #[test]
+    fn converts_killed_container() {
+        let details = inspect(include_str!("fixtures/exited.json"));
+        assert_eq!(
+            (details.state, details.exit_code, details.pid),
+            (ContainerState::Exited, 137, 0)
+        );
+        assert_eq!(details.ip, None);
+        assert!(details.ports.is_empty());
+    }
+
+    #[test]
+    fn ignores_previous_finish_time_while_running() {
+        let inspect_with = |status: &str, finished_at: &str| {
+            let times = format!(r#""StartedAt":"1970-01-01T00:00:09Z","FinishedAt":{finished_at}"#);
+            inspect(&format!(
+                r#"{{"Id":"c1","State":{{"Status":"{status}","ExitCode":0,{times}}}}}"#
+            ))
+        };
+        let finished_at = r#""1970-01-01T00:00:07Z""#;
+        assert_eq!(inspect_with("exited", finished_at).ended_at_ns, 7_000_000_000);
+        assert_eq!(inspect_with("running", finished_at).ended_at_ns, 0);
+        for invalid in [r#""0001-01-01T00:00:00Z""#, r#""""#, r#""late""#, "7", "null"] {
+            assert_eq!(inspect_with("exited", invalid).ended_at_ns, 0, "{invalid}");
+        }
+    }
+
+    #[test]
+    fn tolerates_invalid_optional_fields() {
+        let details = inspect(
+            r#"{"Id":"c1","State":{"Status":"melting","ExitCode":0,"StartedAt":
+            "0001-01-01T00:00:00Z","FinishedAt":"0001-01-01T00:00:00Z","Pid":"x"},"Image":null,
+            "NetworkSettings":{"Ports":null,"Networks":{"host":{"IPAddress":""}}},"HostConfig":3}"#,
+        );
+        assert_eq!(details.state, ContainerState::Unknown("melting".into()));
+        assert_eq!((details.pid, details.ip, details.labels), (0, None, None));
+    }
+
+    #[test]
+    fn rejects_missing_or_invalid_required_fields() {
+        for bad in [
+            r#"{"Id":"c1"}"#,
+            r#"{"Id":"c1","State":{"Status":"exited","StartedAt":"","FinishedAt":""}}"#,
+            r#"{"State":{"Status":"exited","ExitCode":0,"StartedAt":"","FinishedAt":""}}"#,
+        ] {
+            assert!(serde_json::from_str::<wire::Container>(bad).is_err(), "{bad}");
+        }
+        let bad_time = r#"{"Id":"c1","State":{"Status":"running","ExitCode":0,
+            "StartedAt":"yesterday","FinishedAt":"0001-01-01T00:00:00Z"}}"#;
+        assert!(container_details(serde_json::from_str(bad_time).unwrap()).is_err());
+    }
+
+    #[test]
+    fn ports_are_ordered_by_number() {
+        let settings = serde_json::from_str(
+            r#"{"Ports":{"80/tcp":[{"HostIp":"0.0.0.0","HostPort":"8080"},
+            {"HostIp":"0.0.0.0","HostPort":"8080"}],"9/udp":[{"HostIp":"127.0.0.1","HostPort":"9"}],
+            "443/tcp":null}}"#,
+        )
+        .unwrap();
+        assert_eq!(ports(&settings), ["127.0.0.1:9->9/udp", "0.0.0.0:8080->80/tcp"]);
+    }
+}

@@ -1,0 +1,258 @@
+//! Lists, loads and removes Docker or Podman images, lists and removes volumes, and finds the
+//! containers that use them.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+
+use serde::Deserialize;
+
+use super::transport::{ApiRequest, Transport};
+use super::url;
+use super::wire::PullLine;
+use crate::domain::runtime::container::OwnerLabels;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::inventory::{self, ResourceUser, StoredImage, StoredVolume};
+
+/// One entry in the response of `GET /images/json`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Image {
+    id: String,
+    repo_tags: Option<Vec<String>>,
+    repo_digests: Option<Vec<String>>,
+    /// The image's build time in Unix seconds, or a negative number if unknown.
+    created: i64,
+    size: u64,
+}
+
+/// The response of `GET /volumes`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Volumes {
+    volumes: Option<Vec<Volume>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Volume {
+    name: String,
+    mountpoint: String,
+}
+
+/// One entry in the response of `GET /containers/json`. It is parsed strictly, because skipping a
+/// container could make its image look unused.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Container {
+    id: String,
+    names: Option<Vec<String>>,
+    #[serde(rename = "ImageID")]
+    image_id: String,
+    labels: Option<BTreeMap<String, String>>,
+    mounts: Option<Vec<Mount>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Mount {
+    /// The volume's name, or empty if the mount is not a volume.
+    #[serde(default)]
+    name: String,
+}
+
+/// Lists all of the engine's images. Never returns a partial list.
+pub(super) fn images(transport: &Transport) -> Result<Vec<StoredImage>, EngineError> {
+    let request = ApiRequest::get("list images", "", "/images/json".into());
+    let images: Option<Vec<Image>> = get_json(transport, &request)?;
+    Ok(images.unwrap_or_default().into_iter().map(to_stored_image).collect())
+}
+
+fn to_stored_image(image: Image) -> StoredImage {
+    // Docker 24 and earlier report a `<none>` placeholder for an image without a name.
+    let named = |names: Option<Vec<String>>| {
+        let names = names.unwrap_or_default().into_iter();
+        names.filter(|name| !name.starts_with("<none>")).collect::<Vec<_>>()
+    };
+    let tags = named(image.repo_tags);
+    StoredImage {
+        id: image.id,
+        tags: if tags.is_empty() { named(image.repo_digests) } else { tags },
+        size_bytes: image.size,
+        created_ms: u64::try_from(image.created).unwrap_or(0).saturating_mul(1_000),
+    }
+}
+
+/// Removes an image and all its tags. Succeeds if the image does not exist, and fails with
+/// `Conflict` if it is in use.
+pub(super) fn remove_image(transport: &Transport, image: &StoredImage) -> Result<(), EngineError> {
+    // Remove each tag first. Removing an image with several tags by ID requires `force`, which
+    // would also remove an image that a stopped container uses.
+    for name in image.tags.iter().chain([&image.id]) {
+        remove(transport, "remove image", name, format!("/images/{}", url::escape(name)))?;
+    }
+    Ok(())
+}
+
+/// Uploads an image archive to the engine and returns the names of the loaded images. See
+/// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
+pub(super) fn load_images(
+    transport: &Transport,
+    archive: &mut dyn Read,
+) -> Result<Vec<String>, EngineError> {
+    let request = ApiRequest::post("load images", "", "/images/load?quiet=1".into());
+    // Check the archive format here, because the engine reports an invalid archive like an internal
+    // error.
+    let mut header = Vec::new();
+    let read = archive.take(TAR_BLOCK_BYTES).read_to_end(&mut header);
+    read.map_err(|error| {
+        request.error(EngineErrorKind::InvalidSpec, format!("the upload was interrupted: {error}"))
+    })?;
+    if !may_be_archive(&header) {
+        return Err(request.error(
+            EngineErrorKind::InvalidSpec,
+            "the upload is not an image archive; create one with `docker save`",
+        ));
+    }
+    let reply = transport.upload(&request, &mut header.as_slice().chain(archive))?;
+    if reply.status != 200 {
+        return Err(reply.to_error(EngineErrorKind::Transient, &request));
+    }
+    // Docker sends status 200 before it reads the archive, so errors appear in the response body.
+    let lines = reply.body.split(|byte| *byte == b'\n');
+    let lines = lines.filter_map(|line| serde_json::from_slice::<PullLine>(line).ok());
+    let mut names = Vec::new();
+    for line in lines {
+        if let Some(message) = line.failure() {
+            return Err(request.error(EngineErrorKind::Transient, message));
+        }
+        names.extend(loaded_images(&line.stream));
+    }
+    Ok(names)
+}
+
+const TAR_BLOCK_BYTES: u64 = 512;
+
+/// Returns true if the data starts like a tar archive, or like a gzip, bzip2, xz or zstd stream,
+/// which engines decompress.
+fn may_be_archive(header: &[u8]) -> bool {
+    let compression_magics: [&[u8]; 4] = [b"\x1f\x8b", b"BZh", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd"];
+    header.get(257..262) == Some(b"ustar")
+        || compression_magics.iter().any(|magic| header.starts_with(magic))
+}
+
+/// Extracts the image names or IDs from a `Loaded image` line of the load response, which has no
+/// structured field for them. Podman lists all names on one line.
+fn loaded_images(line: &str) -> impl Iterator<Item = String> {
+    let names =
+        ["Loaded image: ", "Loaded image ID: "].iter().find_map(|prefix| line.strip_prefix(prefix));
+    names.into_iter().flat_map(|names| names.trim().split(',')).map(str::to_owned)
+}
+
+/// Lists the engine's volumes that have bargee's naming scheme. Never returns a partial list.
+pub(super) fn volumes(transport: &Transport) -> Result<Vec<StoredVolume>, EngineError> {
+    let request = ApiRequest::get("list volumes", "", "/volumes".into());
+    let all = get_json::<Volumes>(transport, &request)?.volumes.unwrap_or_default().into_iter();
+    let ours = all.filter(|volume| inventory::volume_parts(&volume.name).is_some());
+    Ok(ours.map(|Volume { name, mountpoint: path }| StoredVolume { name, path }).collect())
+}
+
+/// Removes a named volume. Succeeds if the volume does not exist, and fails with `Conflict` if it
+/// is in use.
+pub(super) fn remove_volume(transport: &Transport, name: &str) -> Result<(), EngineError> {
+    remove(transport, "remove volume", name, format!("/volumes/{}", url::escape(name)))
+}
+
+/// Lists all containers, including those that are not bargee's, with the image and volumes that
+/// each one uses.
+pub(super) fn resource_users(transport: &Transport) -> Result<Vec<ResourceUser>, EngineError> {
+    let request = ApiRequest::get("list all containers", "", "/containers/json?all=1".into());
+    let containers: Option<Vec<Container>> = get_json(transport, &request)?;
+    Ok(containers.unwrap_or_default().into_iter().map(to_resource_user).collect())
+}
+
+fn to_resource_user(container: Container) -> ResourceUser {
+    let labels = container.labels.unwrap_or_default();
+    let name = match OwnerLabels::read(|name| labels.get(name).map(String::as_str)) {
+        Some(tags) => tags.key.to_string(),
+        None => {
+            let names = container.names.unwrap_or_default();
+            let name = names.first().map_or(&*container.id, |name| name.trim_start_matches('/'));
+            format!("container {name}")
+        }
+    };
+    let mounts = container.mounts.unwrap_or_default().into_iter();
+    let volumes = mounts.map(|mount| mount.name).filter(|name| !name.is_empty());
+    ResourceUser { name, image: container.image_id, volumes: volumes.collect() }
+}
+
+fn get_json<T: for<'a> Deserialize<'a>>(
+    transport: &Transport,
+    request: &ApiRequest,
+) -> Result<T, EngineError> {
+    let reply = transport.call(request)?;
+    match reply.status {
+        200 => reply.json(request),
+        _ => Err(reply.to_error(EngineErrorKind::Transient, request)),
+    }
+}
+
+fn remove(
+    transport: &Transport,
+    call: &'static str,
+    name: &str,
+    target: String,
+) -> Result<(), EngineError> {
+    let request = ApiRequest::delete(call, name, target);
+    let reply = transport.call(&request)?;
+    match reply.status {
+        200 | 204 | 404 => Ok(()),
+        409 => Err(reply.to_error(EngineErrorKind::Conflict, &request)),
+        _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn untagged_image_is_named_by_digest_if_it_has_one() {
+        let image = |tags: &str, digests: &str| {
+            let text = format!(
+                r#"{{"Id":"sha256:1","RepoTags":{tags},"RepoDigests":{digests},"Created":-1,
+                "Size":7,"Labels":null}}"#
+            );
+            to_stored_image(serde_json::from_str(&text).unwrap())
+        };
+        let none = (r#"["<none>:<none>"]"#, r#"["<none>@<none>"]"#);
+        assert_eq!(image(r#"["a:1","b:2"]"#, r#"["a@sha256:5"]"#).tags, ["a:1", "b:2"]);
+        assert_eq!(image("null", r#"["a@sha256:5"]"#).tags, ["a@sha256:5"]);
+        assert_eq!(
+            image(none.0, none.1),
+            StoredImage { id: "sha256:1".into(), size_bytes: 7, ..StoredImage::default() }
+        );
+    }
+
+    #[test]
+    fn parses_loaded_image_names_and_ids() {
+        let parse = |line: &str| loaded_images(line).collect::<Vec<_>>();
+        assert_eq!(parse("Loaded image: shop/web:1\n"), ["shop/web:1"]);
+        assert_eq!(
+            parse("Loaded image: docker.io/a:1,docker.io/b:1"),
+            ["docker.io/a:1", "docker.io/b:1"]
+        );
+        assert_eq!(parse("Loaded image ID: sha256:0a\n"), ["sha256:0a"]);
+        assert!(parse("The image a:1 already exists, renaming the old one\n").is_empty());
+    }
+
+    #[test]
+    fn container_without_image_id_is_an_error() {
+        let parsed = |text: &str| serde_json::from_str::<Container>(text).map(to_resource_user);
+        let complete = r#"{"Id":"c1","Names":["/pg"],"ImageID":"i","Labels":null,
+            "Mounts":[{"Type":"bind"},{"Type":"volume","Name":"v"}]}"#;
+        let user = parsed(complete).unwrap();
+        assert_eq!((&*user.name, &*user.image), ("container pg", "i"));
+        assert_eq!(user.volumes, ["v"]);
+        assert!(parsed(r#"{"Id":"c1","Names":["/pg"]}"#).is_err());
+    }
+}

@@ -1,0 +1,315 @@
+//! Handles the differences between Podman and Docker. Podman serves Docker's API, so both use the
+//! same client. The behavior described here was observed with Podman 4.3.1 unless another version
+//! is named.
+
+pub(crate) mod conmon;
+
+use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+use std::{fs, io};
+
+use serde::Deserialize;
+use ureq::http::HeaderMap;
+
+use super::{url, wire};
+use crate::domain::ids::EngineId;
+use crate::domain::runtime::container::ContainerState;
+use crate::domain::spec::health_check::HealthCheck;
+use crate::engine::LogRequest;
+use crate::engine::cancel_set::CancelSet;
+use crate::engine::logs::files::{self, ExitCheck, Follower};
+
+/// The engine that serves the Docker API on the socket. It is configured and never guessed, because
+/// switching to the other engine would lose track of all containers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Flavor {
+    Docker,
+    Podman,
+}
+
+impl Flavor {
+    /// Returns the engine's name as it is written in the configuration.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Docker => "docker",
+            Self::Podman => "podman",
+        }
+    }
+
+    /// Detects from a response's headers whether Docker or Podman sent it.
+    pub(super) fn from_headers(headers: &HeaderMap) -> Self {
+        if version(headers).is_some() { Self::Podman } else { Self::Docker }
+    }
+}
+
+/// Returns the Podman version from a response's headers, or `None` if the server is not Podman.
+/// Every Podman response has this header. `/version` is avoided because it takes 0.3 s, as Podman
+/// runs other programs to get their versions.
+pub(super) fn version(headers: &HeaderMap) -> Option<&str> {
+    headers.get("Libpod-API-Version")?.to_str().ok()
+}
+
+/// The event filter for Podman, which selects all container events. Podman's label filter needs a
+/// value and matches nothing with only a key. Its action filter uses different names than the
+/// events themselves: `died` matches events reported as `die`, and `die` matches nothing.
+pub(super) const EVENT_FILTER: &str = r#"{"type":["container"]}"#;
+
+/// Opens a Podman container's log by reading `file` directly. Returns `None` if the file does not
+/// exist, for example with another log driver.
+///
+/// Podman's logs API rounds timestamps to whole seconds, and the library with which it follows logs
+/// (nxadm/tail) randomly drops lines once the container has exited.
+pub(super) fn open_log(
+    file: &str,
+    request: LogRequest,
+    cancel_set: &CancelSet,
+    has_exited: ExitCheck,
+) -> Option<io::Result<files::Log>> {
+    let (file, dir) = (Path::new(file), Path::new(file).parent()?);
+    fs::File::open(file).ok()?;
+    // When the log grows too large, conmon creates a new `.tmp` file and renames it over the old
+    // one.
+    let temp_name = format!("{}.tmp", file.file_name()?.display());
+    let follow = || {
+        Ok(Follower::new(dir, cancel_set, request.cancel, has_exited)?.with_temp_name(temp_name))
+    };
+    let follow = request.options.follow.then(follow);
+    let open_files = |file: &Path| fs::File::open(file).into_iter().collect();
+    Some(
+        follow
+            .transpose()
+            .map(|follow| files::Log::new(file.to_owned(), open_files, follow, request)),
+    )
+}
+
+/// Maps a Podman error response to the HTTP status that Docker would return. Podman returns 500 for
+/// nearly every error, and identifies the error in the `cause` field, a fixed string that contains
+/// no object names.
+pub(super) fn docker_status(status: u16, body: &[u8]) -> u16 {
+    if status != 500 {
+        return status;
+    }
+    let cause = cause(body);
+    match cause.as_str() {
+        // Podman versions from 2026 on return 409 for these errors themselves.
+        "that name is already in use" | "network already exists" | "container state improper" => {
+            409
+        }
+        "network is being used" => 403,
+        // These causes mean a command that is missing or not executable, a user that is not in the
+        // image, or an option such as a log driver that this Podman does not support.
+        "OCI runtime attempted to invoke a command that was not found"
+        | "OCI permission denied"
+        | "no matching entries in passwd file"
+        | "invalid argument" => 400,
+        // Podman prefixes this cause with the operation that failed.
+        other if other.ends_with("invalid reference format") => 400,
+        _ => status,
+    }
+}
+
+/// Returns true if a Podman error response says that the container's network does not exist. Docker
+/// reports this only at start, with status 404.
+pub(super) fn is_network_not_found(body: &[u8]) -> bool {
+    cause(body) == "network not found"
+}
+
+/// Podman's default limit on the number of processes and threads in a container.
+pub(super) const DEFAULT_PIDS_LIMIT: i64 = 2_048;
+
+fn cause(body: &[u8]) -> String {
+    #[derive(Deserialize)]
+    struct ErrorBody {
+        cause: String,
+    }
+    serde_json::from_slice(body).map(|parsed: ErrorBody| parsed.cause).unwrap_or_default()
+}
+
+/// The health check sent to Podman in place of the manifest's: always disabled. Podman runs health
+/// checks with systemd timers, which not every device has, so only the agent runs them.
+pub(super) const HEALTH_CHECK: HealthCheck = HealthCheck::Off;
+
+/// Parses the container states that only Podman has. Returns `None` for any other state.
+pub(super) fn parse_state(state: &str) -> Option<ContainerState> {
+    match state {
+        // The container's start stopped or was interrupted before its command ran.
+        "configured" | "initialized" => Some(ContainerState::Created),
+        // The container has exited, but Podman has not cleaned up after it yet.
+        "stopped" => Some(ContainerState::Exited),
+        _ => None,
+    }
+}
+
+/// Returns true if the container has exited and the separate `podman container cleanup` process
+/// has not finished. That process changes the state from `stopped` to `exited`.
+pub(super) fn awaits_cleanup(container: &wire::Container) -> bool {
+    container.state.status == "stopped"
+}
+
+/// Returns true if the container has exited but its port forwarding rules are still installed.
+///
+/// If another container is started on the same host port now, the cleanup also deletes the iptables
+/// rules that the two share (netavark 1.4), and the port stays unreachable from the host.
+pub(super) fn awaits_port_cleanup(container: &wire::Container) -> bool {
+    let mut bindings = container.network_settings.ports.values().flatten();
+    awaits_cleanup(container) && bindings.any(|hosts| !hosts.is_empty())
+}
+
+/// Signal names in numeric order, starting at 1. The numbers are the same on every architecture
+/// that bargee is built for.
+const SIGNALS: [&str; 31] = [
+    "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2",
+    "PIPE", "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG",
+    "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
+];
+
+/// Converts the stop signal in an inspect response to a name. Podman always reports the signal as a
+/// number.
+pub(super) fn signal_name(reported: String) -> String {
+    let name = reported.parse().ok().and_then(|number: usize| SIGNALS.get(number.checked_sub(1)?));
+    name.map_or(reported, |name| format!("SIG{name}"))
+}
+
+/// Derives a stable engine ID for Podman from its data directory and the database file in it. The
+/// ID that Podman itself reports is regenerated for every response.
+pub(super) fn identity(root: &str) -> Option<EngineId> {
+    let root = root.trim();
+    let found =
+        DATABASE_PATHS.iter().find_map(|name| fs::metadata(Path::new(root).join(name)).ok());
+    // If the data directory is not visible to the agent, its path alone has to serve as the ID.
+    let Some(database) = found else {
+        return (!root.is_empty()).then(|| EngineId::new(root.to_owned()));
+    };
+    // Include the creation time, because the database can have the same inode on two disks that
+    // were set up identically.
+    let created = database.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let created = created.map_or(0, |since| since.as_nanos());
+    Some(EngineId::new(format!("{created:x}-{:x} at {root}", database.ino())))
+}
+
+/// The path of Podman's database relative to its data directory: first for Podman up to 4.7, then
+/// for later versions.
+const DATABASE_PATHS: [&str; 2] = ["libpod/bolt_state.db", "db.sql"];
+
+/// Returns true if `root` looks like Podman's data directory.
+pub(super) fn is_data_root(root: &Path) -> bool {
+    ["overlay-images", "vfs-images", "btrfs-images", "zfs-images"]
+        .iter()
+        .any(|name| root.join(name).is_dir())
+}
+
+/// Returns true if the image's registry is on localhost. Docker falls back from HTTPS to plain HTTP
+/// for such a registry, but Podman only does so for registries configured as insecure.
+pub(super) fn is_local_registry(image: &str) -> bool {
+    let Some((host, _)) = image.split_once('/') else { return false };
+    let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
+    let address: Option<IpAddr> = name.trim_matches(['[', ']']).parse().ok();
+    name == "localhost" || address.is_some_and(|address| address.is_loopback())
+}
+
+/// Returns the request path for a Podman pull that skips TLS verification and allows plain HTTP.
+/// Only Podman's native endpoint has this option. It reports which layers it copies, but no byte
+/// counts.
+pub(super) fn insecure_pull_target(image: &str, platform: Option<&str>) -> String {
+    let mut target =
+        format!("/libpod/images/pull?tlsVerify=false&reference={}", url::escape(image));
+    let parts = platform.into_iter().flat_map(|platform| platform.split('/'));
+    for (key, part) in ["OS", "Arch", "Variant"].into_iter().zip(parts) {
+        target.push_str(&format!("&{key}={}", url::escape(part)));
+    }
+    target
+}
+
+/// Returns true if a line from Podman's native pull endpoint says that a layer is being downloaded.
+pub(super) fn is_copying(stream: &str) -> bool {
+    stream.starts_with("Copying blob")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn b127_maps_podman_causes_to_docker_statuses() {
+        let error_body =
+            |cause: &str| format!(r#"{{"cause":"{cause}","message":"m","response":500}}"#);
+        for (cause, expected) in [
+            ("that name is already in use", 409),
+            ("network already exists", 409),
+            ("container state improper", 409),
+            ("network is being used", 403),
+            ("OCI runtime attempted to invoke a command that was not found", 400),
+            ("OCI permission denied", 400),
+            ("no matching entries in passwd file", 400),
+            ("invalid argument", 400),
+            ("normalizing name for compat API: invalid reference format", 400),
+            ("address already in use", 500),
+            ("network not found", 500),
+            ("something new", 500),
+        ] {
+            assert_eq!(docker_status(500, error_body(cause).as_bytes()), expected, "{cause}");
+            assert_eq!(docker_status(404, error_body(cause).as_bytes()), 404, "{cause}");
+        }
+        assert_eq!(docker_status(500, b"Not Found"), 500);
+        assert!(is_network_not_found(error_body("network not found").as_bytes()));
+        assert!(!is_network_not_found(b"{}"));
+    }
+
+    #[test]
+    fn converts_stop_signal_numbers_to_names() {
+        for (reported, name) in [
+            ("15", "SIGTERM"),
+            ("2", "SIGINT"),
+            ("31", "SIGSYS"),
+            ("0", "0"),
+            ("37", "37"),
+            ("SIGQUIT", "SIGQUIT"),
+        ] {
+            assert_eq!(signal_name(reported.to_owned()), name);
+        }
+    }
+
+    #[test]
+    fn detects_registries_on_localhost() {
+        for image in ["localhost/a:1", "localhost:5000/shop/a", "127.0.0.1:80/a", "[::1]:80/a"] {
+            assert!(is_local_registry(image), "{image}");
+        }
+        for image in ["nginx", "nginx:1", "localhost", "library/nginx", "10.0.0.1:5000/a", "a.b/c"]
+        {
+            assert!(!is_local_registry(image), "{image}");
+        }
+    }
+
+    #[test]
+    fn recreated_database_changes_engine_id() {
+        let root = tempfile::tempdir().unwrap();
+        let name = root.path().to_str().unwrap();
+        assert_eq!(identity(""), None);
+        assert_eq!(identity(name), Some(EngineId::new(name.to_owned())));
+        let libpod = root.path().join("libpod");
+        let create_database = || {
+            fs::create_dir_all(&libpod).unwrap();
+            drop(fs::File::create(libpod.join("bolt_state.db")).unwrap());
+            identity(name).unwrap()
+        };
+        let first = create_database();
+        assert_eq!(identity(name), Some(first.clone()));
+        fs::rename(&libpod, root.path().join("aside")).unwrap();
+        assert_ne!(create_database(), first);
+    }
+
+    /// The ID is stored, and a different one means that the engine was replaced.
+    #[test]
+    fn engine_id_format_is_unchanged() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().to_str().unwrap();
+        let database = fs::File::create(directory.path().join("db.sql")).unwrap();
+        let metadata = database.metadata().unwrap();
+        let created_ns =
+            metadata.created().map_or(0, |at| at.duration_since(UNIX_EPOCH).unwrap().as_nanos());
+        let expected = format!("{created_ns:x}-{:x} at {root}", metadata.ino());
+        assert_eq!(identity(root), Some(EngineId::new(expected)));
+    }
+}

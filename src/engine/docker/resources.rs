@@ -1,0 +1,206 @@
+//! Converts CPU, memory and PID limits to the Docker and Podman formats, and updates the limits of
+//! existing containers.
+
+use serde::Serialize;
+
+use super::transport::ApiRequest;
+use super::{Docker, Flavor, podman, url};
+use crate::domain::ids::ContainerId;
+use crate::domain::record::resources::ResourceUpdate;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::workload::Resources;
+use crate::os::capacity;
+
+/// The CPU quota period in microseconds. This is the kernel's default.
+const PERIOD_US: u64 = 100_000;
+
+/// Values that stand for unlimited memory, in bytes, where the engine accepts only numbers: first
+/// the memory limit, then the limit for memory plus swap, which must not be lower. With cgroup v2,
+/// their difference becomes the swap limit.
+const NO_LIMIT: [u64; 2] = [1 << 62, i64::MAX as u64 & !0xfff];
+
+/// A container's resource limits in Docker's create and update requests. CPU is limited by quota
+/// and period, because a limit set with `NanoCpus` cannot be removed later.
+#[derive(Serialize, Debug, Default)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Limits<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cpu_period: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cpu_quota: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory_reservation: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory_swap: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cpuset_cpus: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pids_limit: Option<i64>,
+}
+
+impl<'a> Limits<'a> {
+    /// Returns the limits for a container create request.
+    pub fn new(resources: &'a Resources) -> Self {
+        let quota = resources.cpus_milli.map(quota);
+        Self {
+            cpu_period: quota.map(|_| PERIOD_US),
+            cpu_quota: quota,
+            memory: resources.memory_bytes,
+            memory_reservation: resources.memory_reservation_bytes.map(u64::cast_signed),
+            memory_swap: resources.memory_swap_bytes,
+            cpuset_cpus: resources.cpuset.as_deref(),
+            pids_limit: resources.pids.map(i64::from),
+        }
+    }
+
+    /// Returns the limits for a container update request, in which omitted fields stay unchanged.
+    /// `online_cpus` is the cpuset to use if the update removes the container's cpuset.
+    fn for_update(limits: &'a ResourceUpdate, online_cpus: Option<&'a str>) -> Self {
+        let to = &limits.to;
+        let quota = limits.touches(|item| item.cpus_milli).then(|| to.cpus_milli.map_or(-1, quota));
+        let memory = limits.touches(|item| item.memory_bytes).then(|| memory(to));
+        let updates_reservation = limits.touches(|item| item.memory_reservation_bytes);
+        let updates_cpuset = limits.touches(|item| item.cpuset.clone());
+        let updates_pids = limits.touches(|item| item.pids);
+        Self {
+            cpu_period: quota.map(|_| PERIOD_US),
+            cpu_quota: quota,
+            memory: memory.map(|[memory, _]| memory),
+            memory_reservation: updates_reservation.then(|| reservation(to)),
+            memory_swap: memory.map(|[_, swap]| swap),
+            cpuset_cpus: to.cpuset.as_deref().or(online_cpus).filter(|_| updates_cpuset),
+            pids_limit: updates_pids.then(|| to.pids.map_or(-1, i64::from)),
+        }
+    }
+}
+
+fn quota(milli: u32) -> i64 {
+    i64::from(milli) * (PERIOD_US / 1_000).cast_signed()
+}
+
+fn reservation(resources: &Resources) -> i64 {
+    resources.memory_reservation_bytes.map_or(-1, u64::cast_signed)
+}
+
+/// Returns the memory limit and the memory-plus-swap limit in bytes. The latter defaults to twice
+/// the memory limit, as it does when the engine creates a container.
+fn memory(resources: &Resources) -> [u64; 2] {
+    match (resources.memory_bytes, resources.memory_swap_bytes) {
+        (Some(memory), swap) => [memory, swap.unwrap_or(memory.saturating_mul(2).min(NO_LIMIT[1]))],
+        (None, _) => NO_LIMIT,
+    }
+}
+
+/// The body of Podman's container update request, which has its own endpoint and field names.
+#[derive(Serialize)]
+struct PodmanLimits<'a> {
+    memory: PodmanMemory,
+    cpu: PodmanCpu<'a>,
+    pids: PodmanPids,
+}
+
+#[derive(Serialize)]
+struct PodmanMemory {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limit: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    swap: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reservation: Option<i64>,
+}
+
+#[derive(Serialize)]
+struct PodmanCpu<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    period: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quota: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cpus: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+struct PodmanPids {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limit: Option<i64>,
+}
+
+impl<'a> PodmanLimits<'a> {
+    fn new(limits: Limits<'a>) -> Self {
+        let Limits { memory, memory_swap, memory_reservation: reservation, .. } = limits;
+        // To remove the PID limit, restore the default that Podman gives to a new container.
+        let pids =
+            limits.pids_limit.map(|pids| if pids < 0 { podman::DEFAULT_PIDS_LIMIT } else { pids });
+        Self {
+            memory: PodmanMemory { limit: memory, swap: memory_swap, reservation },
+            cpu: PodmanCpu {
+                period: limits.cpu_period,
+                quota: limits.cpu_quota,
+                cpus: limits.cpuset_cpus,
+            },
+            pids: PodmanPids { limit: pids },
+        }
+    }
+}
+
+impl Docker {
+    pub(in crate::engine) fn update_resources(
+        &self,
+        id: &ContainerId,
+        limits: &ResourceUpdate,
+    ) -> Result<(), EngineError> {
+        let cpus = capacity::cpus_online();
+        let path = url::container(id.as_str());
+        let limits = Limits::for_update(limits, cpus.as_deref());
+        let post = |target| ApiRequest::post("limit container", id.as_str(), target);
+        let flavor = self.transport.flavor();
+        let request = match flavor {
+            Flavor::Docker => post(format!("{path}/update")).json(&limits),
+            Flavor::Podman => {
+                post(format!("/libpod{path}/update")).json(&PodmanLimits::new(limits))
+            }
+        }?;
+        let reply = self.transport.call(&request)?;
+        let kind = match reply.status {
+            200 | 201 => return Ok(()),
+            400 => EngineErrorKind::InvalidSpec,
+            404 => EngineErrorKind::ContainerNotFound,
+            // Podman returns 409 if the container is not running. Docker can update a stopped
+            // container, and returns 409 for limits that conflict with each other.
+            409 if flavor == Flavor::Podman => EngineErrorKind::Conflict,
+            409 => EngineErrorKind::InvalidSpec,
+            _ => EngineErrorKind::Transient,
+        };
+        Err(reply.to_error(kind, &request))
+    }
+
+    /// Sets the resource limits for a stopped container's next start. Podman can only update an
+    /// initialized container, and forgets the update when the container exits. On Podman this
+    /// therefore first initializes the container, which the start would otherwise do.
+    pub(in crate::engine) fn update_resources_for_next_start(
+        &self,
+        id: &ContainerId,
+        limits: &ResourceUpdate,
+    ) -> Result<(), EngineError> {
+        if self.transport.flavor() == Flavor::Podman {
+            // Wait for Podman's cleanup of the previous run, which would otherwise undo the
+            // initialization and the new limits with it.
+            self.inspect_after_cleanup(id.as_str(), podman::awaits_cleanup)?;
+            let target = format!("/libpod{}/init", url::container(id.as_str()));
+            let request = ApiRequest::post("initialize container", id.as_str(), target);
+            let reply = self.call_restoring_network(&request)?;
+            // 304 means that the container is already initialized, by an agent that then crashed.
+            if !matches!(reply.status, 204 | 304) {
+                let kind = if reply.status == 404 {
+                    EngineErrorKind::ContainerNotFound
+                } else {
+                    EngineErrorKind::Transient
+                };
+                return Err(reply.to_error(kind, &request));
+            }
+        }
+        self.update_resources(id, limits)
+    }
+}

@@ -1,0 +1,24 @@
+//! Checks that the host paths of a workload's bind mounts exist.
+
+use std::path::Path;
+
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::workload::Spec;
+
+/// Checks that every bind mount source exists. Fails with `InvalidSpec`, naming the first missing
+/// path.
+///
+/// Podman (with any mount syntax) and containerd (containerd/pkg/cri/opts, `WithMounts`) create a
+/// missing source as an empty directory, which would hide a missing disk. Docker rejects a missing
+/// source itself.
+pub(crate) fn check(spec: &Spec) -> Result<(), EngineError> {
+    match spec.host_paths().find(|(path, _)| !Path::new(path).exists()) {
+        None => Ok(()),
+        Some((path, _)) => Err(EngineError::new(
+            EngineErrorKind::InvalidSpec,
+            "mount",
+            path,
+            "the mount source does not exist",
+        )),
+    }
+}

@@ -1,0 +1,84 @@
+//! Checks whether host ports are available, and finds free ones.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
+
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::workload::{Port, Protocol};
+
+/// Checks that the host ports in `ports` are free by briefly binding each one. Fails with a
+/// `Transient` error that names the first unavailable port.
+///
+/// A port that only the engine may bind, such as a privileged port, counts as free. Any conflict on
+/// it shows up when the container starts.
+pub fn check(ports: &[Port]) -> Result<(), EngineError> {
+    for port in ports {
+        let Some(number) = port.host_port else { continue };
+        if let Err(error) = try_bind(port)
+            && matches!(error.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable)
+        {
+            let object = format!("{}:{number}/{}", address(port), port.protocol.as_str());
+            let text = format!("the host port is not available: {error}");
+            return Err(EngineError::new(EngineErrorKind::Transient, "check port", object, text));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a host port that is currently free for the address and protocol of `port`.
+pub(crate) fn find_free(port: &Port) -> io::Result<u16> {
+    try_bind(&Port { host_port: Some(0), ..port.clone() })
+}
+
+/// Binds a host port, releases it again, and returns the bound port number.
+fn try_bind(port: &Port) -> io::Result<u16> {
+    let address = (address(port), port.host_port.unwrap_or_default());
+    let bound = match port.protocol {
+        Protocol::Tcp => TcpListener::bind(address)?.local_addr(),
+        Protocol::Udp => UdpSocket::bind(address)?.local_addr(),
+    };
+    bound.map(|address| address.port())
+}
+
+fn address(port: &Port) -> IpAddr {
+    port.host_ip.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv6Addr;
+
+    use super::*;
+
+    fn port(protocol: Protocol, number: u16) -> Port {
+        let host_ip = Some(IpAddr::V4(Ipv4Addr::LOCALHOST));
+        Port { host_ip, host_port: Some(number), container_port: 80, protocol }
+    }
+
+    #[test]
+    fn port_is_unavailable_while_bound() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let number = listener.local_addr().unwrap().port();
+        let error = check(&[port(Protocol::Tcp, number)]).unwrap_err();
+        assert_eq!(error.kind, EngineErrorKind::Transient);
+        assert_eq!(error.object, format!("127.0.0.1:{number}/tcp"));
+        // Binding all addresses conflicts with a listener on any one of them.
+        let all = Port { host_ip: None, ..port(Protocol::Tcp, number) };
+        assert!(check(&[all]).is_err());
+        drop(listener);
+        check(&[port(Protocol::Tcp, number)]).unwrap();
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let number = socket.local_addr().unwrap().port();
+        assert!(check(&[port(Protocol::Udp, number)]).is_err());
+    }
+
+    #[test]
+    fn port_on_non_local_address_is_unavailable() {
+        let host_ip = Some(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)));
+        let non_local = Port { host_ip, ..port(Protocol::Tcp, 8080) };
+        assert!(check(&[non_local]).is_err());
+        let any = Port { host_port: None, ..port(Protocol::Tcp, 0) };
+        check(std::slice::from_ref(&any)).unwrap();
+        assert_ne!(find_free(&any).unwrap(), 0);
+    }
+}

@@ -1,0 +1,118 @@
+//! Parses manifest fields whose value is one of a fixed set of keywords.
+
+use crate::domain::runtime::container::NETWORK_PREFIX;
+use crate::domain::spec::engine_support;
+use crate::domain::spec::workload::{CrashLoopPolicy, Network, PullPolicy, Rerun, RestartPolicy};
+use crate::limits::MANIFEST_NAME_BYTES;
+use crate::yaml::field::Field;
+use crate::yaml::{Diagnostics, quoted};
+
+/// The allowed values of `spec.pull`.
+pub const PULL: &[(&str, PullPolicy)] = &[
+    ("missing", PullPolicy::Missing),
+    ("always", PullPolicy::Always),
+    ("never", PullPolicy::Never),
+];
+
+/// The allowed values of `spec.restart.policy`.
+pub const RESTART_POLICY: &[(&str, RestartPolicy)] = &[
+    ("always", RestartPolicy::Always),
+    ("on-failure", RestartPolicy::OnFailure),
+    ("never", RestartPolicy::Never),
+];
+
+/// The allowed values of `spec.restart.stuck`.
+pub const STUCK: &[(&str, CrashLoopPolicy)] =
+    &[("retry", CrashLoopPolicy::Retry), ("hold", CrashLoopPolicy::GiveUp)];
+
+/// The allowed values of `spec.rerun`.
+pub const RERUN: &[(&str, Rerun)] = &[("never", Rerun::Never), ("boot", Rerun::Boot)];
+
+/// Parses `spec.pid` or `spec.ipc`. The result is true if the container shares the host's
+/// namespace.
+pub fn host_namespace(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
+    let expected = "host, or \"\" for a private namespace";
+    field.parse(expected, diagnostics, |text| match text {
+        "" => Ok(false),
+        "host" => Ok(true),
+        _ => Err(format!("must be {expected}, found {}", quoted(text))),
+    })
+}
+
+/// Parses a field whose value must be one of `names`.
+pub fn choice<T: Copy>(
+    names: &[(&str, T)],
+    field: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Option<T> {
+    let expected = join_names(names);
+    field.parse(&expected, diagnostics, |text| {
+        find(names, text).ok_or_else(|| format!("must be {expected}, found {}", quoted(text)))
+    })
+}
+
+/// Parses `spec.network`: `bridge`, `host`, `none`, or the name of an existing network.
+pub fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Network> {
+    let expected = "bridge, host, none or the name of a network";
+    field.parse(expected, diagnostics, |text| match text {
+        "bridge" => Ok(Network::Bridge),
+        "host" => Ok(Network::Host),
+        "none" => Ok(Network::None),
+        // Engines treat `default` as one of their built-in networks, so it cannot name an external
+        // one.
+        "default" => Err(format!("must be {expected}, found \"default\"; use bridge instead")),
+        _ if text.starts_with(NETWORK_PREFIX) => Err(format!(
+            "{} is reserved for networks that bargee creates; use bridge",
+            quoted(text)
+        )),
+        _ => {
+            let first = text.starts_with(|c: char| c.is_ascii_alphanumeric());
+            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+            let is_valid =
+                first && text.len() <= MANIFEST_NAME_BYTES && text.bytes().all(is_allowed);
+            let invalid = || format!("must be {expected}, found {}", quoted(text));
+            is_valid.then(|| Network::Named(text.to_owned())).ok_or_else(invalid)
+        }
+    })
+}
+
+/// Parses `spec.log.driver`. Whether the engine in use supports the driver is checked separately.
+pub fn log_driver(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+    let all: Vec<&str> = engine_support::log_drivers().collect();
+    let expected = format!("a log driver, {} or \"\" for the engine's default", all.join(", "));
+    field.parse(&expected, diagnostics, |text| {
+        if text.is_empty() || all.contains(&text) {
+            return Ok(text.to_owned());
+        }
+        Err(format!("must be {expected}, found {}", quoted(text)))
+    })
+}
+
+/// Returns the manifest keyword for `value`.
+pub fn name_of<T: PartialEq>(names: &[(&'static str, T)], value: &T) -> &'static str {
+    let found = names.iter().find(|(_, known)| known == value);
+    found.expect("every value has a name in the table").0
+}
+
+/// Formats a network in manifest syntax.
+pub fn network_name(network: &Network) -> &str {
+    match network {
+        Network::Bridge => "bridge",
+        Network::Host => "host",
+        Network::None => "none",
+        Network::Named(name) => name,
+    }
+}
+
+fn find<T: Copy>(names: &[(&str, T)], text: &str) -> Option<T> {
+    names.iter().find(|(name, _)| *name == text).map(|(_, value)| *value)
+}
+
+/// Joins the allowed keywords for an error message, as in `a, b or c`.
+fn join_names<T>(names: &[(&str, T)]) -> String {
+    let names: Vec<&str> = names.iter().map(|(name, _)| *name).collect();
+    match names.split_last() {
+        Some((last, rest)) if !rest.is_empty() => format!("{} or {last}", rest.join(", ")),
+        _ => names.join(""),
+    }
+}

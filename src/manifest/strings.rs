@@ -1,0 +1,153 @@
+//! Parses the string fields of a manifest: image, paths, user, arguments and labels.
+
+use std::collections::BTreeMap;
+
+use crate::domain::runtime::container::label;
+use crate::limits::MANIFEST_NAME_BYTES;
+use crate::yaml::field::Field;
+use crate::yaml::{Diagnostics, quoted};
+
+/// Parses an image reference. Only obviously invalid references are rejected; the engine validates
+/// the rest.
+pub fn image(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+    let expected = "an image such as nginx:1.27 or registry.example/team/app:2";
+    field.parse(expected, diagnostics, |text| match image_error(text) {
+        None => Ok(text.to_owned()),
+        Some(detail) => Err(format!("must be {expected}, found {}, {detail}", quoted(text))),
+    })
+}
+
+fn image_error(text: &str) -> Option<&'static str> {
+    if text.is_empty() {
+        return Some("which is empty");
+    }
+    if text.chars().any(|c| c.is_whitespace() || c.is_control()) {
+        return Some("which has a space or control character");
+    }
+    if text.contains("://") {
+        return Some("which is a URL");
+    }
+    let (name, digest) = text.split_once('@').unwrap_or((text, "sha256:"));
+    // A colon before the last slash separates the registry's port and is not a tag.
+    let path_end = name.rfind('/').map_or(0, |slash| slash + 1);
+    let (name, tag) = match name[path_end..].split_once(':') {
+        Some((last, tag)) => (&name[..path_end + last.len()], tag),
+        None => (name, "latest"),
+    };
+    if name.split('/').any(str::is_empty) || tag.is_empty() || !digest.contains(':') {
+        return Some("which has an empty part");
+    }
+    // The first of several path components may be a host name, which may contain uppercase letters.
+    let repository = name.split_once('/').map_or(name, |(_, rest)| rest);
+    if repository.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        return Some("which has uppercase letters in the repository");
+    }
+    None
+}
+
+/// Parses an absolute path.
+pub fn absolute(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+    let expected = "an absolute path";
+    field.parse(expected, diagnostics, |text| {
+        if text.starts_with('/') {
+            return Ok(text.to_owned());
+        }
+        Err(format!("must be {expected}, found {}", quoted(text)))
+    })
+}
+
+/// Parses `user` or `user:group`, each given by name or numeric ID.
+pub fn user(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+    let expected = "a user or user:group, by name or number";
+    field.parse(expected, diagnostics, |text| {
+        let mut parts = text.split(':');
+        if parts.clone().count() > 2 || !parts.all(is_single_word) {
+            return Err(format!("must be {expected}, found {}", quoted(text)));
+        }
+        Ok(text.to_owned())
+    })
+}
+
+/// Returns true if `text` is not empty and has no whitespace or control characters.
+pub fn is_single_word(text: &str) -> bool {
+    !text.is_empty() && !text.chars().any(|c| c.is_whitespace() || c.is_control())
+}
+
+/// Parses an image platform such as `linux/arm64`.
+pub fn platform(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+    let expected = "a platform such as linux/arm64 or linux/arm/v7";
+    field.parse(expected, diagnostics, |text| {
+        let part = |part: &str| {
+            let plain = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
+            !part.is_empty() && part.bytes().all(plain)
+        };
+        let count = text.split('/').count();
+        let invalid = || format!("must be {expected}, found {}", quoted(text));
+        let is_valid = (2..=3).contains(&count) && text.split('/').all(part);
+        is_valid.then(|| text.to_owned()).ok_or_else(invalid)
+    })
+}
+
+/// Parses `spec.entrypoint`: the program and its first arguments.
+pub fn entrypoint(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
+    let parts = arguments(field, diagnostics)?;
+    if parts.first().is_some_and(String::is_empty) {
+        field.report(diagnostics, "begins with an empty string; the first part is the program");
+        return None;
+    }
+    Some(parts)
+}
+
+/// Parses a list of arguments. A single string is rejected, because splitting it would require
+/// shell quoting rules.
+pub fn arguments(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
+    let expected = "a list of strings such as [sh, -c, \"sleep 10\"]";
+    let (mut parts, mut count) = (Vec::new(), 0);
+    for item in field.items(expected, diagnostics)? {
+        count += 1;
+        parts.extend(item.text("a string", diagnostics).map(str::to_owned));
+    }
+    if count == 0 {
+        field.report(diagnostics, "is an empty list; omit it to use the image's default");
+    }
+    (count > 0 && parts.len() == count).then_some(parts)
+}
+
+/// Parses the user's `metadata.labels`.
+pub fn labels(
+    field: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Option<BTreeMap<String, String>> {
+    let members = field.mapping("a mapping of labels to values", diagnostics)?;
+    let (mut labels, mut all_valid) = (BTreeMap::new(), true);
+    for (key, value) in members.all() {
+        let text = value.text("a string, number or boolean", diagnostics);
+        let error = label_error(key);
+        if let Some(error) = &error {
+            value.report(diagnostics, error);
+        }
+        match (text, error) {
+            (Some(text), None) => drop(labels.insert(key.to_owned(), text.to_owned())),
+            _ => all_valid = false,
+        }
+    }
+    all_valid.then_some(labels)
+}
+
+fn label_error(key: &str) -> Option<String> {
+    if key.starts_with(label::PREFIX) {
+        return Some("uses the reserved prefix bargee.".to_owned());
+    }
+    name_error(key)
+}
+
+/// Returns an error message if `name` is not a valid label key or environment variable name.
+pub fn name_error(name: &str) -> Option<String> {
+    if name.is_empty() {
+        return Some("has an empty name".to_owned());
+    }
+    if name.len() > MANIFEST_NAME_BYTES {
+        return Some(format!("has a name of more than {MANIFEST_NAME_BYTES} bytes"));
+    }
+    name.chars().any(char::is_control).then(|| "has a control character in its name".to_owned())
+}

@@ -1,0 +1,153 @@
+//! Parses a container's privileges: groups, capabilities and security options.
+
+use crate::domain::spec::security::SecurityOpt;
+use crate::manifest::strings::is_single_word;
+use crate::yaml::field::{Field, Members};
+use crate::yaml::nearest::nearest;
+use crate::yaml::{Diagnostics, quoted};
+
+/// The Linux capabilities, without the `CAP_` prefix.
+const CAPABILITIES: &[&str] = &[
+    "AUDIT_CONTROL",
+    "AUDIT_READ",
+    "AUDIT_WRITE",
+    "BLOCK_SUSPEND",
+    "BPF",
+    "CHECKPOINT_RESTORE",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "DAC_READ_SEARCH",
+    "FOWNER",
+    "FSETID",
+    "IPC_LOCK",
+    "IPC_OWNER",
+    "KILL",
+    "LEASE",
+    "LINUX_IMMUTABLE",
+    "MAC_ADMIN",
+    "MAC_OVERRIDE",
+    "MKNOD",
+    "NET_ADMIN",
+    "NET_BIND_SERVICE",
+    "NET_BROADCAST",
+    "NET_RAW",
+    "PERFMON",
+    "SETFCAP",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYSLOG",
+    "SYS_ADMIN",
+    "SYS_BOOT",
+    "SYS_CHROOT",
+    "SYS_MODULE",
+    "SYS_NICE",
+    "SYS_PACCT",
+    "SYS_PTRACE",
+    "SYS_RAWIO",
+    "SYS_RESOURCE",
+    "SYS_TIME",
+    "SYS_TTY_CONFIG",
+    "WAKE_ALARM",
+];
+
+/// The keyword that stands for every capability.
+const ALL: &str = "ALL";
+
+/// Parses `true` or `false`. YAML's other booleans, such as `yes`, are rejected because they are
+/// plain text in all other fields.
+pub fn flag(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
+    field.parse("true or false", diagnostics, |text| match text {
+        "true" => Ok(true),
+        "false" => Ok(false),
+        _ => Err(format!("must be true or false, found {}", quoted(text))),
+    })
+}
+
+/// Parses a list and rejects duplicate items.
+pub fn list<T: PartialEq>(
+    field: &Field<'_>,
+    expected: (&str, &str),
+    diagnostics: &mut Diagnostics,
+    parse: impl Fn(&str) -> Result<T, String>,
+) -> Option<Vec<T>> {
+    let (expected_list, expected_item) = expected;
+    let (mut values, mut all_valid) = (Vec::new(), true);
+    for item in field.items(expected_list, diagnostics)? {
+        match item.parse(expected_item, diagnostics, &parse) {
+            Some(value) if values.contains(&value) => {
+                item.report(diagnostics, "is a duplicate");
+                all_valid = false;
+            }
+            Some(value) => values.push(value),
+            None => all_valid = false,
+        }
+    }
+    all_valid.then_some(values)
+}
+
+/// Parses `spec.groupAdd`, the supplementary groups.
+pub fn groups(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
+    let expected = "a group by name or number";
+    list(field, ("a list of groups such as [dialout, 20]", expected), diagnostics, |text| {
+        let invalid = || format!("must be {expected}, found {}", quoted(text));
+        (is_single_word(text) && !text.contains(':')).then(|| text.to_owned()).ok_or_else(invalid)
+    })
+}
+
+/// Parses `capAdd` and `capDrop`, and rejects a capability that is in both.
+pub fn capabilities(
+    members: &Members<'_>,
+    diagnostics: &mut Diagnostics,
+) -> (Option<Vec<String>>, Option<Vec<String>>) {
+    let add = members.or("capAdd", Vec::new(), diagnostics, capability_list);
+    let mut drop = members.or("capDrop", Vec::new(), diagnostics, capability_list);
+    if let (Some(add), Some(dropped), Some(field)) = (&add, &drop, members.get("capDrop"))
+        && let Some(both) = dropped.iter().find(|name| add.contains(name))
+    {
+        field.report(
+            diagnostics,
+            format_args!("drops {both}, which capAdd adds; remove one of them"),
+        );
+        drop = None;
+    }
+    (add, drop)
+}
+
+fn capability_list(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
+    let expected = ("a list of capabilities such as [NET_ADMIN]", "a capability such as NET_ADMIN");
+    list(field, expected, diagnostics, capability)
+}
+
+/// Normalizes a capability name to uppercase without `CAP_`, the form that all engines accept.
+fn capability(text: &str) -> Result<String, String> {
+    let upper = text.to_ascii_uppercase();
+    let name = upper.strip_prefix("CAP_").unwrap_or(&upper);
+    if name == ALL || CAPABILITIES.contains(&name) {
+        return Ok(name.to_owned());
+    }
+    let hint = nearest(name, CAPABILITIES.iter().copied());
+    let hint = hint.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
+    Err(format!("must be a capability such as NET_ADMIN, or ALL, found {}{hint}", quoted(text)))
+}
+
+const SECURITY_OPT: &str =
+    "no-new-privileges, seccomp=unconfined, apparmor=<profile> or label=<part>";
+
+/// Parses `spec.securityOpt`.
+pub fn security_opts(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<SecurityOpt>> {
+    let expected = "a list of security options such as [no-new-privileges]";
+    list(field, (expected, SECURITY_OPT), diagnostics, security_opt)
+}
+
+fn security_opt(text: &str) -> Result<SecurityOpt, String> {
+    let invalid = || format!("must be {SECURITY_OPT}, found {}", quoted(text));
+    let name = |name: &str| is_single_word(name).then(|| name.to_owned()).ok_or_else(invalid);
+    match text.split_once('=') {
+        None if text == "no-new-privileges" => Ok(SecurityOpt::NoNewPrivileges),
+        Some(("seccomp", "unconfined")) => Ok(SecurityOpt::SeccompUnconfined),
+        Some(("apparmor", profile)) => name(profile).map(SecurityOpt::AppArmor),
+        Some(("label", part)) => name(part).map(SecurityOpt::Label),
+        _ => Err(invalid()),
+    }
+}

@@ -1,0 +1,407 @@
+//! Decodes one YAML document into a workload manifest or a registry.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{depends, env, health, kernel, ports, render, security, volumes};
+use crate::domain::ids::{DnsLabel, EngineKind, WorkloadKey};
+use crate::domain::spec::engine_support;
+use crate::domain::spec::registry::Registry;
+use crate::domain::spec::workload::{
+    LogSpec, Network, PullPolicy, Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec,
+    WorkloadManifest,
+};
+use crate::domain::time::Millis;
+use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
+use crate::manifest::quantity::{self, CPUS, DURATION, SIZE};
+use crate::manifest::validate_set::ParseContext;
+use crate::manifest::{enums, registry, schema, signal, strings};
+use crate::yaml::field::{Field, Members};
+use crate::yaml::{Diagnostics, Node, quoted};
+
+const API_VERSION: &str = "bargee/v1";
+
+/// The `kind` of a manifest document.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Workload,
+    Registry,
+}
+
+/// A decoded manifest document.
+pub enum Document {
+    Workload(Box<WorkloadManifest>),
+    Registry(Registry),
+}
+
+/// Decodes one manifest document. Returns `None` after reporting an error.
+pub fn document(node: &Node, context: &mut ParseContext<'_>) -> Option<Document> {
+    context.begin_document();
+    let root = Field::root(node);
+    // Check `kind` first, because with the wrong kind every other key would be reported as an
+    // error.
+    let kind = root
+        .mapping("a mapping with apiVersion, kind, metadata and spec", &mut context.diagnostics)?
+        .required("kind", &mut context.diagnostics, kind)?;
+    let document = root.members(&schema::DOCUMENT, &mut context.diagnostics)?;
+    let version = document.required("apiVersion", &mut context.diagnostics, api_version);
+    if kind == Kind::Registry {
+        let registry = registry::registry(&document, context);
+        return version.and(registry).map(Document::Registry);
+    }
+    let metadata = required_section(&document, "metadata", context, metadata);
+    let spec = required_section(&document, "spec", context, spec);
+    version?;
+    let ((key, labels), spec) = (metadata?, spec?);
+    if let Some(engine) = context.engine {
+        check_engine_support(&root, &spec, engine, &mut context.diagnostics)?;
+    }
+    let manifest = Arc::from(render::manifest(&key, &labels, &spec));
+    Some(Document::Workload(Box::new(WorkloadManifest { key, labels, spec, json: manifest })))
+}
+
+/// Reports each field of `spec` that `engine` does not support. Returns `None` if there is any.
+fn check_engine_support(
+    root: &Field<'_>,
+    spec: &Spec,
+    engine: EngineKind,
+    diagnostics: &mut Diagnostics,
+) -> Option<()> {
+    let mut result = Some(());
+    for row in engine_support::unsupported(spec, engine) {
+        root.report_at(row.field, diagnostics, row.unsupported_message(engine));
+        result = None;
+    }
+    result
+}
+
+/// Reads the required section `key` with `read`, and reports an error if the section is missing.
+fn required_section<T>(
+    members: &Members<'_>,
+    key: &str,
+    context: &mut ParseContext<'_>,
+    read: impl FnOnce(&Field<'_>, &mut ParseContext<'_>) -> Option<T>,
+) -> Option<T> {
+    match members.get(key) {
+        Some(field) => read(&field, context),
+        None => members.required(key, &mut context.diagnostics, |_, _| None),
+    }
+}
+
+fn kind(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Kind> {
+    field.parse("Workload or Registry", diagnostics, |text| match text {
+        "Workload" => Ok(Kind::Workload),
+        "Registry" => Ok(Kind::Registry),
+        _ => Err(format!("must be Workload or Registry, found {}", quoted(text))),
+    })
+}
+
+fn api_version(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<()> {
+    field.parse(API_VERSION, diagnostics, |text| {
+        let invalid = || format!("must be {API_VERSION}, found {}", quoted(text));
+        (text == API_VERSION).then_some(()).ok_or_else(invalid)
+    })
+}
+
+fn metadata(
+    field: &Field<'_>,
+    context: &mut ParseContext<'_>,
+) -> Option<(WorkloadKey, BTreeMap<String, String>)> {
+    let diagnostics = &mut context.diagnostics;
+    let members = field.members(&schema::METADATA, diagnostics)?;
+    let name = members.required("name", diagnostics, label);
+    let application = match members.get("application") {
+        Some(field) => label(&field, diagnostics),
+        None => DnsLabel::parse("default").ok(),
+    };
+    let labels = members.or("labels", BTreeMap::new(), diagnostics, strings::labels);
+    let key = WorkloadKey { application: application?, name: name? };
+    let is_first = context.claim_name(&members.get("name")?, &key);
+    Some((key, labels.filter(|_| is_first)?))
+}
+
+/// Parses a name that must be a DNS label.
+pub fn label(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<DnsLabel> {
+    field.parse("a DNS label such as web-1", diagnostics, |text| {
+        DnsLabel::parse(text).map_err(|rule| format!("{rule}, found {}", quoted(text)))
+    })
+}
+
+/// Decodes the `spec` section. Every field is read even after an error, so that all errors are
+/// reported at once.
+fn spec(field: &Field<'_>, context: &mut ParseContext<'_>) -> Option<Spec> {
+    let members = field.members(&schema::SPEC, &mut context.diagnostics)?;
+    let mut spec = Spec::new("");
+    let parts = [
+        program(&members, &mut spec, &mut context.diagnostics),
+        storage(&members, &mut spec, &mut context.diagnostics),
+        lifecycle(&members, &mut spec, &mut context.diagnostics),
+        network_and_ports(&members, &mut spec, context),
+        dependencies(&members, &mut spec, context),
+        set_parsed(
+            &mut spec.security_context,
+            security::security_context(&members, &mut context.diagnostics),
+        ),
+    ];
+    parts.into_iter().collect::<Option<()>>()?;
+    security::check_conflicts(&members, &spec, &mut context.diagnostics)?;
+    Some(spec)
+}
+
+/// Stores a parsed value in `target`. Returns `None` if parsing had failed.
+fn set_parsed<T>(target: &mut T, value: Option<T>) -> Option<()> {
+    *target = value?;
+    Some(())
+}
+
+/// Decodes the fields that define what runs: image, command, user and environment.
+fn program(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics) -> Option<()> {
+    let pull =
+        |f: &Field<'_>, diagnostics: &mut Diagnostics| enums::choice(enums::PULL, f, diagnostics);
+    let env = members.or("env", Default::default(), diagnostics, env::env);
+    let (plain, files) = env.unzip();
+    let parts = [
+        set_parsed(&mut spec.image, members.required("image", diagnostics, strings::image)),
+        set_parsed(&mut spec.pull, members.or("pull", PullPolicy::Missing, diagnostics, pull)),
+        set_parsed(
+            &mut spec.platform,
+            members.optional("platform", diagnostics, strings::platform),
+        ),
+        set_parsed(
+            &mut spec.entrypoint,
+            members.optional("entrypoint", diagnostics, strings::entrypoint),
+        ),
+        set_parsed(&mut spec.command, members.optional("command", diagnostics, strings::arguments)),
+        set_parsed(
+            &mut spec.working_dir,
+            members.optional("workingDir", diagnostics, strings::absolute),
+        ),
+        set_parsed(&mut spec.user, members.optional("user", diagnostics, strings::user)),
+        set_parsed(&mut spec.env, plain),
+        set_parsed(&mut spec.env_files, files),
+    ];
+    parts.into_iter().collect()
+}
+
+/// Decodes `volumes`, `resources` and `log`.
+fn storage(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics) -> Option<()> {
+    let parts = [
+        set_parsed(
+            &mut spec.mounts,
+            members.or("volumes", Vec::new(), diagnostics, volumes::mounts),
+        ),
+        set_parsed(
+            &mut spec.resources,
+            members.or("resources", Default::default(), diagnostics, resources),
+        ),
+        set_parsed(&mut spec.log, members.or("log", LogSpec::default(), diagnostics, log)),
+    ];
+    parts.into_iter().collect()
+}
+
+/// Decodes the fields that define when the container runs: `restart`, `rerun`, `stop`,
+/// `healthCheck` and `schedule`.
+fn lifecycle(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics) -> Option<()> {
+    let restart = members.or("restart", RestartSpec::default(), diagnostics, restart);
+    let policy = restart.map(|restart| restart.policy);
+    let check =
+        |f: &Field<'_>, diagnostics: &mut Diagnostics| health::health_check(f, policy, diagnostics);
+    let schedule = |f: &Field<'_>, diagnostics: &mut Diagnostics| {
+        f.parse("a number", diagnostics, quantity::schedule)
+    };
+    let parts = [
+        set_parsed(&mut spec.restart, restart),
+        set_parsed(&mut spec.rerun, rerun(members, restart, diagnostics)),
+        set_parsed(&mut spec.stop, members.or("stop", StopSpec::default(), diagnostics, stop)),
+        set_parsed(&mut spec.health_check, members.optional("healthCheck", diagnostics, check)),
+        set_parsed(
+            &mut spec.schedule,
+            members.or("schedule", DEFAULT_SCHEDULE, diagnostics, schedule),
+        ),
+    ];
+    parts.into_iter().collect()
+}
+
+/// Decodes `dependsOn`.
+fn dependencies(
+    members: &Members<'_>,
+    spec: &mut Spec,
+    context: &mut ParseContext<'_>,
+) -> Option<()> {
+    let Some(field) = members.get("dependsOn") else { return Some(()) };
+    set_parsed(&mut spec.depends_on, depends::depends_on(&field, context))
+}
+
+/// Decodes `network` and `ports`. Ports are rejected on the networks `host` and `none`, where the
+/// engine would ignore them.
+fn network_and_ports(
+    members: &Members<'_>,
+    spec: &mut Spec,
+    context: &mut ParseContext<'_>,
+) -> Option<()> {
+    let network = members.or("network", Network::Bridge, &mut context.diagnostics, enums::network);
+    if let Some(field) = members.get("ports") {
+        let message = match network {
+            Some(Network::Host) => {
+                "has no effect with network host, which shares all ports with the host; remove it"
+            }
+            Some(Network::None) => "has no effect with network none; remove it",
+            _ => "",
+        };
+        if !message.is_empty() {
+            field.report(&mut context.diagnostics, message);
+            return None;
+        }
+        set_parsed(&mut spec.ports, ports::ports(&field, context))?;
+    }
+    set_parsed(&mut spec.network, network)
+}
+
+fn restart(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<RestartSpec> {
+    let members = field.members(&schema::RESTART, diagnostics)?;
+    let default = RestartSpec::default();
+    let policy = members.or("policy", default.policy, diagnostics, |f, diagnostics| {
+        enums::choice(enums::RESTART_POLICY, f, diagnostics)
+    });
+    let delay = members.or("delay", default.delay, diagnostics, delay);
+    let max_delay = members.or("maxDelay", default.max_delay, diagnostics, duration);
+    let stuck = members.or("stuck", default.crash_loop_policy, diagnostics, |f, diagnostics| {
+        enums::choice(enums::STUCK, f, diagnostics)
+    });
+    let (policy, delay, max_delay) = (policy?, delay?, max_delay?);
+    let restart = RestartSpec { policy, delay, max_delay, crash_loop_policy: stuck? };
+    if restart.delay > restart.max_delay {
+        let (delay, max_delay) = (restart.delay, restart.max_delay);
+        let message =
+            format_args!("delay ({delay}) is longer than maxDelay ({max_delay}); set both");
+        field.report(diagnostics, message);
+        return None;
+    }
+    Some(restart)
+}
+
+/// Decodes `rerun`. The value `boot` is rejected with restart policy `always`, because such a
+/// workload never finishes.
+fn rerun(
+    members: &Members<'_>,
+    restart: Option<RestartSpec>,
+    diagnostics: &mut Diagnostics,
+) -> Option<Rerun> {
+    let choose =
+        |f: &Field<'_>, diagnostics: &mut Diagnostics| enums::choice(enums::RERUN, f, diagnostics);
+    let rerun = members.or("rerun", Rerun::default(), diagnostics, choose)?;
+    let always = restart.is_some_and(|restart| restart.policy == RestartPolicy::Always);
+    if let Some(field) = members.get("rerun").filter(|_| always && rerun == Rerun::Boot) {
+        let message = "only applies to jobs, but restart.policy is always; set the policy to \
+                 on-failure or never";
+        field.report(diagnostics, message);
+        return None;
+    }
+    Some(rerun)
+}
+
+fn delay(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Millis> {
+    field.parse(DURATION, diagnostics, |text| {
+        quantity::duration_at_least(Millis(RESTART_DELAY_MIN_MS), text)
+    })
+}
+
+fn duration(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Millis> {
+    field.parse(DURATION, diagnostics, quantity::duration)
+}
+
+fn stop(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<StopSpec> {
+    let members = field.members(&schema::STOP, diagnostics)?;
+    let signal = members.optional("signal", diagnostics, |f, diagnostics| {
+        f.parse(signal::SIGNAL, diagnostics, signal::signal)
+    });
+    let grace = members.or("grace", StopSpec::default().grace, diagnostics, duration);
+    Some(StopSpec { signal: signal?, grace: grace? })
+}
+
+fn resources(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Resources> {
+    let members = field.members(&schema::RESOURCES, diagnostics)?;
+    let cpus = members
+        .optional("cpus", diagnostics, |f, diagnostics| f.parse(CPUS, diagnostics, quantity::cpus));
+    let memory = members.optional("memory", diagnostics, size);
+    let reservation = members.optional("memoryReservation", diagnostics, size);
+    let swap = members.optional("memorySwap", diagnostics, size);
+    let cpuset = members.optional("cpuset", diagnostics, |f, diagnostics| {
+        f.parse(kernel::CPUSET, diagnostics, kernel::cpuset)
+    });
+    let cpu_bind = members.or("cpuBind", false, diagnostics, super::capabilities::flag);
+    let pids = members.optional("pids", diagnostics, |f, diagnostics| {
+        f.parse("a number of processes", diagnostics, kernel::pids)
+    });
+    let resources = Resources {
+        cpus_milli: cpus?,
+        memory_bytes: memory?,
+        memory_reservation_bytes: reservation?,
+        memory_swap_bytes: swap?,
+        cpuset: cpuset?,
+        cpu_bind: cpu_bind?,
+        pids: pids?,
+    };
+    let Some(conflict) = resource_conflict(&resources) else { return Some(resources) };
+    field.report(diagnostics, conflict);
+    None
+}
+
+/// Returns an error message if the resource limits contradict each other. Engines reject some such
+/// combinations and silently ignore others.
+fn resource_conflict(resources: &Resources) -> Option<String> {
+    let Resources { memory_bytes: memory, memory_reservation_bytes: reservation, .. } = resources;
+    if resources.cpu_bind && resources.cpus_milli.is_none() {
+        return Some("cpuBind requires cpus, which sets the number of dedicated CPUs".to_owned());
+    }
+    if resources.cpu_bind && resources.cpuset.is_some() {
+        return Some("cpuBind and cpuset are mutually exclusive".to_owned());
+    }
+    let size = quantity::format_size;
+    match (memory, resources.memory_swap_bytes) {
+        (None, Some(_)) => {
+            return Some(
+                "memorySwap is the total of memory and swap, so memory must also be set".to_owned(),
+            );
+        }
+        (Some(memory), Some(both)) if both < *memory => {
+            let (both, memory) = (size(both), size(*memory));
+            return Some(format!(
+                "memorySwap ({both}) is the total of memory and swap, and must not be less than \
+                 memory ({memory})"
+            ));
+        }
+        _ => {}
+    }
+    let (reservation, memory) = (*reservation)?.checked_sub(1).zip(*memory)?;
+    (reservation >= memory).then(|| {
+        let (reservation, memory) = (size(reservation + 1), size(memory));
+        format!("memoryReservation ({reservation}) is greater than memory ({memory})")
+    })
+}
+
+fn size(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<u64> {
+    field.parse(SIZE, diagnostics, quantity::size)
+}
+
+fn log(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<LogSpec> {
+    let members = field.members(&schema::LOG, diagnostics)?;
+    let default = LogSpec::default();
+    let driver = members.or("driver", default.driver, diagnostics, enums::log_driver);
+    let max_size = members.or("maxSize", default.max_size_bytes, diagnostics, size);
+    let max_files = members.or("maxFiles", default.max_files, diagnostics, |f, diagnostics| {
+        f.parse("a number of files", diagnostics, quantity::log_files)
+    });
+    let log = LogSpec { driver: driver?, max_size_bytes: max_size?, max_files: max_files? };
+    let limited = LogSpec { driver: log.driver.clone(), ..LogSpec::default() } != log;
+    if limited && !engine_support::keeps_files(&log.driver) {
+        let message = format_args!(
+            "maxSize and maxFiles have no effect with the driver {}, which writes no local \
+             files; remove them",
+            log.driver
+        );
+        field.report(diagnostics, message);
+        return None;
+    }
+    Some(log)
+}

@@ -1,0 +1,133 @@
+//! Parses and renders devices (`/dev/a[:/dev/b[:rwm]]`) and tmpfs mounts
+//! (`/path[:size=8Mi,mode=1777,exec]`).
+
+use std::collections::BTreeMap;
+
+use super::volumes::{is_target, normalize_path};
+use crate::domain::spec::security::{Device, Tmpfs};
+use crate::manifest::quantity::{format_size, size};
+use crate::yaml::field::Field;
+use crate::yaml::{Diagnostics, quoted};
+
+const DEVICE: &str = "a device such as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw";
+const TMPFS: &str = "a tmpfs mount such as /tmp or /tmp:size=8Mi,mode=1777";
+
+/// Parses `spec.devices`. No two devices may have the same path in the container.
+pub fn devices(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Device>> {
+    let expected = r#"a list of devices such as ["/dev/ttyUSB0"]"#;
+    list_with_unique_targets(field, (expected, DEVICE), diagnostics, device, |device: &Device| {
+        &device.target
+    })
+}
+
+/// Parses `spec.tmpfs`.
+pub fn tmpfs(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Tmpfs>> {
+    let expected = r#"a list of tmpfs mounts such as ["/tmp:size=8Mi"]"#;
+    list_with_unique_targets(field, (expected, TMPFS), diagnostics, parse_tmpfs, |tmpfs: &Tmpfs| {
+        &tmpfs.target
+    })
+}
+
+/// Parses a list whose items must all have different paths in the container.
+pub fn list_with_unique_targets<T>(
+    field: &Field<'_>,
+    (expected_list, expected_item): (&str, &str),
+    diagnostics: &mut Diagnostics,
+    parse: fn(&str) -> Result<T, String>,
+    target: fn(&T) -> &str,
+) -> Option<Vec<T>> {
+    let (mut found, mut all_valid) = (Vec::new(), true);
+    let mut taken: BTreeMap<String, usize> = BTreeMap::new();
+    for (index, item) in field.items(expected_list, diagnostics)?.enumerate() {
+        let Some(value) = item.parse(expected_item, diagnostics, parse) else {
+            all_valid = false;
+            continue;
+        };
+        let target = target(&value);
+        if let Some(first) = taken.insert(normalize_path(target), index) {
+            item.report(diagnostics, format_args!("{target} is also the target of item [{first}]"));
+            all_valid = false;
+        }
+        found.push(value);
+    }
+    all_valid.then_some(found)
+}
+
+fn device(text: &str) -> Result<Device, String> {
+    let invalid = |detail: &str| format!("must be {DEVICE}, found {}{detail}", quoted(text));
+    let parts: Vec<&str> = text.split(':').collect();
+    let (path, target, permissions) = match parts.as_slice() {
+        [path] => (*path, *path, "rwm"),
+        [path, target] => (*path, *target, "rwm"),
+        [path, target, permissions] => (*path, *target, *permissions),
+        _ => return Err(invalid("")),
+    };
+    if !path.starts_with('/') {
+        return Err(invalid(", whose path on the host is not absolute"));
+    }
+    if !is_target(target) {
+        return Err(invalid(", whose path in the container is not absolute"));
+    }
+    let in_order: String = "rwm".chars().filter(|right| permissions.contains(*right)).collect();
+    if in_order.is_empty() || in_order.len() != permissions.len() {
+        return Err(invalid(
+            ", whose permissions must be a combination of r, w and m without repeats",
+        ));
+    }
+    let (path, target) = (path.to_owned(), target.to_owned());
+    Ok(Device { path, target, permissions: in_order })
+}
+
+/// Formats a device in the syntax that [`device`] parses.
+pub fn format_device(device: &Device) -> String {
+    format!("{}:{}:{}", device.path, device.target, device.permissions)
+}
+
+fn parse_tmpfs(text: &str) -> Result<Tmpfs, String> {
+    let invalid = |detail: &str| format!("must be {TMPFS}, found {}{detail}", quoted(text));
+    let (target, options) = match text.split_once(':') {
+        Some((target, options)) => (target, Some(options)),
+        None => (text, None),
+    };
+    if !is_target(target) {
+        return Err(invalid(", whose path is not absolute or is the root of the container"));
+    }
+    let mut tmpfs = Tmpfs { target: target.to_owned(), size_bytes: None, mode: None, exec: false };
+    for option in options.into_iter().flat_map(|options| options.split(',')) {
+        let unknown = || {
+            invalid(&format!(
+                ", whose option {} is repeated or is not size, mode or exec",
+                quoted(option)
+            ))
+        };
+        match option.split_once('=') {
+            Some(("size", text)) if tmpfs.size_bytes.is_none() => {
+                tmpfs.size_bytes = Some(size(text).map_err(|detail| format!("size {detail}"))?);
+            }
+            Some(("mode", text)) if tmpfs.mode.is_none() => {
+                let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
+                let plain = text.bytes().all(|byte| byte.is_ascii_digit());
+                let mode = mode.filter(|_| plain);
+                tmpfs.mode =
+                    Some(mode.ok_or_else(|| {
+                        invalid(", whose mode is not an octal number such as 1777")
+                    })?);
+            }
+            None if option == "exec" && !tmpfs.exec => tmpfs.exec = true,
+            _ => return Err(unknown()),
+        }
+    }
+    Ok(tmpfs)
+}
+
+/// Formats a tmpfs mount in the syntax that [`parse_tmpfs`] parses.
+pub fn format_tmpfs(tmpfs: &Tmpfs) -> String {
+    let size = tmpfs.size_bytes.map(|bytes| format!("size={}", format_size(bytes)));
+    let mode = tmpfs.mode.map(|mode| format!("mode={mode:o}"));
+    let exec = tmpfs.exec.then(|| "exec".to_owned());
+    let options: Vec<String> = [size, mode, exec].into_iter().flatten().collect();
+    if options.is_empty() {
+        return tmpfs.target.clone();
+    }
+    format!("{}:{}", tmpfs.target, options.join(","))
+}

@@ -1,0 +1,67 @@
+//! Parses the name resolution fields: `hostname`, `extraHosts` and `dns`.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use super::capabilities::list;
+use crate::limits::{HOSTNAME_BYTES, MANIFEST_NAME_BYTES};
+use crate::yaml::field::Field;
+use crate::yaml::{Diagnostics, quoted};
+
+/// Parses `spec.hostname`.
+pub fn hostname(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+    let expected = "a host name such as web or web.example";
+    field.parse(expected, diagnostics, |text| {
+        if text.len() > HOSTNAME_BYTES {
+            return Err(format!("has more than {HOSTNAME_BYTES} bytes, found {}", quoted(text)));
+        }
+        let invalid = || format!("must be {expected}, found {}", quoted(text));
+        is_host_name(text).then(|| text.to_owned()).ok_or_else(invalid)
+    })
+}
+
+/// Parses `spec.extraHosts`, the additional entries for `/etc/hosts`.
+pub fn extra_hosts(
+    field: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Option<BTreeMap<String, IpAddr>> {
+    let members = field.mapping("a mapping such as {plc1: 10.20.0.11}", diagnostics)?;
+    let (mut hosts, mut all_valid) = (BTreeMap::new(), true);
+    for (name, value) in members.all() {
+        let address = value.parse("an IP address", diagnostics, address);
+        let is_valid = name.len() <= MANIFEST_NAME_BYTES && is_host_name(name);
+        if !is_valid {
+            value.report(
+                diagnostics,
+                "is not a valid host name; use only letters, digits, '-', '_' and '.'",
+            );
+        }
+        match address {
+            Some(address) if is_valid => drop(hosts.insert(name.to_owned(), address)),
+            _ => all_valid = false,
+        }
+    }
+    all_valid.then_some(hosts)
+}
+
+/// Parses `spec.dns`, the list of DNS servers.
+pub fn dns(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<IpAddr>> {
+    list(field, ("a list of DNS servers such as [10.0.0.1]", "an IP address"), diagnostics, address)
+}
+
+fn address(text: &str) -> Result<IpAddr, String> {
+    text.parse().map_err(|_| format!("must be an IP address, found {}", quoted(text)))
+}
+
+/// Returns true if `text` consists of dot-separated parts of letters, digits, `-` and `_`, none of
+/// which starts or ends with `-`.
+fn is_host_name(text: &str) -> bool {
+    text.split('.').all(|part| {
+        let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+        !part.is_empty()
+            && part.len() <= 63
+            && part.bytes().all(plain)
+            && !part.starts_with('-')
+            && !part.ends_with('-')
+    })
+}

@@ -1,0 +1,108 @@
+//! Parses and renders mounts: `name:/path[:ro]` and `/host/path:/path[:ro,mounted]`.
+
+use super::devices::list_with_unique_targets;
+use crate::domain::spec::workload::{Mount, MountSource};
+use crate::limits::MANIFEST_NAME_BYTES;
+use crate::yaml::field::Field;
+use crate::yaml::{Diagnostics, quoted};
+
+const EXPECTED: &str =
+    "a mount such as data:/var/lib/app, /etc/app:/etc/app:ro or /mnt/disk:/d:mounted";
+
+/// Parses `spec.volumes`. No two mounts may have the same path in the container.
+pub fn mounts(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Mount>> {
+    let expected = r#"a list of mounts such as ["data:/var/lib/app"]"#;
+    list_with_unique_targets(field, (expected, EXPECTED), diagnostics, mount, |mount: &Mount| {
+        &mount.target
+    })
+}
+
+/// Formats a mount in the syntax that [`mount`] parses.
+pub fn format_mount(mount: &Mount) -> String {
+    let (source, mounted) = match &mount.source {
+        MountSource::Volume(name) => (name, false),
+        MountSource::Host { path, mounted } => (path, *mounted),
+    };
+    let options = match (mount.read_only, mounted) {
+        (false, false) => "",
+        (true, false) => ":ro",
+        (false, true) => ":mounted",
+        (true, true) => ":ro,mounted",
+    };
+    format!("{source}:{}{options}", mount.target)
+}
+
+fn mount(text: &str) -> Result<Mount, String> {
+    let invalid = |detail: &str| format!("must be {EXPECTED}, found {}{detail}", quoted(text));
+    let parts: Vec<&str> = text.split(':').collect();
+    let (source, target, options) = match parts.as_slice() {
+        [source, target] => (*source, *target, None),
+        [source, target, options] => (*source, *target, Some(*options)),
+        _ => return Err(invalid("")),
+    };
+    if !target.starts_with('/') {
+        return Err(invalid(", whose target is not an absolute path"));
+    }
+    if normalize_path(target).is_empty() {
+        return Err(invalid(", whose target is the root of the container"));
+    }
+    let (read_only, mounted) = match options {
+        Some(options) => flags(options).ok_or_else(|| {
+            invalid(&format!(
+                ", whose options {} are not a valid combination of ro, rw and mounted",
+                quoted(options)
+            ))
+        })?,
+        None => (false, false),
+    };
+    let source = if source.starts_with('/') {
+        MountSource::Host { path: source.to_owned(), mounted }
+    } else if mounted {
+        return Err(invalid(", but mounted is only allowed for host paths"));
+    } else {
+        volume(source).map(MountSource::Volume).map_err(|detail| invalid(&detail))?
+    };
+    Ok(Mount { source, target: target.to_owned(), read_only })
+}
+
+/// Parses mount options into `(read_only, mounted)`. Returns `None` for an unknown or repeated
+/// option, or for both `ro` and `rw`.
+fn flags(options: &str) -> Option<(bool, bool)> {
+    let (mut read_only, mut mounted) = (None, false);
+    for option in options.split(',') {
+        match option {
+            "ro" | "rw" if read_only.is_none() => read_only = Some(option == "ro"),
+            "mounted" if !mounted => mounted = true,
+            _ => return None,
+        }
+    }
+    Some((read_only.unwrap_or(false), mounted))
+}
+
+fn volume(name: &str) -> Result<String, String> {
+    if name.starts_with(['.', '~']) {
+        return Err(
+            ", whose source is neither an absolute path nor the name of a volume".to_owned()
+        );
+    }
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    let first = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
+    if !first || name.len() > MANIFEST_NAME_BYTES || !name.bytes().all(plain) {
+        return Err(format!(
+            ", whose volume name must have 1 to {MANIFEST_NAME_BYTES} letters, digits, '_', '.' \
+             or '-' and begin with a letter or digit"
+        ));
+    }
+    Ok(name.to_owned())
+}
+
+/// Returns true if `path` is a valid mount point in a container: absolute and not the root.
+pub fn is_target(path: &str) -> bool {
+    path.starts_with('/') && !normalize_path(path).is_empty()
+}
+
+/// Normalizes a path for comparison by removing empty and `.` components.
+pub fn normalize_path(path: &str) -> String {
+    let parts = path.split('/').filter(|part| !part.is_empty() && *part != ".");
+    parts.collect::<Vec<_>>().join("/")
+}

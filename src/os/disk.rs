@@ -1,0 +1,103 @@
+//! Measures free and used disk space.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::{fs, io};
+
+use nix::sys::statvfs::statvfs;
+
+/// Returns the number of bytes available to unprivileged users on the file system that contains
+/// `path`.
+pub fn free_bytes(path: &Path) -> io::Result<u64> {
+    let stats = statvfs(path)?;
+    Ok(stats.blocks_available().saturating_mul(stats.fragment_size()))
+}
+
+/// Returns the disk space used by all files under `path`, in bytes. Files deleted during the scan
+/// are ignored.
+///
+/// Each directory entry visited decrements `entry_budget`. Returns `None` if the budget runs out or
+/// an entry cannot be read.
+pub fn used_bytes(path: &Path, entry_budget: &mut usize) -> Option<u64> {
+    const BLOCK: u64 = 512;
+    let mut pending_dirs = vec![path.to_owned()];
+    let mut used: u64 = 0;
+    while let Some(dir) = pending_dirs.pop() {
+        let entries = match fs::read_dir(&dir) {
+            Err(error) if is_not_found(&error) && dir != path => continue,
+            entries => entries.ok()?,
+        };
+        for entry in entries {
+            *entry_budget = entry_budget.checked_sub(1)?;
+            // `DirEntry::metadata` does not follow symlinks, so a link counts with its own size.
+            let entry_and_metadata = entry.and_then(|one| one.metadata().map(|meta| (one, meta)));
+            let (entry, metadata) = match entry_and_metadata {
+                Err(error) if is_not_found(&error) => continue,
+                result => result.ok()?,
+            };
+            used = used.saturating_add(metadata.blocks().saturating_mul(BLOCK));
+            if metadata.is_dir() {
+                pending_dirs.push(entry.path());
+            }
+        }
+    }
+    Some(used)
+}
+
+fn is_not_found(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::NotFound
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use super::*;
+
+    #[test]
+    fn sums_used_space_within_entry_budget() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(used_bytes(dir.path(), &mut 0), Some(0));
+        fs::create_dir(dir.path().join("in")).unwrap();
+        let mut file = fs::File::create(dir.path().join("in/file")).unwrap();
+        std::io::Write::write_all(&mut file, &[7; 100_000]).unwrap();
+        file.sync_all().unwrap();
+        std::os::unix::fs::symlink("/", dir.path().join("link")).unwrap();
+        let mut entry_budget = 10;
+        assert!(used_bytes(dir.path(), &mut entry_budget).unwrap() >= 100_000);
+        assert_eq!(entry_budget, 7);
+        assert_eq!(used_bytes(dir.path(), &mut 2), None);
+        assert_eq!(used_bytes(&dir.path().join("none"), &mut 9), None);
+    }
+
+    #[test]
+    fn ignores_files_deleted_during_scan() {
+        let dir = tempfile::tempdir().unwrap();
+        let done = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let files: Vec<_> = (0..100).map(|n| dir.path().join(n.to_string())).collect();
+                while !done.load(Ordering::Relaxed) {
+                    files.iter().for_each(|file| drop(fs::File::create(file).unwrap()));
+                    files.iter().for_each(|file| fs::remove_file(file).unwrap());
+                }
+            });
+            let scans = (0..1_000).map(|_| used_bytes(dir.path(), &mut 200));
+            let missed = scans.filter(Option::is_none).count();
+            done.store(true, Ordering::Relaxed);
+            assert_eq!(missed, 0);
+        });
+    }
+
+    #[test]
+    fn free_bytes_fails_only_for_missing_path() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(free_bytes(dir.path()).is_ok());
+        assert!(free_bytes(&dir.path().join("none")).is_err());
+    }
+
+    #[test]
+    fn virtual_file_system_has_no_free_space() {
+        assert_eq!(free_bytes(Path::new("/proc")).unwrap(), 0);
+    }
+}

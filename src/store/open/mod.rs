@@ -1,0 +1,466 @@
+//! Opens the store: checks its files, moves damaged ones aside, and repairs inconsistencies between
+//! them. Opening a healthy store writes nothing.
+
+pub(crate) mod files;
+pub(crate) mod recover;
+
+use std::sync::Arc;
+
+use rusqlite::{Connection, TransactionBehavior};
+
+use crate::domain::engine::migration::EngineMigration;
+use crate::domain::ids::{EngineId, EngineKind};
+use crate::domain::record::WorkloadRecord;
+use crate::domain::record::journal_entry::{Entry, Seq};
+use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::record::quiesce::Quiesce;
+use crate::domain::spec::registry::Registries;
+
+use super::database::{self, DamagedRow, Meta, WriteError, Writer, put_meta};
+use super::error::{StoreError, is_corruption};
+use super::events::EventBuffer;
+use super::identity::RandomId;
+use super::journal::Journal;
+use super::reserve::ReserveFile;
+use super::rows::registry;
+use super::snapshot::{Snapshot, SnapshotFile};
+use super::uncertain::UncertainWrites;
+use super::{OpenedStore, Settings, Store, StoredManifestParser, migrate, to_store_error};
+use files::{Files, IdFile, Sidecars};
+use recover::{DatabaseState, RepairPlan, Rows};
+
+/// Maximum number of workload names listed in a notice; the rest are only counted.
+const MAX_NAMES_LISTED: usize = 8;
+
+/// Opens or creates the store and repairs any damage. See [`super::open`].
+pub fn open(settings: Settings<'_>) -> Result<OpenedStore, StoreError> {
+    let Settings { directory, address, token, wall_ms, parse, random } = settings;
+    let files = Files::new(directory)?;
+    let sidecars = Sidecars::read(&files)?;
+    let new_id = RandomId::generate(random);
+    let mut opener = Opener {
+        unclean_shutdown: files.has_wal()?,
+        reserve: ReserveFile::inspect(&files.reserve),
+        journal: Journal::new(address, token),
+        files,
+        sidecars,
+        wall_ms,
+        parse,
+        new_id,
+        notices: Vec::new(),
+    };
+    let (connection, loaded) = opener.open_database_with_reserve()?;
+    opener.finish(connection, loaded)
+}
+
+/// The state needed while a store is being opened.
+struct Opener<'a> {
+    files: Files,
+    sidecars: Sidecars,
+    wall_ms: u64,
+    parse: StoredManifestParser<'a>,
+    /// The ID to use if the store does not have one yet.
+    new_id: RandomId,
+    journal: Journal,
+    reserve: ReserveFile,
+    /// Whether the database has a leftover write-ahead log, meaning that the previous agent did not
+    /// shut down cleanly.
+    unclean_shutdown: bool,
+    notices: Vec<String>,
+}
+
+/// The contents of the database after any repairs.
+struct Loaded {
+    id: RandomId,
+    is_complete: bool,
+    engine: Option<EngineId>,
+    engine_kind: Option<EngineKind>,
+    migration: EngineMigration,
+    revision: u64,
+    records: Vec<WorkloadRecord>,
+    entries: Vec<Entry>,
+    /// An upper bound on the journal sequence numbers ever used.
+    last_seq: u64,
+    quiesce: Option<Quiesce>,
+    registries: Arc<Registries>,
+    managed_images: ManagedImages,
+    /// Messages for the operator about stored data that was dropped or ignored.
+    notices: Vec<String>,
+    /// A message that lists the workloads restored from `workloads.json`. For a rebuilt database,
+    /// that is all of them.
+    repair_notice: Option<String>,
+}
+
+impl Opener<'_> {
+    /// Opens the database. If the disk is full, deletes the reserve file and tries once more.
+    fn open_database_with_reserve(&mut self) -> Result<(Connection, Loaded), StoreError> {
+        match self.open_database() {
+            Err(error) if error.is_full() && self.reserve.release() => {
+                self.notices.push(self.reserve.release_notice());
+                self.open_database()
+            }
+            other => other,
+        }
+    }
+
+    fn open_database(&mut self) -> Result<(Connection, Loaded), StoreError> {
+        let reason = match recover::check_database(&self.files, &self.sidecars)? {
+            DatabaseState::New => return self.create_database(),
+            DatabaseState::Damaged(reason) => reason,
+            DatabaseState::Usable(mut connection) => match self.load(&mut connection) {
+                Ok(loaded) => {
+                    self.notices.extend(loaded.repair_notice.clone());
+                    return Ok((connection, loaded));
+                }
+                // The initial check passed, but a page that it did not read may still be corrupt.
+                Err(WriteError::Sqlite(error)) if is_corruption(&error) => {
+                    recover::close_without_checkpoint(connection);
+                    format!("could not be repaired ({error})")
+                }
+                Err(error) => return Err(to_store_error("open", &self.files.database, error)),
+            },
+        };
+        self.rebuild(&reason)
+    }
+
+    fn create_database(&mut self) -> Result<(Connection, Loaded), StoreError> {
+        self.files.create_database()?;
+        let connection = database::connect(&self.files.database);
+        let mut connection = connection
+            .map_err(|source| StoreError::sqlite("create", &self.files.database, source))?;
+        let loaded = self.load(&mut connection);
+        let loaded =
+            loaded.map_err(|error| to_store_error("create", &self.files.database, error))?;
+        Ok((connection, loaded))
+    }
+
+    fn rebuild(&mut self, reason: &str) -> Result<(Connection, Loaded), StoreError> {
+        let aside = self.files.set_database_aside(self.wall_ms)?;
+        let (connection, loaded) = self.create_database()?;
+        let from = match &self.sidecars.snapshot {
+            SnapshotFile::Valid(_) => "workloads.json",
+            SnapshotFile::Missing => "scratch because workloads.json is also missing",
+            SnapshotFile::Damaged(_) => "scratch because workloads.json is also damaged",
+        };
+        let (file, count) = (self.files.database.display(), loaded.records.len());
+        let kept = aside.map_or(String::new(), |name| format!(" moved to {name} and"));
+        self.notices.push(format!(
+            "{file} {reason}; it was{kept} rebuilt from {from}, with {count} workloads"
+        ));
+        Ok((connection, loaded))
+    }
+
+    /// Migrates, reads and repairs the database in one transaction. Writes nothing if the database
+    /// is current and healthy.
+    fn load(&self, connection: &mut Connection) -> Result<Loaded, WriteError> {
+        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        migrate::run(&transaction, database::header_number(&transaction, "user_version")?)?;
+        if database::meta(&transaction, Meta::Schema)?.is_none() {
+            put_meta(&transaction, Meta::Schema, &migrate::latest_version().to_string())?;
+        }
+        let loaded = self.read_and_repair(&transaction)?;
+        transaction.commit()?;
+        Ok(loaded)
+    }
+
+    fn read_and_repair(&self, connection: &Connection) -> Result<Loaded, WriteError> {
+        let id = self.load_or_restore_id(connection)?;
+        let rows = Rows::read(connection, self.parse)?;
+        let stored_revision = rows.revision;
+        let snapshot = self.snapshot_for(&id);
+        let plan = RepairPlan::new(rows, snapshot, self.parse);
+        let revision =
+            stored_revision.unwrap_or(0).max(snapshot.map_or(0, |snapshot| snapshot.revision));
+        if stored_revision != Some(revision) {
+            put_meta(connection, Meta::Revision, &revision.to_string())?;
+        }
+        let mut is_complete = database::meta(connection, Meta::Complete)?.as_deref() == Some("1");
+        if is_complete && plan.has_data_loss() {
+            is_complete = false;
+            put_meta(connection, Meta::Complete, "0")?;
+        }
+        apply_repairs(&plan, connection, &self.journal, self.wall_ms)?;
+        let newer_snapshot = snapshot
+            .filter(|snapshot| stored_revision.is_none_or(|stored| stored < snapshot.revision));
+        let (entries, last_seq, journal_notices) =
+            self.load_journal(connection, snapshot, newer_snapshot.is_some())?;
+        let (mut notices, repair_notice) = (lost_workload_notices(&plan), describe_repairs(&plan));
+        notices.extend(journal_notices);
+        let quiesce = database::meta(connection, Meta::Quiesce)?;
+        let quiesce = quiesce.as_deref().and_then(Quiesce::parse);
+        let registries = load_registries(connection, snapshot, newer_snapshot.is_some())?;
+        let managed_images = ManagedImages::parse(
+            &database::meta(connection, Meta::ManagedImages)?.unwrap_or_default(),
+        );
+        let records = plan.records;
+        let engine = database::meta(connection, Meta::EngineId)?.map(EngineId::new);
+        let engine_kind = database::meta(connection, Meta::EngineKind)?;
+        let engine_kind = engine_kind.as_deref().and_then(EngineKind::parse);
+        let migration = database::meta(connection, Meta::EngineMigration)?;
+        let migration = EngineMigration::parse(&migration.unwrap_or_default());
+        let loaded = Loaded {
+            id,
+            is_complete,
+            engine,
+            engine_kind,
+            migration,
+            revision,
+            records,
+            entries,
+            last_seq,
+            quiesce,
+            registries,
+            managed_images,
+            notices,
+            repair_notice,
+        };
+        Ok(loaded)
+    }
+
+    /// Reads the journal. Returns its entries, the highest sequence number that must not be reused,
+    /// and notices for the operator. If the database may have lost commits, numbering continues
+    /// after the block reserved in `workloads.json`.
+    fn load_journal(
+        &self,
+        connection: &Connection,
+        snapshot: Option<&Snapshot>,
+        is_behind: bool,
+    ) -> Result<(Vec<Entry>, u64, Vec<String>), WriteError> {
+        let found = self.journal.read(connection)?;
+        let stored = database::meta(connection, Meta::LastSeq)?.and_then(|text| text.parse().ok());
+        let may_have_lost_commits = is_behind || self.unclean_shutdown || stored.is_none();
+        let reserved_seq =
+            snapshot.filter(|_| may_have_lost_commits).map_or(0, |snapshot| snapshot.last_seq);
+        let last_seq = stored.unwrap_or(0).max(reserved_seq).max(found.last_seq());
+        if stored.is_none() {
+            put_meta(connection, Meta::LastSeq, &last_seq.to_string())?;
+        }
+        let notices = found.notices();
+        Ok((found.entries, last_seq, notices))
+    }
+
+    /// Returns the store ID from the database. If it is missing, saves and returns the ID from the
+    /// sidecar files, or else a new one.
+    fn load_or_restore_id(&self, connection: &Connection) -> Result<RandomId, WriteError> {
+        let stored = database::meta(connection, Meta::Id)?;
+        if let Some(id) = stored.as_deref().and_then(RandomId::parse) {
+            return Ok(id);
+        }
+        let id = self.sidecars.random_id().unwrap_or(&self.new_id).clone();
+        put_meta(connection, Meta::Id, id.as_str())?;
+        Ok(id)
+    }
+
+    fn snapshot_for(&self, id: &RandomId) -> Option<&Snapshot> {
+        match &self.sidecars.snapshot {
+            SnapshotFile::Valid(snapshot) if snapshot.id == *id => Some(snapshot),
+            _ => None,
+        }
+    }
+
+    /// Rewrites the sidecar files where they disagree with the database, and returns the opened
+    /// store.
+    fn finish(mut self, connection: Connection, loaded: Loaded) -> Result<OpenedStore, StoreError> {
+        let Loaded {
+            id,
+            is_complete,
+            engine,
+            engine_kind,
+            migration,
+            revision,
+            records,
+            entries,
+            last_seq,
+            quiesce,
+            registries,
+            managed_images,
+            notices,
+            ..
+        } = loaded;
+        self.notices.extend(notices);
+        self.ensure_id_file(&id);
+        let mut snapshot = Snapshot::from_records(id.clone(), revision, &records);
+        snapshot.registries = registries.clone();
+        snapshot.last_seq = self.snapshot_for(&id).map_or(0, |found| found.last_seq);
+        let is_stale = self.check_snapshot(&snapshot);
+        self.ensure_reserve();
+        let Self { files, notices, journal, reserve, .. } = self;
+        let mut store = Store {
+            connection: Some(connection),
+            files,
+            journal,
+            last_seq,
+            reserve,
+            uncertain: UncertainWrites::default(),
+            events: EventBuffer::default(),
+            snapshot,
+            is_snapshot_stale: is_stale,
+            is_snapshot_failing: false,
+            notices,
+        };
+        if is_stale {
+            store.write_snapshot(last_seq);
+        }
+        let (store_id, next_seq) = (id.store_id(), Seq(last_seq.saturating_add(1)));
+        let notices = store.take_notices();
+        let token = store.journal.token().to_owned();
+        Ok(OpenedStore {
+            store,
+            records,
+            store_id,
+            is_complete,
+            engine,
+            engine_kind,
+            migration,
+            entries,
+            next_seq,
+            token,
+            quiesce,
+            registries,
+            managed_images,
+            notices,
+        })
+    }
+
+    /// Creates the reserve file if it is missing. A failure only produces a notice, because the
+    /// store works without the file.
+    fn ensure_reserve(&mut self) {
+        if !self.reserve.is_missing() {
+            return;
+        }
+        if let Err(error) = self.reserve.create() {
+            self.notices.push(format!(
+                "failed to create {}, which reserves space for when the disk is full: {error}",
+                self.reserve.path().display()
+            ));
+        }
+    }
+
+    fn ensure_id_file(&mut self, id: &RandomId) {
+        let file = self.files.id.display().to_string();
+        match &self.sidecars.id {
+            IdFile::Valid(found) if found == id => return,
+            IdFile::Valid(_) => {
+                self.notices.push(format!("{file} belonged to another store and was rewritten"));
+            }
+            IdFile::Damaged => {
+                self.notices.push(format!("{file} was damaged and was rewritten"));
+            }
+            IdFile::Missing => {}
+        }
+        if let Err(error) = self.files.write_id(id) {
+            // The database still has the store ID, and the next start retries writing the file.
+            self.notices.push(format!("failed to write {file}: {error}"));
+        }
+    }
+
+    /// Returns true if `workloads.json` must be rewritten. A file that is corrupt or belongs to
+    /// another store is first moved aside.
+    fn check_snapshot(&mut self, snapshot: &Snapshot) -> bool {
+        let problem = match &self.sidecars.snapshot {
+            SnapshotFile::Valid(found) if found == snapshot => return false,
+            SnapshotFile::Valid(found) if found.id == snapshot.id => return true,
+            SnapshotFile::Missing
+                if snapshot.entries.is_empty() && snapshot.registries.is_empty() =>
+            {
+                return false;
+            }
+            SnapshotFile::Missing => {
+                let file = self.files.snapshot.display();
+                self.notices.push(format!("{file} was missing and was recreated"));
+                return true;
+            }
+            SnapshotFile::Valid(_) => "belongs to another store".to_owned(),
+            SnapshotFile::Damaged(reason) => reason.clone(),
+        };
+        let file = self.files.snapshot.display();
+        let notice = match self.files.set_snapshot_aside(self.wall_ms) {
+            Ok(aside) => {
+                let aside = aside.unwrap_or_default();
+                format!("{file} {problem}; it was moved to {aside} and recreated")
+            }
+            Err(error) => format!("{file} {problem}, and moving it aside failed: {error}"),
+        };
+        self.notices.push(notice);
+        true
+    }
+}
+
+/// Loads the registries from the database, or from `workloads.json` if the database lost them or is
+/// out of date.
+fn load_registries(
+    connection: &Connection,
+    snapshot: Option<&Snapshot>,
+    is_behind: bool,
+) -> Result<Arc<Registries>, WriteError> {
+    let stored = database::meta(connection, Meta::Registries)?;
+    let stored = stored.as_deref().and_then(registry::decode);
+    match (stored, snapshot) {
+        (Some(stored), None) => Ok(stored.into()),
+        (Some(stored), Some(_)) if !is_behind => Ok(stored.into()),
+        (None, None) => Ok(Arc::default()),
+        (_, Some(snapshot)) => {
+            if !snapshot.registries.is_empty() || is_behind {
+                put_meta(connection, Meta::Registries, &registry::encode(&snapshot.registries))?;
+            }
+            Ok(snapshot.registries.clone())
+        }
+    }
+}
+
+fn apply_repairs(
+    plan: &RepairPlan,
+    connection: &Connection,
+    journal: &Journal,
+    wall_ms: u64,
+) -> Result<(), WriteError> {
+    for damaged in &plan.quarantine {
+        database::quarantine(connection, damaged, wall_ms)?;
+    }
+    let mut writer = Writer::new(connection, journal);
+    for uid in &plan.delete {
+        writer.delete(uid)?;
+    }
+    for record in &plan.put {
+        writer.put(record)?;
+    }
+    Ok(())
+}
+
+/// Returns a notice for each damaged workload that could not be restored from `workloads.json`.
+fn lost_workload_notices(plan: &RepairPlan) -> Vec<String> {
+    let is_restored =
+        |damaged: &&DamagedRow| plan.put.iter().any(|r| r.uid.as_str() == damaged.uid);
+    let lost = plan.quarantine.iter().filter(|damaged| !is_restored(damaged));
+    let notice = |DamagedRow { uid, reason, .. }: &DamagedRow| {
+        format!(
+            "workload {uid:?} is lost: {reason}; its raw data is kept in the damaged_rows table"
+        )
+    };
+    lost.map(notice).collect()
+}
+
+fn describe_repairs(plan: &RepairPlan) -> Option<String> {
+    if plan.put.is_empty() && plan.delete.is_empty() {
+        return None;
+    }
+    let put: Vec<String> = plan.put.iter().map(|r| r.manifest.key.to_string()).collect();
+    let deleted: Vec<String> = plan.delete.iter().map(ToString::to_string).collect();
+    Some(format!(
+        "bargee.db was damaged or out of date and was repaired from workloads.json: restored {}; \
+         removed {}",
+        format_names(&put),
+        format_names(&deleted)
+    ))
+}
+
+fn format_names(names: &[String]) -> String {
+    if names.is_empty() {
+        return "none".to_owned();
+    }
+    let shown = names[..names.len().min(MAX_NAMES_LISTED)].join(", ");
+    match names.len().saturating_sub(MAX_NAMES_LISTED) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}

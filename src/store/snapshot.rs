@@ -1,0 +1,351 @@
+//! Maintains `workloads.json`, a snapshot of the desired state from which a damaged database can be
+//! rebuilt. The snapshot is also kept in memory, sharing the manifests, so writing it needs no
+//! table scan.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read, Write as _};
+use std::path::Path;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::domain::gather::Gather;
+use crate::domain::ids::{Source, Uid};
+use crate::domain::protocol::commit::{Commit, Write};
+use crate::domain::record::one_off::OneOffRun;
+use crate::domain::record::{Desired, Origin, WorkloadRecord};
+use crate::domain::spec::registry::Registries;
+use crate::limits::{MAX_STORE_SNAPSHOT_BYTES, SEQ_BLOCK};
+use crate::os::atomic_file;
+
+use super::StoredManifestParser;
+use super::checksum::{Checksum, DIGITS};
+use super::identity::RandomId;
+use super::rows::common::{self, OneOffRunRow, OriginRow, SecretDigests};
+use super::rows::registry::{self, RegistryRow};
+
+/// The text in `workloads.json` between the checksummed content and the checksum.
+const CHECKSUM_PREFIX: &str = ",\"sum\":\"";
+/// The text that follows the checksum and ends `workloads.json`.
+const CHECKSUM_SUFFIX: &str = "\"}\n";
+
+/// The desired state of all workloads and registries, as stored in `workloads.json`.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Snapshot {
+    /// ID of the store to which the snapshot belongs.
+    pub id: RandomId,
+    /// Number of changes to the desired state so far.
+    pub revision: u64,
+    /// Upper bound on the journal sequence numbers in use. It is reserved ahead of the actual
+    /// number, so the file need not be rewritten for every journal entry.
+    pub last_seq: u64,
+    pub registries: Arc<Registries>,
+    /// The desired state of each workload.
+    pub entries: BTreeMap<Uid, Entry>,
+}
+
+/// The desired state of one workload in the snapshot.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Entry {
+    /// The workload's manifest, as JSON.
+    pub manifest: Arc<str>,
+    /// Digests of the environment values that the workload reads from secret files.
+    pub secret_digests: SecretDigests,
+    pub generation: u64,
+    pub desired: Desired,
+    /// Where the manifest came from, such as the API or the manifests directory.
+    pub source: Source,
+    /// The file in the manifests directory that defines the workload, if any.
+    pub origin: Option<Origin>,
+    /// The run options, if the workload is a one-off run.
+    pub one_off: Option<OneOffRun>,
+    /// When the workload was first accepted, in Unix milliseconds.
+    pub created_at_ms: u64,
+}
+
+impl Entry {
+    /// Extracts the desired state from a workload's record.
+    pub fn from_record(record: &WorkloadRecord) -> Self {
+        Self {
+            manifest: Arc::clone(&record.manifest.json),
+            secret_digests: common::secret_digests(&record.manifest),
+            generation: record.generation,
+            desired: record.desired,
+            source: record.source,
+            origin: record.origin.clone(),
+            one_off: record.one_off,
+            created_at_ms: record.created_at_ms,
+        }
+    }
+
+    /// Rebuilds a workload's record from its desired state alone. Its containers are found again
+    /// later by their labels. Fails if the manifest no longer passes validation.
+    pub fn to_record(
+        &self,
+        uid: &Uid,
+        parse: StoredManifestParser<'_>,
+    ) -> Result<WorkloadRecord, String> {
+        let manifest = common::parse_manifest(
+            common::as_raw_json(&self.manifest)?,
+            self.secret_digests.clone(),
+            parse,
+        )?;
+        let record = WorkloadRecord::new(uid.clone(), self.source, manifest, self.created_at_ms);
+        let (generation, desired, origin) = (self.generation, self.desired, self.origin.clone());
+        Ok(WorkloadRecord { generation, desired, origin, one_off: self.one_off, ..record })
+    }
+}
+
+impl Snapshot {
+    /// Builds a snapshot of the desired state in `records`.
+    pub fn from_records(id: RandomId, revision: u64, records: &[WorkloadRecord]) -> Self {
+        let entries = records.iter().map(|r| (r.uid.clone(), Entry::from_record(r))).gather();
+        Self { id, revision, last_seq: 0, registries: Arc::default(), entries }
+    }
+
+    /// Returns true if `workloads.json` should be rewritten to reserve more journal sequence
+    /// numbers before `last_seq` is used. Triggers half a block early, so a few failed writes do no
+    /// harm.
+    pub fn needs_seq_reservation(&self, last_seq: u64) -> bool {
+        self.last_seq < last_seq.saturating_add(SEQ_BLOCK / 2)
+    }
+
+    /// Reserves a new block of journal sequence numbers after `last_seq` if the current block is
+    /// running low.
+    fn reserve_seqs(&mut self, last_seq: u64) {
+        if self.needs_seq_reservation(last_seq) {
+            self.last_seq = last_seq.saturating_add(SEQ_BLOCK);
+        }
+    }
+
+    /// Returns true if `commit` changes the desired state, so that `workloads.json` must be
+    /// rewritten.
+    pub fn is_changed_by(&self, commit: &Commit) -> bool {
+        commit.writes.iter().any(|write| match write {
+            Write::Insert(_) => commit.changes_desired_state,
+            Write::Update(record) => {
+                commit.changes_desired_state
+                    && self
+                        .replaceable(record)
+                        .is_some_and(|old| *old != Entry::from_record(record))
+            }
+            // Finishing a removal does not change the desired state, and the snapshot may keep
+            // listing the workload as `deleted`. Any other deletion must reach the snapshot, or
+            // recovery would resurrect the row.
+            Write::Delete(uid) => self
+                .entries
+                .get(uid)
+                .is_some_and(|old| commit.changes_desired_state || old.desired != Desired::Deleted),
+            Write::Registries(all) => commit.changes_desired_state && **all != *self.registries,
+            Write::MarkComplete
+            | Write::Quiesce(_)
+            | Write::SetEngineId(_)
+            | Write::SetEngineKind(_)
+            | Write::PulledImages(_)
+            | Write::SetEngineMigration(_)
+            | Write::JournalAppend(_)
+            | Write::JournalClaim(_)
+            | Write::JournalResolve(_)
+            | Write::JournalDrop(_) => false,
+        })
+    }
+
+    /// Applies a committed write to the in-memory snapshot.
+    pub fn apply(&mut self, write: &Write) {
+        match write {
+            Write::Insert(record) => {
+                self.entries.insert(record.uid.clone(), Entry::from_record(record));
+            }
+            Write::Update(record) => {
+                if self.replaceable(record).is_some_and(|old| *old != Entry::from_record(record)) {
+                    self.entries.insert(record.uid.clone(), Entry::from_record(record));
+                }
+            }
+            Write::Delete(uid) => drop(self.entries.remove(uid)),
+            Write::Registries(all) => self.registries = all.clone(),
+            Write::MarkComplete
+            | Write::Quiesce(_)
+            | Write::SetEngineId(_)
+            | Write::SetEngineKind(_)
+            | Write::PulledImages(_)
+            | Write::SetEngineMigration(_)
+            | Write::JournalAppend(_)
+            | Write::JournalClaim(_)
+            | Write::JournalResolve(_)
+            | Write::JournalDrop(_) => {}
+        }
+    }
+
+    /// Returns the snapshot entry that updating to `record` would replace. As in the database, an
+    /// entry with a newer generation is never replaced.
+    fn replaceable(&self, record: &WorkloadRecord) -> Option<&Entry> {
+        self.entries.get(&record.uid).filter(|old| old.generation <= record.generation)
+    }
+
+    /// Atomically replaces `workloads.json`, reserving the journal sequence numbers up to
+    /// `last_seq` and a block beyond. On error, the old file remains in place.
+    pub fn write(&mut self, file: &Path, last_seq: u64) -> io::Result<()> {
+        let before = self.last_seq;
+        self.reserve_seqs(last_seq);
+        atomic_file::replace(file, 0o600, &mut |out| self.write_to(out))
+            .inspect_err(|_| self.last_seq = before)
+    }
+
+    /// Writes the snapshot with one line per workload and a trailing checksum, so that a truncated
+    /// file is detected.
+    fn write_to(&self, out: &mut dyn io::Write) -> io::Result<()> {
+        let mut out = ChecksumWriter { out, sum: Checksum::default() };
+        let (store, revision, last_seq) = (self.id.as_str(), self.revision, self.last_seq);
+        write!(out, "{{\"store\":\"{store}\",\"revision\":{revision},")?;
+        write!(out, "\"lastSeq\":{last_seq},")?;
+        if !self.registries.is_empty() {
+            write!(out, "\"registries\":{},", registry::encode(&self.registries))?;
+        }
+        out.write_all(b"\"workloads\":[")?;
+        for (number, (uid, entry)) in self.entries.iter().enumerate() {
+            out.write_all(if number == 0 { b"\n" } else { b",\n" })?;
+            serde_json::to_writer(&mut out, &WorkloadJson::from_entry(uid, entry)?)?;
+        }
+        out.write_all(b"\n]")?;
+        let ChecksumWriter { out, sum } = out;
+        write!(out, "{CHECKSUM_PREFIX}{}{CHECKSUM_SUFFIX}", sum.finish())
+    }
+
+    /// Verifies and parses the contents of `workloads.json`. The error is a phrase that follows the
+    /// file name, such as "has a checksum mismatch".
+    pub fn parse(text: &[u8]) -> Result<Self, String> {
+        if !is_intact(text) {
+            return Err("has a checksum mismatch".to_owned());
+        }
+        let file: SnapshotJson<'_> =
+            serde_json::from_slice(text).map_err(|error| format!("cannot be parsed: {error}"))?;
+        let id = RandomId::parse(file.store).ok_or("has no valid store ID")?;
+        let entries = file.workloads.into_iter().map(WorkloadJson::into_entry);
+        let entries = entries.collect::<Result<Vec<_>, String>>();
+        let entries = entries.map_err(|error| format!("contains an invalid workload: {error}"))?;
+        let entries = entries.into_iter().gather();
+        let registries = registry::from_rows(file.registries)
+            .map_err(|error| format!("contains an invalid registry: {error}"))?;
+        let (revision, last_seq, registries) = (file.revision, file.last_seq, registries.into());
+        Ok(Self { id, revision, last_seq, registries, entries })
+    }
+}
+
+/// The result of reading `workloads.json`.
+#[derive(Debug)]
+pub enum SnapshotFile {
+    Missing,
+    /// The file is corrupt. Holds the reason, as a phrase that follows the file name.
+    Damaged(String),
+    Valid(Snapshot),
+}
+
+/// Reads `workloads.json`. A missing or corrupt file is not an error; only an I/O failure is.
+pub fn read(file: &Path) -> io::Result<SnapshotFile> {
+    let opened = match File::open(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SnapshotFile::Missing),
+        other => other?,
+    };
+    let mut text = Vec::new();
+    opened.take(MAX_STORE_SNAPSHOT_BYTES + 1).read_to_end(&mut text)?;
+    if text.len() as u64 > MAX_STORE_SNAPSHOT_BYTES {
+        return Ok(SnapshotFile::Damaged("is too large".to_owned()));
+    }
+    Ok(Snapshot::parse(&text).map_or_else(SnapshotFile::Damaged, SnapshotFile::Valid))
+}
+
+/// Returns true if the checksum at the end of `text` matches everything before it.
+fn is_intact(text: &[u8]) -> bool {
+    let Some((text, digits)) = text
+        .strip_suffix(CHECKSUM_SUFFIX.as_bytes())
+        .and_then(|text| text.split_at_checked(text.len().checked_sub(DIGITS)?))
+    else {
+        return false;
+    };
+    let mut sum = Checksum::default();
+    sum.update(text.strip_suffix(CHECKSUM_PREFIX.as_bytes()).unwrap_or_default());
+    sum.finish().as_bytes() == digits
+}
+
+/// A writer that computes a checksum of the bytes passing through it.
+struct ChecksumWriter<'a> {
+    out: &'a mut dyn io::Write,
+    sum: Checksum,
+}
+
+impl io::Write for ChecksumWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.out.write(bytes)?;
+        self.sum.update(&bytes[..written]);
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SnapshotJson<'a> {
+    store: &'a str,
+    revision: u64,
+    /// Absent in files written by versions of bargee that had no journal.
+    #[serde(default)]
+    last_seq: u64,
+    /// Absent if no registries are configured.
+    #[serde(borrow, default)]
+    registries: Vec<RegistryRow<'a>>,
+    #[serde(borrow)]
+    workloads: Vec<WorkloadJson<'a>>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct WorkloadJson<'a> {
+    uid: &'a str,
+    generation: u64,
+    desired_state: &'a str,
+    source: &'a str,
+    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
+    origin: Option<OriginRow<'a>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    errand: Option<OneOffRunRow>,
+    created_at: u64,
+    #[serde(borrow)]
+    manifest: &'a RawValue,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    seals: SecretDigests,
+}
+
+impl<'a> WorkloadJson<'a> {
+    fn from_entry(uid: &'a Uid, entry: &'a Entry) -> io::Result<Self> {
+        Ok(Self {
+            uid: uid.as_str(),
+            generation: entry.generation,
+            desired_state: entry.desired.as_str(),
+            source: entry.source.as_str(),
+            origin: entry.origin.as_ref().map(OriginRow::from_domain),
+            errand: entry.one_off.as_ref().map(OneOffRunRow::from_domain),
+            created_at: entry.created_at_ms,
+            manifest: common::as_raw_json(&entry.manifest).map_err(io::Error::other)?,
+            seals: entry.secret_digests.clone(),
+        })
+    }
+
+    fn into_entry(self) -> Result<(Uid, Entry), String> {
+        let entry = Entry {
+            manifest: self.manifest.get().into(),
+            secret_digests: self.seals,
+            generation: self.generation,
+            desired: common::parse_desired(self.desired_state)?,
+            source: common::parse_source(self.source)?,
+            origin: self.origin.map(OriginRow::into_domain),
+            one_off: self.errand.map(OneOffRunRow::into_domain),
+            created_at_ms: self.created_at,
+        };
+        Ok((Uid::new(self.uid), entry))
+    }
+}

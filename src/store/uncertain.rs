@@ -1,0 +1,91 @@
+//! Tracks the writes that a commit with an unknown outcome may have left in the database. Such a
+//! commit was reported as failed, so the next transaction undoes it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::domain::ids::Uid;
+use crate::domain::protocol::commit::{Commit, Write};
+use crate::domain::record::journal_entry::Seq;
+use crate::domain::spec::registry::Registries;
+
+use super::database::{WriteError, Writer};
+
+/// Rows and journal entries whose stored state may differ from what the agent believes.
+#[derive(Debug, Default)]
+pub struct UncertainWrites {
+    /// Workloads whose rows may exist although the insert was reported as failed.
+    inserted: BTreeSet<Uid>,
+    appended_entries: BTreeSet<Seq>,
+    /// Workloads whose rows may hold a generation that the agent never accepted.
+    updated: BTreeSet<Uid>,
+    /// Workloads whose rows were modified or deleted by something other than the agent.
+    pub damaged: BTreeSet<Uid>,
+    /// The registries to restore, if a commit with an unknown outcome may have overwritten them.
+    registries: Option<Arc<Registries>>,
+}
+
+impl UncertainWrites {
+    /// Records the writes of a commit group whose outcome is unknown. `registries` is the registry
+    /// configuration from before that group.
+    pub fn record(&mut self, group: &[Commit], registries: &Arc<Registries>) {
+        for write in group.iter().flat_map(|commit| &commit.writes) {
+            match write {
+                Write::Insert(record) => drop(self.inserted.insert(record.uid.clone())),
+                Write::Update(record) => drop(self.updated.insert(record.uid.clone())),
+                Write::JournalAppend(entry) => drop(self.appended_entries.insert(entry.seq)),
+                Write::Registries(_) => self.registries = Some(registries.clone()),
+                // These writes need no undo: they are idempotent, and the agent retries them after
+                // a failure.
+                Write::Delete(_)
+                | Write::JournalClaim(_)
+                | Write::JournalResolve(_)
+                | Write::JournalDrop(_)
+                | Write::MarkComplete
+                | Write::Quiesce(_)
+                | Write::SetEngineId(_)
+                | Write::SetEngineKind(_)
+                | Write::PulledImages(_)
+                | Write::SetEngineMigration(_) => {}
+            }
+        }
+    }
+
+    /// Undoes the uncertain inserts, journal appends and registry changes. Must run before the
+    /// other writes of a transaction.
+    pub fn undo(&self, writer: &mut Writer<'_>) -> Result<(), WriteError> {
+        for uid in &self.inserted {
+            writer.delete(uid)?;
+        }
+        for seq in &self.appended_entries {
+            writer.write(&Write::JournalDrop(*seq))?;
+        }
+        if let Some(registries) = &self.registries {
+            writer.write(&Write::Registries(registries.clone()))?;
+        }
+        Ok(())
+    }
+
+    /// Returns true if the generation in this workload's row cannot be trusted, because an update
+    /// had an unknown outcome.
+    pub fn has_uncertain_update(&self, uid: &Uid) -> bool {
+        self.updated.contains(uid)
+    }
+
+    /// Clears the uncertainty that was resolved by successfully committing `group`.
+    pub fn on_committed(&mut self, group: &[Commit]) {
+        self.inserted.clear();
+        self.appended_entries.clear();
+        self.registries = None;
+        for write in group.iter().flat_map(|commit| &commit.writes) {
+            match write {
+                Write::Update(record) => {
+                    self.updated.remove(&record.uid);
+                    self.damaged.remove(&record.uid);
+                }
+                Write::Delete(uid) => drop(self.damaged.remove(uid)),
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,4 @@
+//! Logging and error reporting.
+
+pub mod log;
+pub mod sentry;

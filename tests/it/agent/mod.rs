@@ -1,0 +1,20 @@
+//! Tests of the `bargee` binary against a fake, test-controlled container engine, and against
+//! hostile input.
+
+mod agent_log;
+mod concurrency;
+mod disk;
+mod engine_quirks;
+mod engine_unreachable;
+mod event_stream;
+mod events;
+mod invalid_manifests;
+mod malformed_requests;
+mod manifests_directory;
+mod many_workloads;
+mod overload;
+mod recorded;
+mod slow_stops;
+mod store_corruption;
+mod telemetry;
+mod tokens_and_reload;

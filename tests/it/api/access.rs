@@ -1,0 +1,205 @@
+//! Tests API authentication and authorization on the Unix socket and over TCP.
+
+use bargee::api::auth::Role;
+use bargee::domain::status::state::State;
+use bargee::domain::status::workload::WorkloadStatus;
+use bargee::limits;
+
+use crate::api::http::{Connection, HttpResponse};
+use crate::api::openapi::operations;
+use crate::cli::terminal::Terminal;
+use crate::support::fake_backend::{
+    ADMIN_TOKEN, FakeBackend, READ_ONLY_TOKEN, TestServer, WEB, serve, serve_with, transition, view,
+};
+
+/// The routes that a read-only token may use.
+const READ_ONLY_ROUTES: [&str; 15] = [
+    "/health/live",
+    "/health/ready",
+    "/metrics",
+    "/v1/ms",
+    "/v1/ms/{id}",
+    "/v1/tasks/{task}",
+    "/v1/events",
+    "/v1/journal",
+    "/v1/journal/{seq}",
+    "/v1/registries",
+    "/v1/images",
+    "/v1/volumes",
+    "/v1/node/resources",
+    "/v1/system/status",
+    "/v1/system/version",
+];
+
+fn bearer(token: Option<&str>) -> String {
+    token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default()
+}
+
+fn connect(test_server: &TestServer, over_tcp: bool) -> Connection {
+    if over_tcp {
+        Connection::tcp(test_server.address)
+    } else {
+        Connection::open(&test_server.socket)
+    }
+}
+
+fn get(test_server: &TestServer, path: &str, headers: &str) -> HttpResponse {
+    let mut client = Connection::tcp(test_server.address);
+    client.send(format!("GET {path} HTTP/1.1\r\n{headers}\r\n").as_bytes());
+    client.read_response()
+}
+
+#[test]
+fn every_route_enforces_its_role_on_both_listeners() {
+    let test_server = serve(FakeBackend::new());
+    let tokens = [None, Some("wrong"), Some(READ_ONLY_TOKEN), Some(ADMIN_TOKEN)];
+    for operation in operations() {
+        let is_read_only =
+            operation.method == "GET" && READ_ONLY_ROUTES.contains(&&*operation.path);
+        for (over_tcp, token) in [false, true].into_iter().flat_map(|tcp| tokens.map(|t| (tcp, t)))
+        {
+            let mut client = connect(&test_server, over_tcp);
+            client.request(&operation.method, &operation.target(false), &bearer(token), b"");
+            let status = client.head().status;
+            let expected_rejection = match token {
+                None if over_tcp => Some(401),
+                Some("wrong") => Some(401),
+                Some(READ_ONLY_TOKEN) if !is_read_only => Some(403),
+                // The debug endpoints are disabled in this test server.
+                _ if operation.path.starts_with("/v1/debug/") => Some(403),
+                _ => None,
+            };
+            let rejection = Some(status).filter(|status| [401, 403].contains(status));
+            assert_eq!(
+                rejection, expected_rejection,
+                "{} {} {token:?}, TCP: {over_tcp}",
+                operation.method, operation.path
+            );
+            assert!(
+                operation.statuses.contains(&status),
+                "{} {}: {status}",
+                operation.method,
+                operation.path
+            );
+        }
+    }
+}
+
+#[test]
+fn anonymous_client_gets_401_except_on_public_routes() {
+    let test_server = serve_with(FakeBackend::new(), vec!["health"]);
+    let status = |path| get(&test_server, path, "Host: x\r\n").status;
+    let paths = ["/health/live", "/health/ready", "/metrics", "/v1/ms", "/v1/nothing"];
+    assert_eq!(paths.map(status), [200, 200, 401, 401, 401]);
+    let rejected =
+        get(&test_server, "/v1/ms", &format!("Host: x\r\nAuthorization: Basic {ADMIN_TOKEN}\r\n"));
+    assert_eq!((rejected.status, rejected.header("WWW-Authenticate")), (401, Some("Bearer")));
+    assert!(!rejected.body.contains(ADMIN_TOKEN));
+    let test_server = serve_with(FakeBackend::new(), vec!["metrics"]);
+    assert_eq!(
+        paths.map(|path| get(&test_server, path, "Host: x\r\n").status),
+        [401, 401, 200, 401, 401]
+    );
+}
+
+#[test]
+fn rejects_browser_requests_and_unknown_hosts() {
+    let test_server = serve(FakeBackend::new());
+    for over_tcp in [false, true] {
+        for headers in [
+            "Host: x\r\nOrigin: http://evil.example",
+            "Host: x\r\nOrigin: null",
+            "Host: x\r\nSec-Fetch-Site: cross-site",
+            "Host: evil.example:7373",
+            "Host: 127.0.0.1.evil.example",
+        ] {
+            let (mut page, token) = (connect(&test_server, over_tcp), bearer(Some(ADMIN_TOKEN)));
+            page.send(
+                format!("POST /v1/system/resume HTTP/1.1\r\n{token}{headers}\r\n\r\n").as_bytes(),
+            );
+            let response = page.read_response();
+            assert_eq!(response.code(), "FORBIDDEN", "{headers}");
+            assert_eq!(response.header("Access-Control-Allow-Origin"), None);
+        }
+    }
+    test_server.fake.set(|state| assert!(state.requests.is_empty()));
+    for host in ["localhost:7373", "10.0.0.7:7373", "[::ffff:10.0.0.7]:7373", "GATE.example"] {
+        let headers = format!("Host: {host}\r\n{}", bearer(Some(READ_ONLY_TOKEN)));
+        assert_eq!(get(&test_server, "/v1/ms", &headers).status, 200, "{host}");
+    }
+}
+
+#[test]
+fn read_only_token_sees_no_manifest_and_cannot_spoof_role() {
+    let test_server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
+    for path in ["/v1/ms", "/v1/ms/web"] {
+        let sees_manifest = |token| {
+            let headers = format!("Host: x\r\nBargee-Caller: full 1 x\r\n{}", bearer(Some(token)));
+            get(&test_server, path, &headers).body.contains("manifest")
+        };
+        assert_eq!((sees_manifest(READ_ONLY_TOKEN), sees_manifest(ADMIN_TOKEN)), (false, true));
+    }
+}
+
+#[test]
+fn read_only_token_sees_no_health_check_output() {
+    let message = "unhealthy: exitCode=1 output=secret".to_owned();
+    let [info, error_message, last_error] = [(); 3].map(|()| message.clone());
+    let failed_update = Some((2, message.clone()));
+    let web = WorkloadStatus {
+        message: info,
+        error_message,
+        last_error,
+        failed_update,
+        ..view("shop", "web", WEB)
+    };
+    let test_server = serve(FakeBackend::new().with([web]));
+    test_server.fake.set(|state| {
+        state.transitions.push(transition(None, State::RunningOk, &message));
+        state.task_message = message;
+    });
+    assert_eq!(Terminal::of(&test_server).run("restart web --no-wait").exit, 0);
+    for path in ["/v1/ms", "/v1/ms/web", "/v1/tasks/1", "/v1/events"] {
+        let visible_parts = |token| {
+            let mut client = Connection::tcp(test_server.address);
+            client.request(
+                "GET",
+                path,
+                &format!("Connection: close\r\n{}", bearer(Some(token))),
+                b"",
+            );
+            let response = client.read_to_end();
+            (response.contains("exitCode=1"), response.contains("secret"))
+        };
+        assert_eq!(
+            (visible_parts(READ_ONLY_TOKEN), visible_parts(ADMIN_TOKEN)),
+            ((true, false), (true, true)),
+            "{path}"
+        );
+    }
+}
+
+#[test]
+fn stalled_readers_of_large_responses_do_not_block_others() {
+    let many = (0..1_000).map(|number| view("shop", &format!("w{number}"), WEB));
+    let test_server = serve(FakeBackend::new().with(many));
+    let slow = [(); limits::API_THREADS].map(|()| {
+        let mut client = Connection::open(&test_server.socket);
+        client.request("GET", "/v1/ms", &bearer(Some(READ_ONLY_TOKEN)), b"");
+        assert_eq!(client.head().status, 200);
+        client
+    });
+    assert_eq!(crate::api::http::get(&test_server.socket, "/health/live").status, 200);
+    drop(slow);
+}
+
+#[test]
+fn revoking_a_token_ends_its_streams() {
+    let test_server = serve(FakeBackend::new());
+    let mut stream = Connection::tcp(test_server.address);
+    stream.request("GET", "/v1/events?follow", &bearer(Some(READ_ONLY_TOKEN)), b"");
+    assert_eq!(stream.head().status, 200);
+    test_server.access.set_tokens(Role::ReadOnly, &["another".to_owned()]);
+    assert_eq!(stream.read_to_end(), "", "an aborted stream has no final chunk");
+    assert_eq!(Terminal::of(&test_server).run("token rotate --read-only").out, "new-read\n");
+}

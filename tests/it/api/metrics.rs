@@ -1,0 +1,69 @@
+//! Tests the `/metrics` endpoint, including validation with Prometheus's `promtool`.
+
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use bargee::domain::runtime::health::Health;
+use bargee::domain::status::workload::WorkloadStatus;
+
+use crate::api::http::get;
+use crate::support::fake_backend::{FakeBackend, WEB, serve, view};
+
+const NAMES: &str = "workload_state workload_restarts_total workload_last_exit_code \
+    workload_cpu_seconds_total workload_memory_bytes workload_health deploys_total \
+    deploys_in_flight node_up node_capacity node_used journal_entries journal_replayed_total \
+    journal_oldest_seconds task_queue engine_up engine_call_seconds_count step_seconds_count \
+    process_cpu_seconds_total process_resident_memory_bytes process_threads process_open_fds";
+
+fn scrape(workloads: usize) -> String {
+    let one = |number| {
+        let plain = view("shop", &format!("w{number}"), WEB);
+        WorkloadStatus {
+            exit_code: Some(137),
+            restart_count: 2,
+            health: Some(Health::Healthy),
+            ..plain
+        }
+    };
+    get(&serve(FakeBackend::new().with((0..workloads).map(one))).socket, "/metrics").body
+}
+
+#[test]
+#[ignore = "test.sh system"]
+fn promtool_accepts_metrics_for_0_1_and_200_workloads() {
+    for workloads in [0, 1, 200] {
+        let mut check = Command::new("promtool");
+        check.args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped());
+        let mut check =
+            check.spawn().expect("promtool should be installed (Debian package prometheus)");
+        check.stdin.take().unwrap().write_all(scrape(workloads).as_bytes()).unwrap();
+        let checked = check.wait_with_output().unwrap();
+        assert!(checked.status.success() && checked.stderr.is_empty(), "{checked:?}");
+    }
+}
+
+#[test]
+fn metrics_have_documented_names_labels_and_values() {
+    let text = scrape(1);
+    for name in NAMES.split_whitespace() {
+        assert!(text.contains(&format!("\nbargee_{name}{{node=\"gate-1\"")), "{name}: {text}");
+    }
+    let labels =
+        text.split(['{', ',']).filter_map(|part| part.split_once("=\"")).map(|pair| pair.0);
+    for label in labels {
+        assert!(["node", "application", "workload", "engine", "le"].contains(&label), "{label}");
+    }
+    let workload_labels = r#"{node="gate-1",application="shop",workload="w0"}"#;
+    for line in [
+        format!("workload_state{workload_labels} 1"),
+        format!("workload_restarts_total{workload_labels} 2"),
+        format!("workload_last_exit_code{workload_labels} 137"),
+        format!("workload_cpu_seconds_total{workload_labels} 1.5"),
+        format!("workload_memory_bytes{workload_labels} 3145728"),
+        format!("workload_health{workload_labels} 1"),
+        r#"step_seconds_bucket{node="gate-1",le="0.00001"} 0"#.to_owned(),
+        r#"step_seconds_bucket{node="gate-1",le="0.0001"} 1"#.to_owned(),
+    ] {
+        assert!(text.contains(&format!("\nbargee_{line}\n")), "{line}: {text}");
+    }
+}

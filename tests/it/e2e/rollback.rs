@@ -1,0 +1,299 @@
+//! Tests of updates that fail during their verification period. They check that the old revision is
+//! restored and measure how long the service is down.
+
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use bargee::limits;
+use serde_json::{Value, json};
+
+use crate::support::agent::Agent;
+use crate::support::docker_api::{Container, EventRecorder};
+use crate::support::engine::{Kind, TestEngine, shared};
+use crate::support::manifest::Manifest;
+use crate::support::registry::Registry;
+use crate::support::{free_port, until};
+
+/// A background client that keeps sending HTTP requests to the service under test and counts the
+/// failures.
+struct LoadGenerator {
+    port: u16,
+    stop_sender: Sender<()>,
+    thread: JoinHandle<(usize, usize)>,
+}
+
+impl LoadGenerator {
+    /// Waits until the service on `port` responds, and then starts sending requests to it.
+    fn start(port: u16) -> Self {
+        until("the service to respond", || responds_to_http(port).then_some(()));
+        let (stop_sender, stop_receiver) = mpsc::channel();
+        let pause = Duration::from_millis(20);
+        let send_requests = move || {
+            let (mut total, mut failed) = (0, 0);
+            while stop_receiver.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+                total += 1;
+                failed += usize::from(!responds_to_http(port));
+            }
+            (total, failed)
+        };
+        Self { port, stop_sender, thread: thread::Builder::new().spawn(send_requests).unwrap() }
+    }
+
+    /// Waits until the service responds again, and stops sending requests. Returns the total number
+    /// of requests and the number that failed.
+    fn finish(self) -> (usize, usize) {
+        until("the service to respond again", || responds_to_http(self.port).then_some(()));
+        drop(self.stop_sender);
+        self.thread.join().unwrap()
+    }
+}
+
+fn responds_to_http(port: u16) -> bool {
+    let Ok(mut stream) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)) else { return false };
+    let _ = stream.set_read_timeout(Some(Duration::from_secs(5)));
+    let mut response = [0; 9];
+    let sent = stream.write_all(b"GET / HTTP/1.0\r\n\r\n");
+    sent.is_ok() && stream.read_exact(&mut response).is_ok() && response.starts_with(b"HTTP/1.")
+}
+
+/// Returns the manifest of a service that serves HTTP on host port `port` and also runs the shell
+/// command `line`.
+fn web(port: u16, line: &str) -> Manifest {
+    let server = "echo hello >/tmp/index.html; httpd -p 80 -h /tmp;";
+    let line = format!("{server} trap 'exit 0' TERM; {line}");
+    let ports = json!([format!("127.0.0.1:{port}:80")]);
+    Manifest::shell("web", &line).bridged().with("ports", ports)
+}
+
+const RUN_FOREVER: &str = "sleep 100000 & wait";
+
+/// Deploys the first revision of the service and returns its container, which is running but not
+/// yet considered stable.
+fn deploy_first(agent: &Agent, port: u16) -> Container {
+    agent.deploy(&[web(port, RUN_FOREVER)]);
+    agent.until_running(&["web"]);
+    agent.container("web")
+}
+
+/// Starts recording the engine's events. Returns `None` on containerd, whose events the tests
+/// cannot read.
+fn history(agent: &Agent) -> Option<EventRecorder<'_>> {
+    (Kind::from_env() != Kind::Containerd).then(|| agent.docker().record_events())
+}
+
+/// Returns the total time during which no container of the workload was running, according to the
+/// engine's events.
+fn downtime(history: Option<&EventRecorder>, agent: &Agent) -> Duration {
+    let (mut running, mut since, mut down) = (0, None, 0);
+    for event in history.map_or(Vec::new(), |history| history.for_node(agent.node())) {
+        let at = event["timeNano"].as_u64().unwrap();
+        match event["Action"].as_str() {
+            Some("start") => {
+                down += since.take().map_or(0, |since| at - since);
+                running += 1;
+                assert_eq!(running, 1, "two containers of one workload are running at once");
+            }
+            Some("die") => {
+                running -= 1;
+                since = Some(at);
+            }
+            _ => {}
+        }
+    }
+    Duration::from_nanos(down)
+}
+
+fn start_count(history: &EventRecorder, agent: &Agent) -> usize {
+    let is_start = |event: &&Value| event["Action"] == "start";
+    history.for_node(agent.node()).iter().filter(is_start).count()
+}
+
+/// Asserts that the update was rolled back: only the old container is running, and the update will
+/// be retried in 5 minutes.
+fn assert_rolled_back(agent: &Agent, old: &Container, cause: &str) {
+    let web = agent.until("web", "rolled back", |workload| {
+        let is_old = workload.container_id == old.id || Kind::from_env().recreates_on_restart();
+        workload.state == "Running" && is_old && workload.failed_update.is_some()
+    });
+    assert_eq!((web.generation, web.observed_generation, web.restart_count), (2, 1, 0));
+    let failed = web.failed_update.unwrap();
+    assert!(failed.generation == 2 && failed.cause.contains(cause), "{failed:?}");
+    assert!(failed.retries);
+    let next = web.next_attempt_at.saturating_sub(web.last_error_at);
+    assert!(
+        next.abs_diff(limits::UPDATE_RETRY_DELAYS_MS[0]) < 5_000,
+        "the next attempt is scheduled after {next} ms"
+    );
+    let table = agent.ok(&["ps"]);
+    assert!(table.contains(cause) && table.contains("; attempt 2 in "), "{table}");
+    until("the new container to be removed", || (agent.containers().len() == 1).then_some(()));
+}
+
+fn assert_update_completes(agent: &Agent) {
+    until("the old container to be removed", || (agent.containers().len() == 1).then_some(()));
+    agent.until("web", "stable", |workload| {
+        workload.state == "Running" && workload.state_info.is_empty()
+    });
+    let web = agent.workload("web");
+    assert_eq!((web.observed_generation, web.failed_update), (2, None));
+    assert_eq!((web.error_message.as_str(), web.restart_count), ("", 0));
+    agent.ok(&["rm", "web"]);
+    agent.assert_engine_clean();
+}
+
+/// The restart delay configured for the failing revision. A rollback must take less time than this.
+const RESTART_DELAY: Duration = Duration::from_secs(60);
+
+/// Updates a service to a revision that runs the shell command `line` and exits with code 3, and
+/// asserts that it is rolled back promptly. The `deploy` callback performs the update.
+fn assert_rolls_back_from(line: &str, deploy: impl FnOnce(&Agent, Manifest)) {
+    let agent = Agent::on(shared());
+    let history = history(&agent);
+    let port = free_port();
+    let old = deploy_first(&agent, port);
+    let load = LoadGenerator::start(port);
+    deploy(&agent, web(port, line).with("restart.delay", "1m"));
+    assert_rolled_back(&agent, &old, "exitCode=3 oomKilled=false");
+    assert_ne!(agent.container("web").started_at, old.started_at);
+    let (total, failed) = load.finish();
+    let down = downtime(history.as_ref(), &agent);
+    assert!(history.is_none_or(|history| start_count(&history, &agent) == 3));
+    // The downtime covers only starting the new container and restarting the old one. The rollback
+    // must not wait for the restart delay.
+    assert!(down < RESTART_DELAY, "down for {down:?}, {failed} of {total} requests failed");
+    agent.ok(&["rm", "web"]);
+    agent.assert_engine_clean();
+}
+
+/// The new revision crashes after one second, while `deploy --wait` is still waiting, so the
+/// command must report the failure.
+#[test]
+#[ignore = "test.sh smoke"]
+fn b106_rolls_back_when_new_container_exits() {
+    assert_rolls_back_from("sleep 1; exit 3", |agent, revision| {
+        let output = agent.deploy_with(&["--wait"], &[revision]);
+        assert_eq!(output.code, 1, "{output:?}");
+        let message =
+            "the update to generation 2 failed: exitCode=3 oomKilled=false (it will be tried";
+        assert!(output.err.contains(message), "{output:?}");
+    });
+}
+
+/// The new revision crashes 5 s before it would count as stable and the old container would be
+/// removed. The margin is needed because, on a busy machine, starting the command and reporting its
+/// exit can each take seconds.
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn b106_rolls_back_when_new_container_exits_just_before_stable() {
+    let almost = limits::MIN_STABLE_MS / 1_000 - 5;
+    assert_rolls_back_from(&format!("sleep {almost}; exit 3"), |agent, revision| {
+        agent.deploy(&[revision]);
+        // Until the new container crashes, the update looks successful.
+        agent.until("web", "updated", |workload| workload.observed_generation == 2);
+    });
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn b109_update_with_stalled_pull_causes_no_downtime() {
+    let agent = Agent::on(shared());
+    let registry = Registry::start();
+    registry.stall();
+    let history = history(&agent);
+    let port = free_port();
+    let old = deploy_first(&agent, port);
+    let load = LoadGenerator::start(port);
+    let args = ["/busybox", "httpd", "-f", "-p", "80", "-h", "/"];
+    let pulled = Manifest::new("web", &args)
+        .with("image", registry.image("1"))
+        .with("pull", "missing")
+        .with("stop.signal", "SIGKILL")
+        .bridged()
+        .with("ports", json!([format!("127.0.0.1:{port}:80")]));
+    agent.deploy(&[pulled]);
+    agent.until("web", "half pulled", |workload| workload.state_info.contains("pulling"));
+    // The update fails once the pull has made no progress for so long that the agent abandons it as
+    // stalled.
+    assert_rolled_back(&agent, &old, "stalled");
+    assert_eq!(
+        agent.container("web").started_at,
+        old.started_at,
+        "the old container must not have been stopped"
+    );
+    let (total, failed) = load.finish();
+    println!("{failed} of {total} requests failed");
+    assert_eq!((failed, downtime(history.as_ref(), &agent)), (0, Duration::ZERO));
+
+    registry.resume();
+    agent.ok(&["rebuild", "web"]);
+    until("the service to respond", || responds_to_http(port).then_some(()));
+    assert_update_completes(&agent);
+}
+
+/// The new revision publishes an additional host port that another process is already using. The
+/// update must fail without stopping the old container.
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn update_with_host_port_in_use_causes_no_downtime() {
+    let agent = Agent::on(shared());
+    let history = history(&agent);
+    let port = free_port();
+    let old = deploy_first(&agent, port);
+    let load = LoadGenerator::start(port);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = listener.local_addr().unwrap().port();
+    let ports = json!([format!("127.0.0.1:{port}:80"), format!("127.0.0.1:{taken}:80")]);
+    let two = web(port, RUN_FOREVER).with("ports", ports);
+    let output = agent.deploy_with(&["--wait"], &[two]);
+    assert_eq!(output.code, 1, "{output:?}");
+    assert_rolled_back(&agent, &old, &taken.to_string());
+    assert_eq!(
+        agent.container("web").started_at,
+        old.started_at,
+        "the old container must not have been stopped"
+    );
+    let (total, failed) = load.finish();
+    println!("{failed} of {total} requests failed");
+    assert_eq!((failed, downtime(history.as_ref(), &agent)), (0, Duration::ZERO));
+
+    drop(listener);
+    agent.ok(&["rebuild", "web"]);
+    for port in [port, taken] {
+        until("the service to respond", || responds_to_http(port).then_some(()));
+    }
+    assert_update_completes(&agent);
+}
+
+/// A crash of the agent or of the engine during an update's verification period must not count as a
+/// failure of the new revision.
+// Not on containerd: there, an exit while the engine is down counts as a crash.
+#[test]
+#[ignore = "test.sh --full docker podman"]
+fn update_under_verification_survives_agent_and_engine_crash() {
+    let engine = TestEngine::start();
+    let mut agent = Agent::on(&engine);
+    agent.deploy(&[Manifest::service("web")]);
+    agent.until_running(&["web"]);
+    agent.deploy(&[Manifest::service("web").with("env", json!({"COLOUR": "blue"}))]);
+    let new = agent.until("web", "updated", |workload| workload.observed_generation == 2);
+    assert!(new.state_info.contains("must run for"), "{}", new.state_info);
+
+    agent.kill9_and_start();
+    let adopted = agent.until_state("web", "Running(Ok)");
+    assert_eq!((&adopted.container_id, adopted.started_at), (&new.container_id, new.started_at));
+    let kept = if engine.kind().recreates_on_restart() { 1 } else { 2 };
+    assert_eq!(agent.containers().len(), kept);
+
+    // Kill the engine together with all its containers.
+    engine.kill();
+    until("the engine to be unreachable", || (!agent.status().engine.up).then_some(()));
+    engine.start_again();
+    let again = agent.until("web", "running again", |workload| {
+        workload.state == "Running" && workload.started_at != new.started_at
+    });
+    assert_eq!((&again.container_id, &again.failed_update), (&new.container_id, &None));
+    assert_update_completes(&agent);
+}

@@ -1,0 +1,553 @@
+//! A fake API backend that returns the responses configured by a test and records the requests it
+//! receives.
+
+mod statuses;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, Read};
+use std::net::{SocketAddr, TcpListener};
+use std::os::unix::net::UnixListener;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bargee::api::auth::{AccessControl, Role};
+use bargee::api::backend::{
+    ApplyOptions, Backend, BackendError, ExecInput, ExecOutput, Identity, LogEntries, LogSelection,
+    ManifestFile, PruneResult, Usage, WithUsers,
+};
+use bargee::api::metrics::Counters;
+use bargee::api::{self, Server, ServerOptions};
+use bargee::domain::ids::{ContainerId, TaskId, Uid};
+use bargee::domain::protocol::request::{Request, WorkloadAction};
+use bargee::domain::protocol::response::{Applied, AppliedRegistry};
+use bargee::domain::reconciler::capacity::Capacity;
+use bargee::domain::record::journal_entry::Entry;
+use bargee::domain::record::one_off::OneOffRun;
+use bargee::domain::runtime::capabilities::EngineInfo;
+use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
+use bargee::domain::runtime::inventory::{StoredImage, StoredVolume};
+use bargee::domain::runtime::streams::{Attach, LogItem, Output};
+use bargee::domain::status::node::NodeStatus;
+use bargee::domain::status::task::{Task, TaskState};
+use bargee::domain::status::transition::Transition;
+use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::time::{BootInstant, Now};
+use bargee::os::cancel::Cancel;
+use crossbeam_channel::Receiver;
+use parking_lot::{Condvar, Mutex};
+
+pub use statuses::{stopped, transition, view};
+
+/// The fake backend's fixed time, on both the boot clock and the wall clock.
+pub const NOW: Now = Now { instant: BootInstant(100_000), wall_ms: 1_796_040_184_000 };
+
+/// A fake agent that implements the API's [`Backend`] trait.
+pub struct FakeBackend {
+    identity: Identity,
+    state: Mutex<FakeState>,
+    changed: Condvar,
+}
+
+/// The fake backend's configured responses and recorded requests.
+#[derive(Default)]
+pub struct FakeState {
+    pub views: Vec<Arc<WorkloadStatus>>,
+    pub status: NodeStatus,
+    /// Results for successive `apply` calls. The last one is repeated.
+    pub apply_results: VecDeque<Result<Vec<Applied>, BackendError>>,
+    /// The files and options of every `apply` call.
+    pub applied: Vec<(Vec<ManifestFile>, ApplyOptions)>,
+    /// The arguments of every one-off run request. These requests take their results from
+    /// `apply_results`.
+    pub runs: Vec<(Vec<ManifestFile>, OneOffRun, Option<u128>)>,
+    /// The framed container output returned by successive `output` calls.
+    pub outputs: VecDeque<Vec<u8>>,
+    /// Number of `output` calls that fail before one succeeds.
+    pub output_failures: u32,
+    /// If set, every workload action fails with this error.
+    pub action_error: Option<BackendError>,
+    /// The accepted workload actions, each with the workload's UID.
+    pub actions: Vec<(String, WorkloadAction)>,
+    /// The accepted workload actions that also applied to dependent workloads.
+    pub cascades: Vec<WorkloadAction>,
+    /// The states that each task reports on successive polls. The last one is repeated.
+    pub tasks: BTreeMap<u64, VecDeque<TaskState>>,
+    /// The message that every task reports.
+    pub task_message: String,
+    pub transitions: Vec<Arc<Transition>>,
+    pub journal: Vec<Arc<Entry>>,
+    /// If set, every `submit_request` call (journal, adopt, ...) fails with this error.
+    pub request_error: Option<BackendError>,
+    /// The requests accepted by `submit_request`.
+    pub requests: Vec<Request>,
+    pub images: Vec<WithUsers<StoredImage>>,
+    pub volumes: Vec<WithUsers<StoredVolume>>,
+    /// If set, every removal of an image or volume fails with this error.
+    pub removal_error: Option<BackendError>,
+    /// Images and volumes that were removed.
+    pub removed: Vec<String>,
+    /// The result of every image prune.
+    pub pruned: PruneResult,
+    /// The `dry_run` flag of each image prune request.
+    pub prunes: Vec<bool>,
+    /// The image pull task as reported on successive polls. The last one is repeated.
+    pub pull_polls: VecDeque<Task>,
+    /// The images for which a pull was requested.
+    pub pulled: Vec<String>,
+    /// Size in bytes of each loaded image archive. An empty archive is rejected and not recorded.
+    pub loaded: Vec<usize>,
+    /// A channel that supplies container log data until its sender is dropped. An empty message
+    /// simulates a broken log stream.
+    pub log: Option<Receiver<Vec<u8>>>,
+    /// The timestamps and log lines of each existing container, used when `log` is not set.
+    pub stored_logs: BTreeMap<String, Vec<(u64, String)>>,
+    /// Whether following a stored log fails after its last line.
+    pub logs_break: bool,
+    /// The arguments of every `logs` call.
+    pub logs: Vec<(String, bool, Option<u64>)>,
+    /// A channel that supplies the output of the next exec command. `None` simulates a container
+    /// that has exited.
+    pub command: Option<Receiver<Result<Output, EngineError>>>,
+    /// The arguments of every `exec` call.
+    pub commands: Vec<(String, Vec<String>)>,
+    /// Number of `transitions` calls that return nothing at once, as if their wait had timed out.
+    pub empty_polls: usize,
+    pub stopping: bool,
+    /// Whether listing the workloads panics.
+    pub panics: bool,
+}
+
+impl FakeState {
+    fn next_apply(&mut self) -> Result<Vec<Applied>, BackendError> {
+        let last = self.apply_results.len() < 2;
+        let result =
+            if last { self.apply_results.front().cloned() } else { self.apply_results.pop_front() };
+        result.unwrap_or_else(|| Ok(Vec::new()))
+    }
+}
+
+impl FakeBackend {
+    pub fn new() -> Arc<Self> {
+        let identity = Identity {
+            node: "gate-1".into(),
+            store_id: "5707e".into(),
+            version: "9.9.9",
+            token: TOKEN.into(),
+            capacity: Capacity { cpus: vec![0, 1, 2, 3], memory_bytes: 400 << 20 },
+        };
+        let status = NodeStatus {
+            engine_up: true,
+            engine: EngineInfo {
+                name: "docker".into(),
+                version: "20.10.24".into(),
+                api_version: "1.41".into(),
+                ..EngineInfo::default()
+            },
+            stream_up: true,
+            listed: true,
+            ..NodeStatus::default()
+        };
+        let stored_logs = [("c-web".to_owned(), Vec::new())].into();
+        let state = Mutex::new(FakeState { status, stored_logs, ..FakeState::default() });
+        Arc::new(Self { identity, state, changed: Condvar::new() })
+    }
+
+    /// Runs `change` on the fake backend's state, then wakes any call that is waiting for
+    /// transitions.
+    pub fn set<T>(&self, change: impl FnOnce(&mut FakeState) -> T) -> T {
+        let changed = change(&mut self.state.lock());
+        self.changed.notify_all();
+        changed
+    }
+
+    /// Adds workloads to the fake backend.
+    pub fn with(self: Arc<Self>, views: impl IntoIterator<Item = WorkloadStatus>) -> Arc<Self> {
+        self.set(|state| state.views.extend(views.into_iter().map(Arc::new)));
+        self
+    }
+}
+
+impl FakeBackend {
+    fn remove(&self, kind: &str, name: &str) -> Result<String, BackendError> {
+        let mut state = self.state.lock();
+        if let Some(error) = &state.removal_error {
+            return Err(error.clone());
+        }
+        let what = format!("{kind} {name}");
+        state.removed.push(what.clone());
+        Ok(format!("{what} was removed"))
+    }
+}
+
+impl Backend for FakeBackend {
+    fn set_resources(
+        &self,
+        uid: &Uid,
+        expected_generation: u64,
+        manifest: &ManifestFile,
+    ) -> Result<(Vec<Applied>, u64), BackendError> {
+        let options =
+            ApplyOptions { dry_run: false, prune: false, start: false, overcommit: false };
+        let (applied, _, revision) = self.apply(std::slice::from_ref(manifest), options)?;
+        assert!(applied.iter().all(|one| one.uid == *uid && one.generation >= expected_generation));
+        Ok((applied, revision))
+    }
+
+    fn workloads(&self) -> Vec<Arc<WorkloadStatus>> {
+        let state = self.state.lock();
+        assert!(!state.panics, "panic injected by the test");
+        state.views.clone()
+    }
+
+    fn workload(&self, uid: &Uid) -> Option<Arc<WorkloadStatus>> {
+        self.workloads().into_iter().find(|view| view.uid == *uid)
+    }
+
+    fn usage(&self, uid: &Uid) -> Option<Usage> {
+        // Only the workload with the `WEB` UID has a usage sample.
+        let sampled = uid.as_str().starts_with("11111111");
+        sampled.then_some(Usage {
+            cpu_percent: Some(12.345_678),
+            cpu_seconds: Some(1.5),
+            memory_bytes: Some(3 << 20),
+        })
+    }
+
+    fn revision(&self) -> u64 {
+        42
+    }
+
+    fn status(&self) -> Arc<NodeStatus> {
+        Arc::new(self.state.lock().status.clone())
+    }
+
+    fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    fn task(&self, id: TaskId) -> Option<Arc<Task>> {
+        let mut inner = self.state.lock();
+        if id == PULL {
+            let is_last = inner.pull_polls.len() == 1;
+            let polls = &mut inner.pull_polls;
+            let look = if is_last { polls.front().cloned() } else { polls.pop_front() };
+            return look.map(Arc::new);
+        }
+        let message = inner.task_message.clone();
+        let (uid, action) = inner.actions.get(usize::try_from(id.0).ok()?.checked_sub(1)?)?.clone();
+        let key = inner
+            .views
+            .iter()
+            .find(|view| view.uid.as_str() == uid)
+            .map_or_else(String::new, |view| view.manifest.key.to_string());
+        let states = inner.tasks.get_mut(&id.0)?;
+        let state = if states.len() > 1 { states.pop_front()? } else { *states.front()? };
+        let action = action.as_str();
+        let uid = Some(Uid::new(uid));
+        let (progress, trouble) = (None, None);
+        Some(Arc::new(Task {
+            id,
+            action,
+            uid,
+            key,
+            state,
+            message,
+            progress,
+            pull_error_reason: trouble,
+        }))
+    }
+
+    fn apply(
+        &self,
+        files: &[ManifestFile],
+        options: ApplyOptions,
+    ) -> Result<(Vec<Applied>, Vec<AppliedRegistry>, u64), BackendError> {
+        let mut state = self.state.lock();
+        state.applied.push((files.to_vec(), options));
+        state.next_apply().map(|applied| (applied, Vec::new(), 43))
+    }
+
+    fn run_one_off(
+        &self,
+        files: &[ManifestFile],
+        one_off: OneOffRun,
+        id: Option<u128>,
+    ) -> Result<(Vec<Applied>, u64), BackendError> {
+        let mut state = self.state.lock();
+        state.runs.push((files.to_vec(), one_off, id));
+        state.next_apply().map(|applied| (applied, 43))
+    }
+
+    fn request_action(
+        &self,
+        uid: &Uid,
+        action: WorkloadAction,
+    ) -> Result<(TaskId, u64), BackendError> {
+        let mut state = self.state.lock();
+        if let Some(error) = &state.action_error {
+            return Err(error.clone());
+        }
+        state.actions.push((uid.as_str().to_owned(), action));
+        let id = state.actions.len() as u64;
+        state.tasks.entry(id).or_insert_with(|| [TaskState::Done].into());
+        Ok((TaskId(id), 44))
+    }
+
+    fn request_cascading_action(
+        &self,
+        uid: &Uid,
+        action: WorkloadAction,
+    ) -> Result<(TaskId, u64), BackendError> {
+        let accepted = self.request_action(uid, action.clone())?;
+        self.set(|state| state.cascades.push(action));
+        Ok(accepted)
+    }
+
+    fn journal(&self) -> Vec<Arc<Entry>> {
+        self.state.lock().journal.clone()
+    }
+
+    fn damaged_rows(&self) -> Result<Vec<Uid>, BackendError> {
+        Ok(Vec::new())
+    }
+
+    fn submit_request(&self, request: Request) -> Result<String, BackendError> {
+        let mut state = self.state.lock();
+        if let Some(error) = &state.request_error {
+            return Err(error.clone());
+        }
+        state.requests.push(request);
+        Ok(format!("act {} was carried out", state.requests.len()))
+    }
+
+    fn images(&self) -> Result<Vec<WithUsers<StoredImage>>, BackendError> {
+        Ok(self.state.lock().images.clone())
+    }
+
+    fn volumes(&self) -> Result<Vec<WithUsers<StoredVolume>>, BackendError> {
+        Ok(self.state.lock().volumes.clone())
+    }
+
+    fn remove_image(&self, name: &str) -> Result<String, BackendError> {
+        self.remove("image", name)
+    }
+
+    fn prune_images(&self, dry_run: bool) -> Result<PruneResult, BackendError> {
+        let mut state = self.state.lock();
+        state.prunes.push(dry_run);
+        Ok(state.pruned.clone())
+    }
+
+    fn pull_image(&self, image: &str) -> Result<(TaskId, u64), BackendError> {
+        self.state.lock().pulled.push(image.to_owned());
+        Ok((PULL, 45))
+    }
+
+    fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<StoredImage>, BackendError> {
+        let reject = |reason: String| {
+            EngineError::new(EngineErrorKind::InvalidSpec, "load images", "", reason)
+        };
+        let mut first = [0; 4];
+        archive.read_exact(&mut first).map_err(|error| reject(error.to_string()))?;
+        if &first == b"junk" {
+            return Err(reject("it is no archive".into()).into());
+        }
+        // An archive parser may read zero bytes, which must not be treated as the end of the body.
+        assert_eq!(archive.read(&mut []).unwrap(), 0);
+        let rest = io::copy(archive, &mut io::sink()).map_err(|error| reject(error.to_string()))?;
+        let mut state = self.state.lock();
+        state.loaded.push(usize::try_from(rest).unwrap() + first.len());
+        Ok(state.images.iter().map(|held| held.item.clone()).collect())
+    }
+
+    fn remove_volume(&self, name: &str) -> Result<String, BackendError> {
+        self.remove("volume", name)
+    }
+
+    fn logs(
+        &self,
+        container: &ContainerId,
+        selection: LogSelection,
+        cancel: &Cancel,
+    ) -> Result<LogEntries, EngineError> {
+        let mut state = self.state.lock();
+        state.logs.push((container.to_string(), selection.follow, selection.tail));
+        if let Some(pieces) = state.log.clone() {
+            let (end, ended) = crossbeam_channel::bounded::<()>(0);
+            cancel.begin(move || drop(end));
+            let next = move || {
+                crossbeam_channel::select! {
+                    recv(pieces) -> piece => piece.ok(),
+                    recv(ended) -> _ => Some(Vec::new()),
+                }
+            };
+            let entry = |piece: Vec<u8>| match piece.is_empty() {
+                true => Err(io::Error::other("the engine went away")),
+                false => Ok(LogItem::Text(0, piece)),
+            };
+            return Ok(Box::new(std::iter::from_fn(next).map(entry)));
+        }
+        let gone = || {
+            EngineError::new(
+                EngineErrorKind::ContainerNotFound,
+                "read the log of",
+                container.as_str(),
+                "it is gone",
+            )
+        };
+        let lines = state.stored_logs.get(container.as_str()).ok_or_else(gone)?.clone();
+        let skip = selection.tail.map_or(0, |tail| lines.len().saturating_sub(tail as usize));
+        let lines =
+            lines.into_iter().skip(skip).map(|(at, text)| Ok(LogItem::Text(at, text.into())));
+        let breaks = state.logs_break && selection.follow;
+        Ok(Box::new(lines.chain(breaks.then(|| Err(io::Error::other("the engine went away"))))))
+    }
+
+    fn output(
+        &self,
+        _: &ContainerId,
+        _: bool,
+        _: &Cancel,
+    ) -> Result<Box<dyn Read + Send>, EngineError> {
+        let mut state = self.state.lock();
+        if let Some(left) = state.output_failures.checked_sub(1) {
+            state.output_failures = left;
+            return Err(EngineError::new(
+                EngineErrorKind::Transient,
+                "read the log of",
+                "c-job",
+                "not now",
+            ));
+        }
+        let frames = state.outputs.pop_front().unwrap_or_default();
+        Ok(Box::new(io::Cursor::new(frames)))
+    }
+
+    fn exec(
+        &self,
+        container: &ContainerId,
+        command: &[String],
+        _: Attach,
+    ) -> Result<(ExecOutput, Option<ExecInput>), EngineError> {
+        let mut state = self.state.lock();
+        state.commands.push((container.to_string(), command.to_vec()));
+        let not_running = || {
+            EngineError::new(EngineErrorKind::Conflict, "run a command in", "c-web", "it has ended")
+        };
+        let output = state.command.clone().ok_or_else(not_running)?;
+        // A receive timeout means that the command produced no output in that time.
+        Ok((Box::new(move |wait| output.recv_timeout(wait).ok().transpose()), None))
+    }
+
+    fn last_transition(&self) -> u64 {
+        self.state.lock().transitions.len() as u64
+    }
+
+    fn counters(&self) -> Counters {
+        let mut counters = Counters::default();
+        counters.steps.add(50);
+        counters
+    }
+
+    fn rotate_token(&self, role: Role) -> Result<String, BackendError> {
+        Ok(format!("new-{}", role.as_str()))
+    }
+
+    fn transitions(&self, since: u64, wait: Duration) -> Vec<(u64, Arc<Transition>)> {
+        let mut state = self.state.lock();
+        let new_transitions = |state: &FakeState| {
+            let numbered = (1..).zip(state.transitions.iter().cloned());
+            numbered.filter(|(seq, _)| *seq > since).collect::<Vec<_>>()
+        };
+        if let Some(left) = state.empty_polls.checked_sub(1) {
+            state.empty_polls = left;
+            return Vec::new();
+        }
+        let quiet = |state: &mut FakeState| new_transitions(state).is_empty() && !state.stopping;
+        self.changed.wait_while_for(&mut state, quiet, wait);
+        if state.stopping { Vec::new() } else { new_transitions(&state) }
+    }
+
+    fn config(&self) -> Vec<(&'static str, String)> {
+        vec![("node", "gate-1".into()), ("engine", "docker".into())]
+    }
+
+    fn now(&self) -> Now {
+        NOW
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.state.lock().stopping
+    }
+}
+
+/// An API server that runs on top of a fake backend.
+pub struct TestServer {
+    pub fake: Arc<FakeBackend>,
+    pub socket: PathBuf,
+    pub address: SocketAddr,
+    pub access: Arc<AccessControl>,
+    server: Option<Server>,
+    /// The directory that holds the server's sockets, deleted on drop.
+    _directory: tempfile::TempDir,
+}
+
+/// Serves the API for `fake` on a temporary Unix socket and an ephemeral TCP port.
+pub fn serve(fake: Arc<FakeBackend>) -> TestServer {
+    serve_with(fake, Vec::new())
+}
+
+/// Serves the API for `fake`, with the route groups in `public` accessible over TCP without a
+/// token.
+pub fn serve_with(fake: Arc<FakeBackend>, public: Vec<&'static str>) -> TestServer {
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("bargee.sock");
+    let (local, network) =
+        (UnixListener::bind(&socket).unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let address = network.local_addr().unwrap();
+    let access = Arc::new(AccessControl::new(vec!["gate.example".to_owned()], public));
+    access.set_tokens(Role::Admin, &[ADMIN_TOKEN.to_owned()]);
+    access.set_tokens(Role::ReadOnly, &[READ_ONLY_TOKEN.to_owned()]);
+    let private = directory.path().to_owned();
+    let setup = ServerOptions {
+        local,
+        network: Some(network),
+        private_dir: private,
+        access: access.clone(),
+        debug: false,
+    };
+    let server = api::serve(setup, Arc::clone(&fake) as Arc<dyn Backend>).unwrap();
+    TestServer { fake, socket, address, access, server: Some(server), _directory: directory }
+}
+
+impl TestServer {
+    /// Stops the server in the same order as the agent does, ending streams first.
+    pub fn stop(&mut self) {
+        self.fake.set(|state| state.stopping = true);
+        if let Some(server) = self.server.take() {
+            server.stop();
+        }
+    }
+}
+
+impl Drop for TestServer {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// The bearer token with the admin role.
+pub const ADMIN_TOKEN: &str = "may-do-all";
+/// The bearer token with the read-only role.
+pub const READ_ONLY_TOKEN: &str = "may-only-read";
+/// The task ID that the fake backend returns for every image pull.
+pub const PULL: TaskId = TaskId(1_000);
+/// The token that identifies the fake agent process in journal entries.
+pub const TOKEN: &str = "70c3";
+/// UID of the workload that most tests use.
+pub const WEB: &str = "11111111-0000-4000-8000-000000000001";
+/// UID of a second test workload.
+pub const DB: &str = "22222222-0000-4000-8000-000000000002";
+/// UID of a third test workload, which shares its first four digits with `DB`.
+pub const JOB: &str = "2222aaaa-0000-4000-8000-000000000003";

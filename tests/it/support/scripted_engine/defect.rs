@@ -1,0 +1,116 @@
+//! Deliberate defects of the fake engine, used to prove that the conformance suite detects them.
+
+use serde_json::{Value, json};
+
+use super::engine_state::EngineState;
+use super::http::{Reply, Request};
+use super::injected_fault::Route;
+
+/// A way in which the fake engine deviates from Docker's behavior.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Defect {
+    /// A start is acknowledged at once, but executed only after the next inspect.
+    StartAcknowledgedEarly,
+    /// The container list omits the most recently created container.
+    IncompleteList,
+    /// A removal is acknowledged but not executed.
+    IgnoredRemoval,
+    /// A signal request is acknowledged, but the signal is not sent.
+    IgnoredSignal,
+    /// A container can be created with a name that is already taken.
+    DuplicateName,
+    /// Inspect always reports exit code 0.
+    LostExitCode,
+    /// Inspect reports the same start time for every run.
+    StaleStartTime,
+    /// Inspect reports the same exit time for every run.
+    StaleExitTime,
+    /// Inspect never reports that a container was OOM-killed.
+    UnreportedOomKill,
+    /// A bind mount of a host path that does not exist is accepted.
+    MissingHostPathAccepted,
+    /// A network can be removed while a running container is attached to it.
+    NetworkRemovedInUse,
+    /// Inspect does not report a container's network aliases.
+    LostAliases,
+    /// Inspect does not report published ports.
+    UnreportedPort,
+    /// The last line of each container log is missing.
+    TruncatedLog,
+    /// Removing a container deletes the contents of the volumes.
+    LostVolume,
+}
+
+/// Applies the engine's defect before a request is handled. Returns a response if the defect
+/// replaces the normal handling.
+pub fn intercept_request(
+    state: &mut EngineState,
+    route: Route,
+    object: &str,
+    request: &Request,
+) -> Option<Reply> {
+    let id = state.find(object).map(|container| container.id);
+    match (state.defect?, route) {
+        (Defect::StartAcknowledgedEarly, Route::Start) => {
+            state.deferred_starts.push(id?);
+            Some(Reply::empty(204))
+        }
+        (Defect::IgnoredRemoval, Route::Remove) | (Defect::IgnoredSignal, Route::Kill) => {
+            id.map(|_| Reply::empty(204))
+        }
+        (Defect::DuplicateName, Route::Create) => {
+            // Append a space to the existing container's name, so that it no longer conflicts and
+            // is not found by that name.
+            state.model.find_mut(&id?)?.name.push(' ');
+            None
+        }
+        (Defect::MissingHostPathAccepted, Route::Create) => {
+            let mut body: Value = serde_json::from_slice(&request.body).ok()?;
+            body["HostConfig"]["Mounts"].take();
+            let created_id = state.create(object, &body).ok()?;
+            Some(Reply::json(201, &json!({"Id": created_id, "Warnings": []})))
+        }
+        (Defect::NetworkRemovedInUse, Route::RemoveNetwork) => {
+            state.model.networks.remove(object).then(|| Reply::empty(204))
+        }
+        (Defect::LostVolume, Route::Remove) => {
+            state.volumes.values_mut().for_each(|files| files.clear());
+            None
+        }
+        _ => None,
+    }
+}
+
+/// Modifies a response according to the engine's defect.
+pub fn corrupt_response(state: &mut EngineState, route: Route, reply: &mut Reply) {
+    let Some(defect) = state.defect else { return };
+    let Ok(mut body) = serde_json::from_str::<Value>(&reply.body) else { return };
+    match (defect, route) {
+        (Defect::IncompleteList, Route::List) => {
+            let last = state.last_created.clone();
+            body.as_array_mut().into_iter().for_each(|all| all.retain(|item| item["Id"] != *last));
+        }
+        (Defect::LostExitCode, Route::Inspect) => body["State"]["ExitCode"] = 0.into(),
+        (Defect::StaleStartTime, Route::Inspect) => {
+            body["State"]["StartedAt"] = "2026-01-01T00:00:00Z".into();
+        }
+        (Defect::StaleExitTime, Route::Inspect) => {
+            body["State"]["FinishedAt"] = "2026-01-01T00:00:00Z".into();
+        }
+        (Defect::UnreportedOomKill, Route::Inspect) => body["State"]["OOMKilled"] = false.into(),
+        (Defect::UnreportedPort, Route::Inspect) => body["NetworkSettings"]["Ports"] = json!({}),
+        (Defect::LostAliases, Route::Inspect) => {
+            let networks = body["NetworkSettings"]["Networks"].as_object_mut();
+            for (_, network) in networks.into_iter().flatten() {
+                network["Aliases"] = json!([]);
+            }
+        }
+        (Defect::StartAcknowledgedEarly, Route::Inspect) => {
+            for id in std::mem::take(&mut state.deferred_starts) {
+                let _ = state.start(&id);
+            }
+        }
+        _ => return,
+    }
+    reply.body = body.to_string();
+}

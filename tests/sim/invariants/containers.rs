@@ -1,0 +1,342 @@
+//! Invariants on the agent's container operations, checked against the real state of the simulated
+//! engine.
+
+use std::sync::Arc;
+
+use bargee::domain::ids::{ContainerId, OperationId};
+use bargee::domain::protocol::effect::Effect;
+use bargee::domain::protocol::operation::{Operation, OperationKind};
+use bargee::domain::record::container::ContainerRecord;
+use bargee::domain::record::journal_entry::Entry;
+use bargee::domain::record::{Desired, WorkloadRecord};
+use bargee::domain::runtime::container::ContainerState;
+use bargee::domain::runtime::health::Health;
+use bargee::domain::spec::hash::spec_hash;
+use bargee::domain::status::state::State;
+use bargee::testkit::FakeContainer;
+
+use crate::agent::STORE_ID;
+use crate::world::{ExitCause, World};
+
+type CheckResult = Option<(&'static str, String)>;
+
+/// The maximum age, in milliseconds, of a container list that the agent may still be acting on.
+const MAX_LIST_AGE_MS: u64 = 5_000;
+
+/// Returns true if the container has valid owner labels from this agent's store.
+pub fn is_ours(container: &FakeContainer) -> bool {
+    container.owner().is_some()
+        && container.labels.as_ref().is_some_and(|labels| labels.store.as_str() == STORE_ID)
+}
+
+/// Returns true if the last exit in the workload's record belongs to the container `id`.
+fn records_exit_of(record: &WorkloadRecord, id: &ContainerId) -> bool {
+    record.last_exit.as_ref().is_some_and(|exit| exit.container == *id)
+}
+
+impl World {
+    /// Reports a violation if container `id` runs at the same time as another container of the same
+    /// workload or key.
+    ///
+    /// The agent is not at fault if one of them was started externally, or by a call that the
+    /// engine executed after the agent had received an error for it or had died. By then the agent
+    /// may have inspected the container, found it stopped, and moved on. A lost response or a slow
+    /// call is no excuse, because the agent must inspect before it continues.
+    ///
+    /// Containers that appear in no record and were omitted from a container list are also exempt,
+    /// because the agent cannot know about them.
+    pub fn find_running_duplicate(&self, id: &ContainerId) -> CheckResult {
+        let container =
+            self.engine.model.find(id.as_str()).filter(|container| is_ours(container))?;
+        let labels = container.labels.as_ref()?;
+        let started_by_agent = |container: &FakeContainer| {
+            self.engine.runs.get(&container.id).is_some_and(|run| run.started_by_agent)
+        };
+        if !started_by_agent(container) {
+            return None;
+        }
+        let mut others = self.engine.model.all().filter(|other| {
+            let same = other.labels.as_ref();
+            let same = same.is_some_and(|o| o.uid == labels.uid || o.key == labels.key);
+            same && other.id != *id && other.is_live() && is_ours(other)
+        });
+        let duplicate =
+            others.find(|other| started_by_agent(other) && !self.is_hidden_from_agent(other))?;
+        Some((
+            "duplicates",
+            format!("{} was started while {} is running", container.name, duplicate.name),
+        ))
+    }
+
+    /// Returns true if the container is in no record, because the store was failing when it was
+    /// created, and a container list has omitted it. The agent may then have created a replacement.
+    fn is_hidden_from_agent(&self, container: &FakeContainer) -> bool {
+        let record = container.owner().and_then(|uid| self.store.durable.records.get(uid));
+        let recorded = record.is_some_and(|record| {
+            let mut known = record.current.iter().chain(&record.next).chain(&record.retired);
+            known.any(|instance| instance.name.as_str() == container.name)
+        });
+        !recorded && self.engine.omitted_from_list.contains(&container.id)
+    }
+
+    /// Reports a violation if the agent starts a container although the acknowledged desired state
+    /// of its workload is not `Running`.
+    pub fn check_start_is_desired(&self, id: &ContainerId) -> CheckResult {
+        let container = self.engine.model.find(id.as_str())?;
+        let desired = self.checkers.durability.desired(container.owner()?)?;
+        (desired != Desired::Running).then(|| {
+            (
+                "desired",
+                format!("{} was started although its desired state is {desired:?}", container.name),
+            )
+        })
+    }
+
+    /// Reports a violation if the agent removes a working container before a replacement has become
+    /// stable. A container is working if it was stable and is still running or was stopped only by
+    /// the agent. One that lost its network does not count, because it has to be recreated.
+    ///
+    /// If two containers are running, or were when they were listed, and one of them was started
+    /// externally, the agent may remove either.
+    ///
+    /// On engines that cannot restart an exited container, only its manifest can be kept for a
+    /// rollback; [`World::check_rollback_manifest_kept`] checks that.
+    pub fn check_removal_is_safe(&self, target: &str) -> CheckResult {
+        let container = self.engine.model.find(target)?;
+        let is_running = self.engine.runs.get(&container.id).is_some_and(|run| run.exit.is_none());
+        let applies = !self.engine.model.behavior.recreate_on_restart || is_running;
+        if applies { self.find_premature_removal(target) } else { None }
+    }
+
+    /// On engines that cannot restart an exited container, reports a violation if the agent removes
+    /// a working container without storing the manifest needed to recreate it.
+    pub fn check_rollback_manifest_kept(&self, op: &OperationKind) -> CheckResult {
+        let OperationKind::Remove(target) = op else { return None };
+        if !self.engine.model.behavior.recreate_on_restart {
+            return None;
+        }
+        let violation = self.find_premature_removal(target)?;
+        let container = self.engine.model.find(target)?;
+        let (uid, labels) = (container.owner()?, container.labels.as_ref()?);
+        let record = self.store.durable.records.get(uid)?;
+        let previous = record.previous.iter().map(|previous| &previous.container);
+        let kept = record.current.iter().chain(previous).chain(&record.next).any(|instance| {
+            let from = instance.manifest.as_ref().unwrap_or(&record.manifest);
+            instance.spec_hash == labels.spec_hash && spec_hash(from) == labels.spec_hash
+        });
+        let is_current_manifest =
+            record.current.is_none() && spec_hash(&record.manifest) == labels.spec_hash;
+        (!kept && !is_current_manifest).then_some(violation)
+    }
+
+    /// Records the containers whose history the agent cannot know: those that an earlier agent had
+    /// in flight, those created while the store was failing, and those that came back with a
+    /// swapped data root. If `trust_records` is false, because the agent was not waiting for that
+    /// data root, this applies to every container.
+    pub fn mark_unknown_history(&mut self, trust_records: bool) {
+        let entries = self.store.durable.entries.values();
+        let in_flight = entries.filter_map(|entry| entry.intent.container_name());
+        let is_known =
+            |container: &&FakeContainer| trust_records && self.store.is_known(&container.name);
+        let unknown = self.engine.model.all().filter(|container| !is_known(container));
+        let names = in_flight
+            .map(ToString::to_string)
+            .chain(unknown.map(|container| container.name.clone()));
+        self.checkers.unknown_history.extend(names);
+    }
+
+    fn find_premature_removal(&self, target: &str) -> CheckResult {
+        let container = self.engine.model.find(target).filter(|container| is_ours(container))?;
+        let uid = container.owner()?;
+        if self.checkers.durability.desired(uid)? != Desired::Running {
+            return None;
+        }
+        let run = self.engine.runs.get(&container.id)?;
+        let works = match run.exit {
+            // As far as the agent can tell, a paused container is not working.
+            None => container.state != ContainerState::Paused,
+            Some((cause, ..)) => {
+                cause == ExitCause::Signal && !self.engine.missing_network.contains(&container.id)
+            }
+        };
+        let replacement_is_stable = self.engine.runs.iter().any(|(id, other)| {
+            let is_later = *id != container.id && other.started_at >= run.started_at;
+            is_later && self.engine.owners.get(id) == Some(uid) && other.is_stable_at(self.now)
+        });
+        let is_duplicate =
+            |other: &FakeContainer| other.owner() == Some(uid) && other.id != container.id;
+        let started_externally = |m: &FakeContainer| {
+            let run = self.engine.runs.get(&m.id);
+            let entry_was_dropped = self.checkers.dropped_entries.contains(&m.name);
+            entry_was_dropped
+                || m.name.contains("-by-hand-")
+                || run.is_none_or(|run| !run.started_by_agent)
+        };
+        let until = run.exit.map_or(self.now, |(_, at, _)| at);
+        let ran_recently = |m: &FakeContainer| {
+            let run = self.engine.runs.get(&m.id);
+            let is_fresh = |(_, at, _)| until < at + MAX_LIST_AGE_MS;
+            m.is_live()
+                || run.is_some_and(|run| run.exit_undetected || run.exit.is_some_and(is_fresh))
+        };
+        let replaced = replacement_is_stable
+            || self
+                .engine
+                .model
+                .all()
+                .any(|m| is_duplicate(m) && ran_recently(m) && started_externally(m));
+        // Two cases are exempt. If a list omitted the container, the agent may have created a
+        // duplicate and kept that one. And a container that was in no record may be removed no
+        // matter how long it ran before the agent found it.
+        let has_unknown_history = self.checkers.unknown_history.contains(&container.name);
+        let was_hidden =
+            has_unknown_history || self.engine.omitted_from_list.contains(&container.id);
+        if was_hidden
+            || !works
+            || run.was_paused
+            || !run.started_by_agent
+            || !run.was_observed_stable(self.now)
+            || replaced
+        {
+            return None;
+        }
+        Some((
+            "working",
+            format!("{} was working and was removed without a stable replacement", container.name),
+        ))
+    }
+
+    /// Records when the agent first publishes a container's run as running and healthy, and when it
+    /// requests the run's stop.
+    pub fn track_run(&mut self, effect: &Effect) {
+        match effect {
+            Effect::Publish(_, Some(status)) if status.state == State::RunningOk => {
+                let container =
+                    status.container.as_ref().and_then(|id| self.engine.model.find(id.as_str()));
+                let has_health_check =
+                    container.is_some_and(|container| container.health.is_some());
+                let run = status.container.as_ref().and_then(|id| self.engine.runs.get_mut(id));
+                if let Some(run) = run.filter(|run| run.exit.is_none()) {
+                    if run.stop_requested_at.take().is_some() {
+                        // The container keeps running although it was signaled to stop, so the
+                        // agent has to observe it for the full stability period again.
+                        run.published_at = None;
+                    }
+                    if has_health_check && status.health != Some(Health::Healthy) {
+                        run.published_at = None;
+                    } else {
+                        run.published_at.get_or_insert(self.now);
+                    }
+                }
+            }
+            Effect::Run(Operation { kind: OperationKind::Signal(id, _), .. }) => {
+                if let Some(run) = self.engine.runs.get_mut(id) {
+                    run.stop_requested_at.get_or_insert(self.now);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Resets what the agent is expected to know when it dies. A run that was not yet written to a
+    /// record must be observed for the full stability period again, and a lost process whose exit
+    /// was not recorded must be detected again.
+    pub fn forget_unwritten_runs(&mut self) {
+        let records = &self.store.durable.records;
+        for (id, run) in &mut self.engine.runs {
+            let process_is_lost =
+                self.engine.model.find(id.as_str()).is_some_and(|container| container.process_lost);
+            run.exit_undetected |=
+                process_is_lost && !records.values().any(|record| records_exit_of(record, id));
+            let Some(container) = self.engine.model.find(id.as_str()) else { continue };
+            let records_this_run = |instance: &ContainerRecord| {
+                let recorded = instance.run.as_ref();
+                let run_is_recorded = recorded.is_some_and(|recorded| {
+                    let healthy = recorded.health.as_ref().map(|recorded| recorded.health);
+                    let is_healthy = container.health.is_none() || healthy == Some(Health::Healthy);
+                    recorded.started_at_ns == container.started_at_ns && is_healthy
+                });
+                instance.id.as_ref() == Some(id) && run_is_recorded
+            };
+            let record = container.owner().and_then(|uid| records.get(uid));
+            if !record.is_some_and(|record| record.containers().any(records_this_run)) {
+                run.published_at = None;
+            }
+        }
+    }
+
+    /// Returns true if the agent publishes a journal entry for the container `name`. Such an entry
+    /// was durable at some point, although an operator's drop with an unknown commit result may
+    /// have deleted it since.
+    fn publishes_entry_for(&self, name: &str) -> bool {
+        let is_about = |entry: &Arc<Entry>| {
+            entry.intent.container_name().is_some_and(|instance| instance.as_str() == name)
+        };
+        self.agent.as_ref().is_some_and(|agent| agent.journal_entries.values().any(is_about))
+    }
+
+    /// Reports a violation if a create, remove or stop is sent before its intent is durable.
+    /// Creates are exempt while the store is failing.
+    pub fn check_intent_is_durable(&self, id: OperationId, op: &OperationKind) -> CheckResult {
+        match op {
+            OperationKind::Create(new) => {
+                let agent = self.agent.as_ref()?;
+                let store_was_failing = agent.unjournaled.contains(&id);
+                let name = new.name.as_str();
+                let intended = self.store.intends_create(name) || self.publishes_entry_for(name);
+                // An operator may drop a journal entry while its operation is in flight.
+                let intended = intended || self.checkers.dropped_entries.contains(name);
+                (!store_was_failing && !intended).then(|| {
+                    ("intents", format!("{} was created without a journal entry", new.name))
+                })
+            }
+            OperationKind::Remove(target) => {
+                let container = self.engine.model.find(target)?;
+                let is_published = self.publishes_entry_for(&container.name);
+                let entry_was_dropped = self.checkers.dropped_entries.contains(&container.name);
+                let intended = is_published
+                    || entry_was_dropped
+                    || self.store.intends_removal(&container.name);
+                (!intended).then(|| {
+                    ("intents", format!("{} was removed without a journal entry", container.name))
+                })
+            }
+            OperationKind::Signal(target, signal) if signal == "SIGTERM" => {
+                let container = self.engine.model.find(target.as_str())?;
+                let record = self.store.durable.records.get(container.owner()?)?;
+                let status = self.agent.as_ref()?.statuses.get(container.owner()?)?;
+                let is_current = status.container.as_ref() == Some(target);
+                let recorded =
+                    record.stop_request.as_ref().is_some_and(|stop| stop.container == *target);
+                (is_current && !recorded).then(|| {
+                    (
+                        "intents",
+                        format!("{} was stopped before the stop was recorded", container.name),
+                    )
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// Reports a violation if an operation changes a container that belongs to another store or not
+    /// to bargee at all.
+    pub fn check_target_is_ours(&self, op: &OperationKind) -> CheckResult {
+        let target = match op {
+            OperationKind::Start(id, ..)
+            | OperationKind::Signal(id, _)
+            | OperationKind::Resize(id, _) => id.as_str(),
+            OperationKind::Remove(target) => target,
+            _ => return None,
+        };
+        let container = self.engine.model.find(target)?;
+        let ours =
+            container.labels.as_ref().is_some_and(|labels| labels.store.as_str() == STORE_ID);
+        (!ours).then(|| {
+            (
+                "foreign-container",
+                format!("{op:?} targets the foreign container {}", container.name),
+            )
+        })
+    }
+}

@@ -1,0 +1,403 @@
+//! Dependency invariants that are checked during the run: no workload starts before its
+//! dependencies are ready, and no workload is removed while its dependents need it.
+//!
+//! A start is allowed if, at some time since it was requested, all dependency conditions held at
+//! once, both in the published status and on the engine. That permission is not revoked, so
+//! restarts by policy and retries of a failed start do not wait again. A workload that was stopped
+//! for a dependency's update must wait for its conditions again, or for one minute.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+
+use bargee::domain::ids::{ContainerId, Uid, WorkloadKey};
+use bargee::domain::protocol::effect::Effect;
+use bargee::domain::protocol::operation::OperationKind;
+use bargee::domain::protocol::request::{Request, WorkloadAction};
+use bargee::domain::protocol::response::Response;
+use bargee::domain::record::Desired;
+use bargee::domain::spec::dependency::{Condition, OnUpdate};
+use bargee::domain::spec::hash::spec_hash;
+use bargee::domain::status::state::State;
+use bargee::domain::status::workload::WorkloadStatus;
+use bargee::limits;
+
+use crate::engine::Run;
+use crate::world::World;
+
+/// Tracks which workloads their dependencies allow to start or stop.
+#[derive(Debug, Default)]
+pub struct OrderChecker {
+    /// True if any workload in this simulation has dependencies.
+    pub enabled: bool,
+    /// The longest time, in milliseconds, that the agent may take to notice a change in this
+    /// simulation.
+    pub lag_ms: u64,
+    /// True if no injected fault can delay the agent during an update, which allows stricter
+    /// checks.
+    pub is_strict: bool,
+    /// For each workload, the generation whose dependency conditions have been met.
+    admitted: BTreeMap<Uid, u64>,
+    /// When each workload was stopped for the update of one of its dependencies.
+    stopped_for_update: BTreeMap<Uid, u64>,
+    /// Workloads whose removal was forced, so it does not wait for their dependents.
+    forced: BTreeSet<Uid>,
+    /// Workloads whose forced removal may or may not have been stored, because the request failed
+    /// or the agent died.
+    maybe_forced: BTreeSet<Uid>,
+    /// Containers that the current reconciler step starts. `stops` holds the running containers
+    /// that it signals.
+    starts: Vec<ContainerId>,
+    stops: Vec<ContainerId>,
+    /// The last published generation of each workload. `generation_changed` says whether one
+    /// changed in the current reconciler step.
+    generations: BTreeMap<Uid, u64>,
+    generation_changed: bool,
+}
+
+impl OrderChecker {
+    pub fn on_request(&mut self, request: &Request) {
+        if let Request::Action(WorkloadAction::RemoveNow, uid) = request {
+            self.forced.insert(uid.clone());
+        }
+    }
+
+    pub fn on_rejection(&mut self, request: &Request) {
+        if let Request::Action(WorkloadAction::RemoveNow, uid) = request {
+            self.forced.remove(uid);
+            // The forced removal may have been stored even though the request was rejected.
+            self.maybe_forced.insert(uid.clone());
+        }
+    }
+
+    pub fn on_agent_exit(&mut self) {
+        let mut maybe_forced = mem::take(&mut self.maybe_forced);
+        maybe_forced.append(&mut self.forced);
+        let Self { enabled: matters, lag_ms, is_strict, .. } = *self;
+        *self = Self { enabled: matters, lag_ms, is_strict, maybe_forced, ..Self::default() };
+    }
+
+    /// Makes the workload wait for its dependencies again before its next start.
+    fn revoke_admission(&mut self, uid: &Uid) {
+        self.admitted.remove(uid);
+        self.stopped_for_update.remove(uid);
+    }
+
+    /// Returns true if the workload's current generation has had its dependency conditions met and
+    /// need not wait for them again.
+    fn is_admitted(&self, status: &WorkloadStatus, now: u64) -> bool {
+        let stopped_at = self.stopped_for_update.get(&status.uid);
+        let waits = stopped_at.is_some_and(|at| now < at + limits::DEPENDENTS_WAIT_MS);
+        !waits && self.admitted.get(&status.uid) == Some(&status.generation)
+    }
+
+    /// Returns true if the agent has certainly accepted a forced removal of the workload.
+    pub fn is_surely_forced(&self, uid: &Uid) -> bool {
+        self.forced.contains(uid)
+    }
+
+    /// Returns true if the agent may have accepted a forced removal of the workload.
+    pub fn may_be_forced(&self, uid: &Uid) -> bool {
+        self.forced.contains(uid) || self.maybe_forced.contains(uid)
+    }
+}
+
+impl World {
+    /// Examines the effects of a reconciler step before they are executed. An accepted start
+    /// request for a stopped workload makes it wait for its dependencies again.
+    pub fn before_effects(&mut self, effects: &[Effect]) {
+        if !self.checkers.order.enabled {
+            return;
+        }
+        for effect in effects {
+            let Effect::Respond(request_id, Response::Accepted(_)) = effect else { continue };
+            let Some(Request::Action(WorkloadAction::Start, uid)) =
+                self.checkers.durability.pending_request(*request_id)
+            else {
+                continue;
+            };
+            let uid = uid.clone();
+            let starts = self.agent.as_ref().is_some_and(|agent| agent.has_pending_start());
+            let mut owned =
+                self.engine.model.all().filter(|container| container.owner() == Some(&uid));
+            // A workload that the agent believes to be running keeps running, and does not wait for
+            // its dependencies again.
+            let published_as_running = self.checkers.published.may_be_running(&uid);
+            if !starts && !published_as_running && !owned.any(|container| container.state.is_live())
+            {
+                self.checkers.order.revoke_admission(&uid);
+            }
+        }
+    }
+
+    /// Updates the dependency order checker with one effect of the reconciler.
+    pub fn track_order(&mut self, effect: &Effect) {
+        if !self.checkers.order.enabled {
+            return;
+        }
+        match effect {
+            Effect::Publish(uid, status) => {
+                self.admit_ready_workloads();
+                let order = &mut self.checkers.order;
+                let generation = status.as_ref().map_or(0, |status| status.generation);
+                let before = order.generations.insert(uid.clone(), generation);
+                order.generation_changed |= before != Some(generation);
+                match status {
+                    Some(status) if status.desired == Desired::Running => {
+                        let runs = status.state == State::RunningOk;
+                        if runs && status.observed_generation == status.generation {
+                            order.admitted.insert(uid.clone(), status.generation);
+                            order.stopped_for_update.remove(uid);
+                        }
+                    }
+                    _ => order.revoke_admission(uid),
+                }
+            }
+            Effect::Run(operation) => match &operation.kind {
+                OperationKind::Start(id, ..) => self.checkers.order.starts.push(id.clone()),
+                OperationKind::Signal(id, _) => {
+                    let run = self.engine.runs.get(id);
+                    if run.is_some_and(|run| run.exit.is_none() && run.stop_requested_at.is_none())
+                    {
+                        self.checkers.order.stops.push(id.clone());
+                    }
+                }
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+
+    /// Checks the starts and stops of a reconciler step against the dependencies, after all its
+    /// status changes have been published.
+    pub fn after_effects(&mut self) {
+        if !self.checkers.order.enabled {
+            return;
+        }
+        let order = &mut self.checkers.order;
+        let (starts, stops) = (mem::take(&mut order.starts), mem::take(&mut order.stops));
+        if mem::take(&mut order.generation_changed)
+            && let Some(text) = self.find_cycle()
+        {
+            return self.report_violation("cycles", text);
+        }
+        for id in stops {
+            if let Some(text) = self.find_premature_stop(&id) {
+                return self.report_violation("order", text);
+            }
+            self.track_stop_for_update(&id);
+        }
+        if !starts.is_empty() {
+            self.admit_ready_workloads();
+        }
+        for id in starts {
+            if let Some(text) = self.find_premature_start(&id) {
+                return self.report_violation("order", text);
+            }
+        }
+    }
+
+    // --- starts --------------------------------------------------------------------------------
+
+    /// Marks each waiting workload whose dependency conditions now hold as allowed to start.
+    fn admit_ready_workloads(&mut self) {
+        let Some(agent) = &self.agent else { return };
+        let order = &self.checkers.order;
+        let waits = |status: &WorkloadStatus| {
+            status.desired == Desired::Running && !order.is_admitted(status, self.now)
+        };
+        let statuses = agent.statuses.values().filter(|status| waits(status));
+        let admitted = statuses.filter(|status| self.may_start(status));
+        let admitted: Vec<(Uid, u64)> = admitted.map(|v| (v.uid.clone(), v.generation)).collect();
+        for (uid, generation) in admitted {
+            self.checkers.order.stopped_for_update.remove(&uid);
+            self.checkers.order.admitted.insert(uid, generation);
+        }
+    }
+
+    fn may_start(&self, status: &WorkloadStatus) -> bool {
+        let order = &self.checkers.order;
+        if order.is_strict
+            && order.stopped_for_update.contains_key(&status.uid)
+            && self.must_stop_for_update(status)
+        {
+            return false;
+        }
+        let since = self.now.saturating_sub(self.checkers.order.lag_ms);
+        let mut dependencies = status.manifest.spec.depends_on.iter();
+        dependencies.all(|(key, dependency)| self.condition_holds(key, dependency.condition, since))
+    }
+
+    /// Returns true if the workload `key` meets `condition` in its published status, and really met
+    /// it on the engine at some time after `since`.
+    pub fn condition_holds(&self, key: &WorkloadKey, condition: Condition, since: u64) -> bool {
+        let Some(status) = self.status_by_key(key) else { return false };
+        let runs = self.engine.runs.iter();
+        let mut runs = runs.filter(|(id, _)| self.engine.owners.get(id) == Some(&status.uid));
+        let ended = |run: &Run| run.exit.filter(|_| !run.exit_undetected);
+        let is_new = |run: &Run| run.started_at >= since;
+        let met_condition = |run: &Run| match condition {
+            Condition::Running => ended(run).is_none_or(|(_, at, _)| at >= since),
+            Condition::Healthy => {
+                let was_healthy =
+                    run.healthy_since.is_some() || run.healthy_until.is_some_and(|at| at >= since);
+                was_healthy && ended(run).is_none_or(|(_, at, _)| at >= since)
+            }
+            Condition::Succeeded => is_new(run) || ended(run).is_some_and(|(.., code)| code == 0),
+            Condition::Failed => is_new(run) || ended(run).is_some_and(|(.., code)| code != 0),
+        };
+        let failed_without_running =
+            condition == Condition::Failed && status.state != State::FailedExecFailed;
+        condition.is_met_by(Some(status))
+            && (failed_without_running || runs.any(|(_, run)| met_condition(run)))
+    }
+
+    /// Returns the status of the workload with this key, ignoring one that is being removed.
+    fn status_by_key(&self, key: &WorkloadKey) -> Option<&WorkloadStatus> {
+        let mut statuses = self.agent.as_ref()?.statuses.values();
+        let status = statuses.find(|v| v.manifest.key == *key && v.desired != Desired::Deleted);
+        status.map(|status| &**status)
+    }
+
+    /// Returns true if the workload has to stay stopped for the update of a direct or indirect
+    /// dependency, and that update is pending and waits for nothing else.
+    fn must_stop_for_update(&self, status: &WorkloadStatus) -> bool {
+        // Track visited workloads, because the published dependencies may form a cycle in the
+        // middle of a reconciler step.
+        let (mut stack, mut visited) = (vec![status], BTreeSet::new());
+        while let Some(status) = stack.pop() {
+            let dependencies = status.manifest.spec.depends_on.iter();
+            let dependencies =
+                dependencies.filter(|(_, dependency)| dependency.on_update != OnUpdate::Ignore);
+            let others = dependencies.filter_map(|(key, _)| self.status_by_key(key));
+            for other in others.filter(|other| other.desired == Desired::Running) {
+                let ran = other.observed_generation > 0;
+                if ran && has_pending_update(other) && !self.update_is_blocked(other) {
+                    return true;
+                }
+                if visited.insert(&other.uid) {
+                    stack.push(other);
+                }
+            }
+        }
+        false
+    }
+
+    fn find_premature_start(&self, id: &ContainerId) -> Option<String> {
+        let container = self.engine.model.find(id.as_str())?;
+        let status = self.agent.as_ref()?.statuses.get(container.owner()?)?;
+        let admitted = self.checkers.order.is_admitted(status, self.now);
+        // The previous revision may be started while the new one waits for its dependencies.
+        let is_old = container.labels.as_ref()?.spec_hash != spec_hash(&status.manifest);
+        (status.desired == Desired::Running && !admitted && !is_old).then(|| {
+            let dependencies = &status.manifest.spec.depends_on;
+            format!(
+                "{} was started although its dependency conditions were never met: \
+                     {dependencies:?}",
+                container.name
+            )
+        })
+    }
+
+    // --- stops ---------------------------------------------------------------------------------
+
+    /// Records the stop of container `id` if its cause is the update of a dependency.
+    fn track_stop_for_update(&mut self, id: &ContainerId) {
+        let Some((agent, container)) = self.agent.as_ref().zip(self.engine.model.find(id.as_str()))
+        else {
+            return;
+        };
+        let Some(status) = container.owner().and_then(|uid| agent.statuses.get(uid)) else {
+            return;
+        };
+        let has_open_task =
+            agent.tasks.values().any(|t| t.belongs_to(&status.uid) && !is_task_finished(t.state));
+        if status.desired == Desired::Running && !has_open_task && self.must_stop_for_update(status)
+        {
+            let uid = status.uid.clone();
+            self.checkers.order.stopped_for_update.insert(uid, self.now);
+        }
+    }
+
+    /// Describes the violation if container `id` is stopped for a removal or drain while a
+    /// dependent is still running.
+    fn find_premature_stop(&self, id: &ContainerId) -> Option<String> {
+        let container = self.engine.model.find(id.as_str())?;
+        let agent = self.agent.as_ref()?;
+        let status = agent.statuses.get(container.owner()?)?;
+        let key = &status.manifest.key;
+        if status.container.as_ref() != Some(id) {
+            // This is an extra container, not the workload's current one, so no dependent relies on
+            // it.
+            return None;
+        }
+        let may_stop =
+            self.checkers.order.may_be_forced(&status.uid) || self.status_by_key(key).is_some();
+        if !agent.draining && (status.desired != Desired::Deleted || may_stop) {
+            return None;
+        }
+        let mut others = agent.statuses.values().filter(|other| {
+            let dependency = other.manifest.spec.depends_on.get(key);
+            dependency
+                .is_some_and(|dependency| agent.draining || dependency.condition.requires_running())
+        });
+        // An apply that was in flight when the drain began may change the dependency order, so skip
+        // dependents with a pending update.
+        let is_new = |other: &WorkloadStatus| agent.draining && has_pending_update(other);
+        let other = others.find(|other| self.keeps_running(other) && !is_new(other))?;
+        Some(format!("{} was stopped before its dependent {}", container.name, other.manifest.key))
+    }
+
+    /// Returns true if the workload is running, is published as running, and has not been signaled
+    /// to stop.
+    fn keeps_running(&self, status: &WorkloadStatus) -> bool {
+        let run = status.container.as_ref().and_then(|id| self.engine.runs.get(id));
+        let is_unsignaled =
+            run.is_some_and(|run| run.exit.is_none() && run.stop_requested_at.is_none());
+        status.state == State::RunningOk && is_unsignaled
+    }
+
+    // --- cycles ---
+
+    /// Describes a dependency cycle among the published workloads, if there is one.
+    fn find_cycle(&self) -> Option<String> {
+        let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
+        // Skip unacknowledged manifests: an apply that was reported as failed may take effect after
+        // a crash, regardless of what was applied since.
+        let is_unconfirmed =
+            |status: &WorkloadStatus| self.checkers.durability.is_unconfirmed(status);
+        let statuses =
+            statuses.filter(|status| status.desired != Desired::Deleted && !is_unconfirmed(status));
+        let dependencies =
+            statuses.map(|v| (&v.manifest.key, v.manifest.spec.depends_on.keys().collect()));
+        let cyclic = keys_blocked_by_cycles(dependencies.collect());
+        (!cyclic.is_empty()).then(|| format!("dependency cycle among {cyclic:?}"))
+    }
+}
+
+/// Returns the workloads that are in a dependency cycle or depend on one. They are what remains
+/// after repeatedly removing all workloads that have no remaining dependency.
+pub fn keys_blocked_by_cycles<'a>(
+    mut dependencies: BTreeMap<&'a WorkloadKey, Vec<&'a WorkloadKey>>,
+) -> Vec<&'a WorkloadKey> {
+    loop {
+        let remaining: BTreeSet<&WorkloadKey> = dependencies.keys().copied().collect();
+        dependencies.retain(|_, others| others.iter().any(|other| remaining.contains(other)));
+        if dependencies.len() == remaining.len() {
+            return dependencies.into_keys().collect();
+        }
+    }
+}
+
+/// Returns true if the workload has reached its desired generation without a failed update.
+pub fn is_up_to_date(status: &WorkloadStatus) -> bool {
+    status.observed_generation == status.generation && status.failed_update.is_none()
+}
+
+/// Returns true if the workload has an update that has neither completed nor failed.
+pub fn has_pending_update(status: &WorkloadStatus) -> bool {
+    status.observed_generation < status.generation && status.failed_update.is_none()
+}
+
+fn is_task_finished(state: bargee::domain::status::task::TaskState) -> bool {
+    super::published_status::is_finished(state)
+}

@@ -1,0 +1,120 @@
+//! Decides whether a workload may still be waiting after the system has converged. It must wait for
+//! a condition that really is unmet, and not for a workload that in turn waits for it.
+
+use std::collections::BTreeSet;
+
+use bargee::domain::ids::{Uid, WorkloadKey};
+use bargee::domain::record::Desired;
+use bargee::domain::spec::dependency::OnUpdate;
+use bargee::domain::spec::workload::RestartPolicy;
+use bargee::domain::status::workload::WorkloadStatus;
+
+use super::dependency_order::has_pending_update;
+use crate::world::World;
+
+impl World {
+    /// Returns true if the workload is legitimately blocked by its dependencies or dependents.
+    pub fn is_legitimately_blocked(&self, status: &WorkloadStatus) -> bool {
+        match status.desired {
+            Desired::Running if self.has_live_container(status) => self.update_is_blocked(status),
+            Desired::Running => self.has_unmet_dependency(status),
+            Desired::Stopped => false,
+            Desired::Deleted => self.removal_is_blocked(status),
+        }
+    }
+
+    /// Returns true if dependencies explain why a workload is not running again after a drain or
+    /// reboot. Either one of its dependencies has not come back, or it was pending removal and its
+    /// dependents have not.
+    pub fn is_blocked_after_restart(&self, uid: &Uid) -> bool {
+        let status = self.agent.as_ref().and_then(|agent| agent.statuses.get(uid));
+        self.checkers.order.enabled
+            && status.is_none_or(|status| self.is_legitimately_blocked(status))
+    }
+
+    /// Returns true if any dependency condition of the workload is unmet.
+    pub fn has_unmet_dependency(&self, status: &WorkloadStatus) -> bool {
+        let mut dependencies = status.manifest.spec.depends_on.iter();
+        dependencies
+            .any(|(key, dependency)| !self.condition_holds(key, dependency.condition, self.now))
+    }
+
+    fn has_live_container(&self, status: &WorkloadStatus) -> bool {
+        let mut owned =
+            self.engine.model.all().filter(|container| container.owner() == Some(&status.uid));
+        owned.any(|container| container.is_live())
+    }
+
+    fn dependents<'a>(&'a self, key: &'a WorkloadKey) -> impl Iterator<Item = &'a WorkloadStatus> {
+        let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
+        statuses
+            .map(|status| &**status)
+            .filter(|status| status.manifest.spec.depends_on.contains_key(key))
+    }
+
+    /// Returns true if the workload's removal has to wait: a running dependent needs it, the
+    /// removal is not forced, and no other workload has the same key.
+    fn removal_is_blocked(&self, status: &WorkloadStatus) -> bool {
+        let key = &status.manifest.key;
+        let mut statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
+        let has_successor = statuses.any(|v| v.manifest.key == *key && v.uid != status.uid);
+        let is_running_dependent = |other: &WorkloadStatus| {
+            other.manifest.spec.depends_on[key].condition.requires_running()
+                && self.has_live_container(other)
+        };
+        let is_forced = self.checkers.order.is_surely_forced(&status.uid);
+        !is_forced && !has_successor && self.dependents(key).any(is_running_dependent)
+    }
+
+    /// Returns true if the update of a running workload has to wait: for its dependencies, for
+    /// dependents that cannot be stopped, or for the blocked update of a dependency that it is
+    /// replaced together with.
+    pub fn update_is_blocked(&self, status: &WorkloadStatus) -> bool {
+        self.update_is_blocked_within(status, 9)
+    }
+
+    /// Implements [`World::update_is_blocked`] with a recursion limit of `depth`, which must exceed
+    /// the number of workload keys.
+    fn update_is_blocked_within(&self, status: &WorkloadStatus, depth: u32) -> bool {
+        let dependencies = status.manifest.spec.depends_on.iter();
+        let mut coupled =
+            dependencies.filter(|(_, dependency)| dependency.on_update != OnUpdate::Ignore);
+        let statuses = || self.agent.iter().flat_map(|agent| agent.statuses.values());
+        self.has_unmet_dependency(status)
+            || self.has_blocking_dependent(&status.manifest.key)
+            || coupled.any(|(key, _)| {
+                let mut others = statuses().filter(|v| v.manifest.key == *key);
+                let depth = depth.saturating_sub(1);
+                // A failed update counts as pending, because the agent retries it.
+                let has_update = |v: &WorkloadStatus| v.observed_generation < v.generation;
+                others
+                    .any(|v| depth > 0 && has_update(v) && self.update_is_blocked_within(v, depth))
+            })
+    }
+
+    /// Returns true if a direct or indirect dependent is running and may not be stopped for an
+    /// update of the workload `key`.
+    fn has_blocking_dependent(&self, key: &WorkloadKey) -> bool {
+        let (mut stack, mut visited) = (vec![key.clone()], BTreeSet::new());
+        while let Some(key) = stack.pop() {
+            for other in self.dependents(&key) {
+                let spec = &other.manifest.spec;
+                let is_job = spec.restart.policy == RestartPolicy::Never;
+                let must_keep_running = match spec.depends_on[&key].on_update {
+                    OnUpdate::Ignore => continue,
+                    OnUpdate::Restart => is_job,
+                    OnUpdate::Wait => {
+                        !has_pending_update(other) || self.has_unmet_dependency(other)
+                    }
+                };
+                if must_keep_running && self.has_live_container(other) {
+                    return true;
+                }
+                if visited.insert(other.uid.clone()) {
+                    stack.push(other.manifest.key.clone());
+                }
+            }
+        }
+        false
+    }
+}

@@ -1,0 +1,80 @@
+//! Invariant: while an acknowledged quiesce is in effect, the agent sends only read-only calls to
+//! the engine. Operations that were already in flight may finish.
+
+use std::collections::BTreeMap;
+
+use bargee::domain::ids::RequestId;
+use bargee::domain::protocol::effect::Effect;
+use bargee::domain::protocol::operation::OperationKind;
+use bargee::domain::protocol::request::Request;
+use bargee::domain::protocol::response::Response;
+
+/// Tracks the quiesce period that the agent has acknowledged to clients. Times are in simulated
+/// milliseconds.
+#[derive(Debug, Default)]
+pub struct QuiesceChecker {
+    /// The time until which reconciliation is certainly paused.
+    until: Option<u64>,
+    /// Quiesce and resume requests without a response yet, each with the end time that it would
+    /// set.
+    pending: BTreeMap<RequestId, Option<u64>>,
+    /// True if a rejected quiesce request may still have stored a different end time than the
+    /// acknowledged one.
+    unconfirmed: bool,
+}
+
+type CheckResult = Option<(&'static str, String)>;
+
+impl QuiesceChecker {
+    pub fn on_request(&mut self, request_id: RequestId, request: &Request, now: u64) {
+        match request {
+            Request::Quiesce(span) => drop(self.pending.insert(request_id, Some(now + span.0))),
+            Request::Resume => drop(self.pending.insert(request_id, None)),
+            _ => {}
+        }
+    }
+
+    pub fn on_response(&mut self, request_id: RequestId, response: &Response) {
+        let Some(until) = self.pending.remove(&request_id) else { return };
+        match response {
+            Response::Done(_) => self.until = until,
+            // A resume request failed: the agent may resume anyway, and in any case is not paused
+            // for longer than before.
+            _ if until.is_none() => self.until = None,
+            _ => self.unconfirmed = true,
+        }
+    }
+
+    /// Handles the agent's exit. The next agent uses the stored end time, which is unknown if a
+    /// request was pending or had failed.
+    pub fn on_agent_exit(&mut self) {
+        if self.unconfirmed || !self.pending.is_empty() {
+            self.until = None;
+        }
+        self.unconfirmed = false;
+        self.pending.clear();
+    }
+
+    /// Ends the quiesce, which does not survive a reboot.
+    pub fn on_reboot(&mut self) {
+        self.until = None;
+    }
+
+    pub fn check_effect(&self, effect: &Effect, now: u64) -> CheckResult {
+        let is_mutating = match effect {
+            Effect::Run(operation) => {
+                !matches!(operation.kind, OperationKind::Inspect(_) | OperationKind::CheckPaths(_))
+            }
+            Effect::Pull(..) => true,
+            _ => false,
+        };
+        // A pending request may already have taken effect.
+        let pending_until = self.pending.values().map(|until| until.unwrap_or(0)).min();
+        let until = self.until.map(|until| until.min(pending_until.unwrap_or(until)));
+        let is_quiesced = until.is_some_and(|until| now < until);
+        (is_mutating && is_quiesced).then(|| {
+            let text = crate::report::effect(effect);
+            ("quiesce", format!("unexpected effect while reconciliation is paused: {text}"))
+        })
+    }
+}

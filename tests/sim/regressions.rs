@@ -1,0 +1,641 @@
+//! Regression tests: shrunk scripts with which the simulator once found a bug.
+
+use super::run;
+use crate::script::Action::*;
+use crate::script::CallFault::*;
+use crate::script::CommitFault::*;
+use crate::script::EngineProfile::*;
+use crate::script::ExternalChange::*;
+use crate::script::Image::*;
+use crate::script::Policy::*;
+use crate::script::TestPullPolicy::*;
+use crate::script::UserAction::*;
+use crate::script::{
+    Action, CallKind, CheckMode, DEFAULTS, EngineProfile, FailingWrites, ManifestFile, Script,
+    TestWorkload,
+};
+use bargee::domain::runtime::error::EngineErrorKind;
+
+mod dependencies;
+mod lost_processes;
+
+fn check_actions(seed: u64, engine: EngineProfile, actions: Vec<(u64, Action)>) {
+    check_script(&Script { seed, engine, max_latency_ms: 2, actions });
+}
+
+fn check_script(script: &Script) {
+    let outcome = run::run(script, None, true);
+    if let Some(violation) = outcome.violation {
+        panic!("{}\n{violation}", outcome.trace.join("\n"));
+    }
+}
+
+/// Regression: a container seen running belongs to the current boot, even if the store could not
+/// record its start. Its exits were wrongly attributed to the previous boot and not counted.
+#[test]
+fn counts_exits_after_a_reboot_that_was_not_recorded() {
+    check_actions(
+        1,
+        Docker,
+        vec![
+            (0, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, false)),
+            (1_000, StoreFails(FailingWrites::Everything)),
+            (0, PowerCut(true, 10, 0)),
+            (5_861, StopAgent(3_000)),
+        ],
+    );
+}
+
+/// Regression: when a container was started externally after a reboot, its exits were wrongly
+/// attributed to the previous boot and not counted.
+#[test]
+fn counts_exits_of_container_started_externally_after_reboot() {
+    check_actions(
+        1,
+        Docker,
+        vec![
+            (0, Apply(vec![TestWorkload { key: 3, fast_restart: true, ..DEFAULTS }], false, false)),
+            (442_649, PowerCut(false, 60_000, 20)),
+            (20, External(Duplicate, 7)),
+        ],
+    );
+}
+
+/// Regression: a container that was stopped by a reboot and then removed counts as interrupted and
+/// must run again. With restart policy `never` it was reported as lost.
+#[test]
+fn recreates_container_that_was_removed_after_a_reboot() {
+    check_actions(
+        1,
+        Docker,
+        vec![
+            (0, Apply(vec![TestWorkload { key: 0, policy: Never, ..DEFAULTS }], false, false)),
+            (1_000, PowerCut(true, 3_000, 0)),
+            (0, External(RemoveContainer, 4)),
+        ],
+    );
+}
+
+/// Regression: the journal entry of an abandoned create stayed forever once the agent no longer
+/// tried that container name.
+#[test]
+fn resolves_journal_entry_of_abandoned_create() {
+    check_actions(
+        1_915,
+        Docker,
+        vec![
+            (0, InjectFault(CallKind::Create, 0, Hangs)),
+            (
+                10,
+                Apply(
+                    vec![TestWorkload { key: 1, image: CreateRejected, ..DEFAULTS }],
+                    false,
+                    false,
+                ),
+            ),
+            (22, BlockRemoval(5)),
+        ],
+    );
+}
+
+/// Regression: restarting a workload that has no container never completed the stop phase of the
+/// restart.
+#[test]
+fn restart_without_a_container_completes() {
+    check_actions(
+        1,
+        Docker,
+        vec![
+            (
+                0,
+                Apply(
+                    vec![TestWorkload { key: 1, image: CreateRejected, ..DEFAULTS }],
+                    false,
+                    false,
+                ),
+            ),
+            (10, Request(1, Restart)),
+        ],
+    );
+}
+
+/// Regression: the task of a stop request stayed open after `apply --start` had superseded it.
+#[test]
+fn apply_with_start_supersedes_a_stop_task() {
+    check_actions(
+        1,
+        Docker,
+        vec![
+            (0, Apply(vec![TestWorkload { key: 2, ..DEFAULTS }], false, false)),
+            (1_000, Request(2, Stop)),
+            (0, Apply(vec![TestWorkload { key: 2, label: 1, ..DEFAULTS }], false, true)),
+        ],
+    );
+}
+
+/// Regression: a container name that was reserved but never created prevented the agent from
+/// adopting the running container.
+#[test]
+fn adopts_running_container_despite_a_reserved_name() {
+    check_actions(
+        213,
+        Docker,
+        vec![
+            (0, StoreFails(FailingWrites::ExceptDesiredState)),
+            (
+                0,
+                Apply(
+                    vec![TestWorkload { key: 0, image: CreateRejected, ..DEFAULTS }],
+                    false,
+                    false,
+                ),
+            ),
+            (1_000, Apply(vec![TestWorkload { key: 0, pull: EachTime, ..DEFAULTS }], false, true)),
+            (11_532, StopAgent(60_000)),
+            (36_860, IncompleteLists(1)),
+        ],
+    );
+}
+
+/// Regression: a stop that was recorded but never sent made every later exit count as an
+/// interruption.
+#[test]
+fn clears_recorded_stop_that_was_never_sent() {
+    check_actions(
+        2_109,
+        Docker,
+        vec![
+            (0, StoreFails(FailingWrites::ExceptDesiredState)),
+            (0, Apply(vec![TestWorkload { key: 2, version: 1, ..DEFAULTS }], false, true)),
+            (16_290, Confirm),
+            (0, Apply(vec![TestWorkload { key: 2, image: SlowToStop, ..DEFAULTS }], false, true)),
+            (13_672, Apply(vec![TestWorkload { key: 2, version: 1, ..DEFAULTS }], false, false)),
+        ],
+    );
+}
+
+/// Regression: the agent removed a container by name without inspecting it first, although it had
+/// never seen one of its own containers under that name.
+#[test]
+fn inspects_before_removing_a_name_taken_by_a_foreign_container() {
+    check_actions(
+        1_815,
+        LiveRestore,
+        vec![
+            (
+                10,
+                Apply(
+                    vec![TestWorkload {
+                        key: 1,
+                        image: Unpullable,
+                        fast_restart: true,
+                        ..DEFAULTS
+                    }],
+                    false,
+                    false,
+                ),
+            ),
+            (0, InjectFault(CallKind::Create, 1, NotExecuted(EngineErrorKind::Timeout))),
+            (10, External(TakeNextName, 3)),
+            (6_628, StallStore(22_213)),
+            (0, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, false)),
+        ],
+    );
+}
+
+/// Regression: a workload that the engine rejected was reported as waiting for a host path,
+/// although the path existed by then.
+#[test]
+fn rejected_workload_does_not_wait_for_a_host_path() {
+    check_actions(
+        1,
+        Docker,
+        vec![
+            (0, InjectFault(CallKind::Start, 0, NotExecuted(EngineErrorKind::HostPath))),
+            (0, Apply(vec![TestWorkload { key: 0, image: Unstartable, ..DEFAULTS }], false, false)),
+            (10_000, Confirm),
+        ],
+    );
+}
+
+/// Regression: a workload that was applied after the event stream had closed, and before the next
+/// container list, was never reconciled.
+#[test]
+fn reconciles_workload_applied_while_event_stream_is_down() {
+    let actions = vec![
+        (1_000, CloseStream),
+        (10, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, false)),
+        (0, CloseStream),
+    ];
+    check_script(&Script { seed: 595, engine: Docker, max_latency_ms: 1_000, actions });
+}
+
+/// Regression: a second remove request never completed if it arrived while the workload's record
+/// was being deleted from the store.
+#[test]
+fn repeated_removal_completes_while_record_is_being_deleted() {
+    check_actions(
+        5_000_619,
+        Docker,
+        vec![
+            (
+                0,
+                Apply(
+                    vec![TestWorkload { key: 3, image: CreateRejected, ..DEFAULTS }],
+                    false,
+                    true,
+                ),
+            ),
+            (0, StallStore(5_126)),
+            (17, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, false)),
+            (0, Request(3, Remove)),
+            (0, Apply(vec![TestWorkload { key: 1, needs_disk: true, ..DEFAULTS }], false, false)),
+            (0, Request(3, Remove)),
+        ],
+    );
+}
+
+/// Regression: a long quiesce was requested while a shorter one was being written. When the shorter
+/// one expired, it deleted the longer one from the store, so the next agent was not paused.
+#[test]
+fn longer_quiesce_survives_expiry_of_a_shorter_one() {
+    check_actions(
+        10_000_577,
+        Docker,
+        vec![
+            (0, StallStore(39_637)),
+            (2_447, Quiesce(3_950)),
+            (0, Quiesce(56_732)),
+            (34_495, FailCommit(0, WrittenButFailed)),
+            (7_535, NoDirectory),
+            (0, Drain(10)),
+            (10, InjectFault(CallKind::Signal, 0, ExecutedLate(EngineErrorKind::Timeout, 28))),
+            (0, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, true)),
+        ],
+    );
+}
+
+/// Regression: a crash-looping workload that the agent has given up on gets one more run after a
+/// reboot. If that start failed, the status announced a retry that never happened.
+#[test]
+fn retries_failed_start_of_crash_looping_workload_after_reboot() {
+    let crash_looping =
+        TestWorkload { key: 0, image: Crash, give_up: true, fast_restart: true, ..DEFAULTS };
+    check_actions(
+        1,
+        Docker,
+        vec![
+            (10, Apply(vec![crash_looping], false, false)),
+            (60_000, PowerCut(false, 3_000, 5_000)),
+            (0, InjectFault(CallKind::Start, 0, NotExecuted(EngineErrorKind::Transient))),
+            (8_838, ReplayJournal),
+        ],
+    );
+}
+
+/// Regression: a workload exited with code 0, was restarted, and then had its restart policy
+/// changed to `never`. After a reboot it counted as finished, although the reboot had interrupted
+/// its current run.
+#[test]
+fn earlier_success_does_not_finish_a_run_interrupted_by_reboot() {
+    check_actions(
+        9_000_118,
+        Docker,
+        vec![
+            (0, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, false)),
+            (28_720, Exit(5, 0)),
+            (23_863, Apply(vec![TestWorkload { key: 0, policy: Never, ..DEFAULTS }], false, false)),
+            (0, PowerCut(true, 60_000, 5_000)),
+        ],
+    );
+}
+
+/// Regression: two unrecorded containers of a workload were running, one of them started
+/// externally. The event for that one arrived during the first container list, so the agent
+/// discarded the list's result and started a third container.
+#[test]
+fn relists_when_an_event_races_with_listing_unrecorded_containers() {
+    let brief = TestWorkload {
+        key: 6,
+        image: DelayedCrash,
+        version: 2,
+        fast_restart: true,
+        schedule: 2,
+        ..DEFAULTS
+    };
+    let stubborn = TestWorkload { key: 1, image: IgnoresSigterm, version: 1, ..DEFAULTS };
+    let slow = TestWorkload { key: 3, image: SlowToStop, pull: EachTime, ..DEFAULTS };
+    let actions = vec![
+        (10, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, true)),
+        (0, Apply(vec![stubborn], false, false)),
+        (0, IncompleteLists(1)),
+        (1_000, Files(vec![])),
+        (0, StoreFails(FailingWrites::ExceptDesiredState)),
+        (1_000, StopAgent(10)),
+        (711, Files(vec![(0, ManifestFile::Valid(vec![brief])), (1, ManifestFile::Changing)])),
+        (1_000, Apply(vec![slow], false, true)),
+        (708_533, BlockRemoval(1)),
+        (15_107, FailCommit(0, WrittenButFailed)),
+        (0, StopAgent(10)),
+        (212, External(Duplicate, 7)),
+    ];
+    check_script(&Script { seed: 2_002_303, engine: LiveRestore, max_latency_ms: 1_000, actions });
+}
+
+/// Regression: an update rolled back to a container that had never started and was known only from
+/// a stale record in a failing store. The engine rejected it repeatedly, and the agent gave up on
+/// the workload.
+#[test]
+fn does_not_roll_back_to_a_container_that_never_ran() {
+    check_actions(
+        4_000_632,
+        Podman,
+        vec![
+            (0, StoreFails(FailingWrites::ExceptDesiredState)),
+            (0, Apply(vec![TestWorkload { key: 1, image: Unstartable, ..DEFAULTS }], false, false)),
+            (6_811, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, true)),
+            (11_839, KillAgent(false, 0)),
+            (10, Exit(5, 1)),
+        ],
+    );
+}
+
+/// Regression in the checker, not the agent: an agent cannot know how long a container has run if
+/// the previous agent could not store its start.
+#[test]
+fn checker_allows_for_a_run_that_could_not_be_stored() {
+    check_actions(
+        4_000_714,
+        Docker,
+        vec![
+            (10, Apply(vec![TestWorkload { key: 0, version: 2, ..DEFAULTS }], false, false)),
+            (28_793, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, true)),
+            (10, StoreFails(FailingWrites::ExceptDesiredState)),
+            (1_083_330, KillAgent(false, 0)),
+            (0, Apply(vec![TestWorkload { key: 0, version: 2, ..DEFAULTS }], false, true)),
+        ],
+    );
+}
+
+/// Regression in the checker, not the agent: an agent cannot know how long a container has run if
+/// the previous agent died before storing its start, and a stalled store delayed the first inspect.
+#[test]
+fn checker_allows_for_a_run_not_yet_stored_at_a_crash() {
+    check_actions(
+        1,
+        Docker,
+        vec![
+            (0, Apply(vec![DEFAULTS], false, false)),
+            (40_000, Apply(vec![TestWorkload { version: 1, ..DEFAULTS }], false, false)),
+            (4_500, KillAgent(false, 0)),
+            (0, StallStore(40_000)),
+            (0, Apply(vec![TestWorkload { version: 2, ..DEFAULTS }], false, false)),
+        ],
+    );
+}
+
+/// Regression in the checker, not the agent: if no record has the boot ID of a run, the agent
+/// cannot know that a reboot ended it.
+#[test]
+fn checker_allows_for_a_run_without_a_stored_boot_id() {
+    check_actions(
+        6_202_208,
+        Docker,
+        vec![
+            (0, StoreFails(FailingWrites::ExceptDesiredState)),
+            (
+                0,
+                Apply(
+                    vec![TestWorkload { key: 0, image: IgnoresSigterm, policy: Never, ..DEFAULTS }],
+                    false,
+                    false,
+                ),
+            ),
+            (29_526, PowerCut(false, 10, 0)),
+            (24, Request(0, Restart)),
+            (17_164, PowerCut(false, 60_000, 5_000)),
+        ],
+    );
+}
+
+/// Regression: a pull failed while the new container of an unverified update was starting. The
+/// agent attributed the start's result to the previous container, which then became the workload's
+/// container under the wrong ID.
+#[test]
+fn pull_failure_during_a_start_waits_for_the_start_result() {
+    check_actions(
+        1,
+        Docker,
+        vec![
+            (0, Apply(vec![DEFAULTS], false, false)),
+            (40_000, Apply(vec![TestWorkload { version: 1, ..DEFAULTS }], false, false)),
+            (10_000, InjectFault(CallKind::Start, 0, Delayed(20_000))),
+            (0, InjectFault(CallKind::Pull, 0, NotExecuted(EngineErrorKind::Transient))),
+            (0, PowerCut(true, 10, 20)),
+            (15, Apply(vec![TestWorkload { version: 2, ..DEFAULTS }], false, false)),
+            (60_000, Confirm),
+        ],
+    );
+}
+
+/// Regression: the old container of an update was removed because the new one exited with code 0,
+/// although the new one was meant to run forever. Only the next generation, applied before the exit
+/// was seen, had a job's restart policy.
+#[test]
+fn classifies_exit_with_the_policy_of_its_own_generation() {
+    check_actions(
+        6_401_973,
+        Podman,
+        vec![
+            (10, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, true)),
+            (
+                44_964,
+                Apply(
+                    vec![TestWorkload { key: 1, image: OtherRegistry, ..DEFAULTS }],
+                    false,
+                    false,
+                ),
+            ),
+            (667, KillEngine),
+            (0, Exit(0, 0)),
+            (
+                0,
+                Apply(
+                    vec![TestWorkload { key: 1, image: AlmostStable, policy: Never, ..DEFAULTS }],
+                    false,
+                    true,
+                ),
+            ),
+        ],
+    );
+}
+
+/// Regression: the old container of an update was removed before the new one had been healthy for
+/// long enough. This happened when a third revision without a health check was applied, and that
+/// revision never started.
+#[test]
+fn health_check_applies_until_its_container_is_replaced() {
+    check_actions(
+        6_501_043,
+        Docker,
+        vec![
+            (0, Apply(vec![DEFAULTS], false, false)),
+            (
+                904_107,
+                Apply(vec![TestWorkload { check: CheckMode::Reports, ..DEFAULTS }], false, true),
+            ),
+            (
+                1_000,
+                Apply(vec![TestWorkload { version: 1, pull: NeverPull, ..DEFAULTS }], false, true),
+            ),
+            (10, KillAgent(true, 3_000)),
+        ],
+    );
+}
+
+/// Regression: a rollback container was created while the store was failing, so only the container
+/// list shows it. It must be recreated from the same manifest as the container before it.
+#[test]
+fn unrecorded_rollback_container_keeps_its_manifest() {
+    let stubborn = TestWorkload { key: 2, image: IgnoresSigterm, ..DEFAULTS };
+    let inert = TestWorkload { key: 2, image: Unstartable, ..DEFAULTS };
+    let other = TestWorkload { key: 3, ..DEFAULTS };
+    check_actions(
+        100_256,
+        Cri,
+        vec![
+            (0, Apply(vec![stubborn], false, false)),
+            (10, KillAgent(true, 10)),
+            (1_000, Apply(vec![inert], false, false)),
+            (10, Exit(3, 1)),
+            (1_000, Apply(vec![other], false, false)),
+            (0, StoreFails(FailingWrites::Everything)),
+            (0, Request(2, Kill)),
+            (5_453, Apply(vec![other], true, false)),
+            (0, BlockRemoval(1)),
+            (5_893, Request(2, Restart)),
+            (0, KillAgent(true, 60_000)),
+        ],
+    );
+}
+
+/// Regression: a crash-looping workload that the agent has given up on gets one more run after a
+/// reboot. If that start had to wait for a host disk, it was never retried.
+#[test]
+fn crash_looping_workload_waits_for_its_disk_after_reboot() {
+    let crash_looping = TestWorkload {
+        key: 3,
+        image: InstantCrash,
+        give_up: true,
+        fast_restart: true,
+        needs_disk: true,
+        ..DEFAULTS
+    };
+    check_actions(
+        7_304_358,
+        Podman,
+        vec![
+            (0, Apply(vec![crash_looping], true, false)),
+            (23_363, PowerCut(false, 0, 5_000)),
+            (0, MountDisk(false)),
+            (5_554, Confirm),
+        ],
+    );
+}
+
+/// Regression: a reserved container name was found taken, but was no longer needed because a
+/// crashed agent had created the container under another name. The conflict was counted as a failed
+/// start of a job that had already failed.
+#[test]
+fn ignores_conflict_on_a_name_that_is_no_longer_needed() {
+    check_actions(
+        7_503_096,
+        Cri,
+        vec![
+            (0, FailCommit(1, WrittenButFailed)),
+            (
+                0,
+                Apply(
+                    vec![TestWorkload { key: 3, image: Crash, policy: Never, ..DEFAULTS }],
+                    false,
+                    false,
+                ),
+            ),
+            (0, External(TakeNextName, 1)),
+            (1_000, StoreFails(FailingWrites::Everything)),
+            (26_353, KillAgent(false, 10)),
+        ],
+    );
+}
+
+/// Regression in the checker, not the agent: if an externally created container is using a network
+/// when the agent removes it, the removal is not retried, whatever labels that container has.
+#[test]
+fn checker_allows_leftover_network_used_by_external_container() {
+    check_actions(
+        7_504_189,
+        LiveRestore,
+        vec![
+            (10, Apply(vec![TestWorkload { key: 2, ..DEFAULTS }], false, false)),
+            (1_000, InjectFault(CallKind::Network, 1, Delayed(7_545))),
+            (0, Request(2, Remove)),
+            (0, External(Duplicate, 7)),
+        ],
+    );
+}
+
+/// Regression: an unrecorded container was running while the recorded one had exited. An event
+/// raced with the container list that showed the unrecorded one, so the agent discarded that list
+/// item and started the recorded container as a duplicate.
+#[test]
+fn relists_before_restarting_next_to_an_unrecorded_container() {
+    let rerun = TestWorkload { rerun: true, ..DEFAULTS };
+    let far = TestWorkload { image: OtherRegistry, ..DEFAULTS };
+    check_actions(
+        7_406_550,
+        Docker,
+        vec![
+            (
+                22_606,
+                Files(vec![
+                    (
+                        0,
+                        ManifestFile::Valid(vec![TestWorkload {
+                            key: 5,
+                            image: CreateRejected,
+                            check: CheckMode::Restarts,
+                            ..rerun
+                        }]),
+                    ),
+                    (
+                        1,
+                        ManifestFile::Valid(vec![TestWorkload {
+                            key: 3,
+                            image: OtherRegistry,
+                            version: 1,
+                            label: 1,
+                            schedule: 1,
+                            ..rerun
+                        }]),
+                    ),
+                ]),
+            ),
+            (19_844, Apply(vec![TestWorkload { key: 2, ..far }], false, false)),
+            (0, External(Duplicate, 1)),
+            (0, External(TakeNextName, 0)),
+            (21_741, Request(3, Stop)),
+            (19_624, RemoveNetwork(1)),
+            (0, Exit(2, 0)),
+            (18_097, StoreFails(FailingWrites::ExceptDesiredState)),
+            (0, External(StartContainer, 5)),
+            (19_920, Exit(3, 0)),
+            (28_212, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, false)),
+            (20_632, InjectFault(CallKind::List, 2, Delayed(3_579))),
+            (27_424, Request(3, Rebuild)),
+            (18_012, InjectFault(CallKind::Network, 1, NotExecuted(EngineErrorKind::Transient))),
+            (26_431, Request(2, Restart)),
+            (0, KillAgent(true, 3_000)),
+            (5_146, External(DuplicateMisnamed, 3)),
+        ],
+    );
+}

@@ -1,0 +1,148 @@
+//! Simulator regression tests for dependencies between workloads.
+
+use bargee::domain::spec::dependency::Condition;
+
+use super::*;
+use crate::script::{TestDependencies, TestDependency};
+
+fn depends_on(key: u8, condition: Condition) -> TestDependencies {
+    [Some(TestDependency(key, condition, condition.default_on_update())), None]
+}
+
+/// Regression: a workload that was waiting for its first start was started a minute after any
+/// update of its dependency, although the condition was unmet.
+#[test]
+fn dependency_update_does_not_start_a_dependent_that_never_ran() {
+    let dependent =
+        TestWorkload { version: 2, depends_on: depends_on(1, Condition::Healthy), ..DEFAULTS };
+    let new = TestWorkload { key: 1, version: 2, ..DEFAULTS };
+    check_actions(
+        124,
+        Docker,
+        vec![
+            (0, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, false)),
+            (769, Apply(vec![dependent, new], false, false)),
+        ],
+    );
+}
+
+/// Regression: when an update that had failed for another reason was retried, it no longer waited
+/// for its dependencies.
+#[test]
+fn retried_update_still_waits_for_dependencies() {
+    for engine in [LiveRestore, Podman, Cri] {
+        let new = TestWorkload {
+            image: OtherRegistry,
+            needs_disk: true,
+            depends_on: depends_on(5, Condition::Failed),
+            ..DEFAULTS
+        };
+        check_actions(
+            25,
+            engine,
+            vec![
+                (0, MountDisk(false)),
+                (0, Apply(vec![DEFAULTS], false, true)),
+                (1_000, Apply(vec![new], false, false)),
+            ],
+        );
+    }
+}
+
+/// Regression: a drain stopped a workload that was pending removal before the dependents for which
+/// it was being kept.
+#[test]
+fn drain_stops_dependents_before_a_dependency_pending_removal() {
+    let other = TestWorkload { key: 4, depends_on: depends_on(3, Condition::Running), ..DEFAULTS };
+    let files = vec![
+        (0, ManifestFile::Valid(vec![other])),
+        (
+            1,
+            ManifestFile::Valid(vec![TestWorkload {
+                key: 3,
+                image: IgnoresSigterm,
+                pull: NeverPull,
+                ..DEFAULTS
+            }]),
+        ),
+    ];
+    check_actions(665, Cri, vec![(0, Files(files))]);
+}
+
+/// Regression: the container name reserved for a revision that was waiting for dependencies kept
+/// its journal entry open.
+#[test]
+fn waiting_revision_leaves_no_journal_entry() {
+    let new = TestWorkload {
+        key: 2,
+        image: Unhealthy,
+        version: 2,
+        depends_on: depends_on(5, Condition::Running),
+        ..DEFAULTS
+    };
+    check_actions(
+        1_640,
+        Podman,
+        vec![
+            (0, Apply(vec![TestWorkload { key: 2, ..DEFAULTS }], false, false)),
+            (1_000, Apply(vec![new], true, true)),
+            (0, Exit(3, 1)),
+            (10, Request(3, Restart)),
+        ],
+    );
+}
+
+/// Regression: a revision crashed before it became stable and was replaced by the next one, which
+/// wrongly inherited its permission to start without waiting for dependencies.
+#[test]
+fn new_revision_does_not_inherit_permission_to_start() {
+    let new =
+        TestWorkload { policy: Never, depends_on: depends_on(1, Condition::Failed), ..DEFAULTS };
+    check_actions(
+        143,
+        Podman,
+        vec![
+            (0, Apply(vec![TestWorkload { image: AlmostStable, ..DEFAULTS }], false, false)),
+            (16, Apply(vec![new], false, true)),
+        ],
+    );
+}
+
+/// Regression: a workload was stopped for a dependency's update. A minute later it was started with
+/// a new revision whose dependency conditions had never been met.
+#[test]
+fn wait_timeout_does_not_start_a_new_revision() {
+    let workload = |version, condition| TestWorkload {
+        version,
+        depends_on: depends_on(1, condition),
+        ..DEFAULTS
+    };
+    let other = |version| TestWorkload { key: 1, version, ..DEFAULTS };
+    check_actions(
+        1,
+        Docker,
+        vec![
+            (0, Apply(vec![workload(0, Condition::Running), other(0)], false, false)),
+            (1_000, Apply(vec![workload(2, Condition::Healthy), other(2)], false, false)),
+        ],
+    );
+}
+
+/// Regression: dependents stayed stopped for an update that was itself waiting for a dependency.
+#[test]
+fn dependents_do_not_stay_stopped_for_a_blocked_update() {
+    let new = TestWorkload { key: 1, depends_on: depends_on(3, Condition::Running), ..DEFAULTS };
+    let dependent =
+        TestWorkload { key: 3, depends_on: depends_on(5, Condition::Succeeded), ..DEFAULTS };
+    check_actions(
+        50_007_033,
+        Podman,
+        vec![
+            (0, Apply(vec![TestWorkload { key: 3, version: 2, ..DEFAULTS }], false, false)),
+            (0, StoreFails(FailingWrites::ExceptDesiredState)),
+            (29_642, IgnoreSignals(2, 13_023)),
+            (0, Apply(vec![new, TestWorkload { key: 3, ..DEFAULTS }], false, false)),
+            (14_368, Apply(vec![dependent], false, false)),
+        ],
+    );
+}
