@@ -11,7 +11,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::domain::gather::Gather;
 use crate::domain::ids::{Source, Uid};
 use crate::domain::protocol::commit::{Commit, Write};
 use crate::domain::record::one_off::OneOffRun;
@@ -101,7 +100,7 @@ impl Entry {
 impl Snapshot {
     /// Builds a snapshot of the desired state in `records`.
     pub fn from_records(id: RandomId, revision: u64, records: &[WorkloadRecord]) -> Self {
-        let entries = records.iter().map(|r| (r.uid.clone(), Entry::from_record(r))).gather();
+        let entries = records.iter().map(|r| (r.uid.clone(), Entry::from_record(r))).collect();
         Self { id, revision, last_seq: 0, registries: Arc::default(), entries }
     }
 
@@ -225,7 +224,7 @@ impl Snapshot {
         let entries = file.workloads.into_iter().map(WorkloadJson::into_entry);
         let entries = entries.collect::<Result<Vec<_>, String>>();
         let entries = entries.map_err(|error| format!("contains an invalid workload: {error}"))?;
-        let entries = entries.into_iter().gather();
+        let entries = entries.into_iter().collect();
         let registries = registry::from_rows(file.registries)
             .map_err(|error| format!("contains an invalid registry: {error}"))?;
         let (revision, last_seq, registries) = (file.revision, file.last_seq, registries.into());

@@ -12,7 +12,6 @@ use super::{failure_output, preflight};
 use crate::agent::AgentContext;
 use crate::agent::credentials::secret_files;
 use crate::agent::monitor::message::Message;
-use crate::domain::gather::Gather;
 use crate::domain::ids::{EngineKind, ListId, StoreId};
 use crate::domain::protocol::event::Event;
 use crate::domain::protocol::operation::{Operation, OperationKind, OperationResult};
@@ -101,9 +100,9 @@ fn list(context: &AgentContext) -> Result<Vec<ContainerSummary>, EngineError> {
 /// no container belongs to another store.
 fn peer_agents(items: &[ContainerSummary], own: &StoreId) -> Option<BTreeSet<StoreId>> {
     let others = items.iter().map(|summary| &summary.labels.store).filter(|store| *store != own);
-    let others: BTreeSet<&StoreId> = others.gather();
+    let others: BTreeSet<&StoreId> = others.collect();
     let has_live_agent = |store: &&StoreId| liveness::is_bound(&liveness_socket_name(store));
-    (!others.is_empty()).then(|| others.into_iter().filter(has_live_agent).cloned().gather())
+    (!others.is_empty()).then(|| others.into_iter().filter(has_live_agent).cloned().collect())
 }
 
 /// Returns the name of the liveness socket that shows that the agent of `store` is running.

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use super::workload;
 use crate::api::backend::Backend;
 use crate::api::wire;
-use crate::domain::gather::Gather;
 use crate::domain::ids::WorkloadKey;
 use crate::domain::record::Desired;
 use crate::domain::spec::dependency::{Condition, UnmetDependency};
@@ -147,7 +146,7 @@ pub fn blocking_dependents(backend: &dyn Backend, task: &Task) -> Vec<String> {
         view.uid == *uid && view.state == State::StoppingWaitingToStop
     };
     let Some(view) = views.iter().find(is_blocked) else { return Vec::new() };
-    let keys: BTreeSet<&WorkloadKey> = view.blocking_dependents.iter().gather();
+    let keys: BTreeSet<&WorkloadKey> = view.blocking_dependents.iter().collect();
     let remaining = views
         .iter()
         .filter(|other| other.desired == Desired::Running && keys.contains(&other.manifest.key));

@@ -8,7 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::domain::gather::Gather;
 use crate::domain::ids::EngineKind;
 use crate::domain::protocol::commit::Write;
 use crate::domain::record::managed_images::ManagedImages;
@@ -195,7 +194,7 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
         }
     }
     let volumes: BTreeSet<String> =
-        inputs.workloads.iter().filter_map(|view| describe_volumes(view)).gather();
+        inputs.workloads.iter().filter_map(|view| describe_volumes(view)).collect();
     if !volumes.is_subset(&status.abandoned_volumes) {
         let volume_names: Vec<String> = volumes.iter().cloned().collect();
         let text = format!(

@@ -10,7 +10,6 @@ use super::identity::ENGINE_REPLACED_CONDITION;
 use super::migration::{MIGRATION_PENDING_CONDITION, OLD_ENGINE_CLEANUP_CONDITION};
 use super::requests::{PendingChange, Reply, classify_change};
 use crate::domain::dependencies::cycle;
-use crate::domain::gather::Gather;
 use crate::domain::ids::{RequestId, Source, Uid, WorkloadKey};
 use crate::domain::protocol::effect::Level;
 use crate::domain::protocol::request::WorkloadAction;
@@ -292,7 +291,7 @@ impl Reconciler {
             let origin = record.origin.as_ref();
             Some((key, ExistingWorkload { uid, source: record.source, origin }))
         });
-        let owners: BTreeMap<&WorkloadKey, ExistingWorkload> = owners.gather();
+        let owners: BTreeMap<&WorkloadKey, ExistingWorkload> = owners.collect();
         let path = &self.directory.location.path;
         let all = listing;
         let mut listing = Cow::Borrowed(all);

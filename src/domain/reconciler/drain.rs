@@ -8,7 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Reconciler;
-use crate::domain::gather::Gather;
 use crate::domain::ids::Uid;
 use crate::domain::protocol::effect::{Effect, Level};
 use crate::domain::protocol::response::{Rejection, Response};
@@ -121,7 +120,7 @@ impl Reconciler {
         let remaining = self.workloads.values().filter(|workload| !is_stopped(workload));
         let remaining: BTreeSet<_> = remaining
             .map(|workload| (DrainRank::in_drain(workload), workload.record.uid.clone()))
-            .gather();
+            .collect();
         let text = format!(
             "draining: stopping {} within {}; a second signal leaves the rest running",
             format_workload_count(remaining.len()),

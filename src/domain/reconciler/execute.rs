@@ -8,7 +8,6 @@ use super::Reconciler;
 use super::commits::CommitKind;
 use super::drain::Drain;
 use super::journal::{JournalDelta, WriteAhead};
-use crate::domain::gather::Gather;
 use crate::domain::ids::{ContainerName, EngineKind, Uid, WorkloadKey};
 use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::effect::Effect;
@@ -439,7 +438,7 @@ impl Reconciler {
             (label::APPLICATION.to_owned(), key.application.to_string()),
         ]
         .into_iter()
-        .gather()
+        .collect()
     }
 
     fn new_container(&self, record: &WorkloadRecord, name: ContainerName) -> NewContainer {

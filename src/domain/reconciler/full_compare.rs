@@ -6,7 +6,6 @@ use super::Reconciler;
 use super::commits::CommitKind;
 use super::lost_processes::is_reported_alive;
 use super::start_limiter::QueueKey;
-use crate::domain::gather::Gather;
 use crate::domain::id_map::IdMap;
 use crate::domain::ids::{BootId, ContainerId, ContainerName, ListId, SpecHash, Uid};
 use crate::domain::protocol::commit::Write;
@@ -124,7 +123,7 @@ impl Reconciler {
         let is_unmanaged = |t: &OwnerLabels| t.node == self.node && !peer_agents.contains(&t.store);
         let unclaimed = grouped.unowned.iter().filter(|summary| is_unmanaged(&summary.labels));
         let unclaimed =
-            unclaimed.map(|&summary| (summary.labels.key.clone(), summary.clone())).gather();
+            unclaimed.map(|&summary| (summary.labels.key.clone(), summary.clone())).collect();
         let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
         let mut summaries = Vec::new();
         let mut with_untracked: Vec<Uid> = Vec::new();

@@ -8,7 +8,6 @@ use super::Reconciler;
 use super::commits::CommitKind;
 use super::requests::PendingChange;
 use crate::domain::engine::migration::EngineMigration;
-use crate::domain::gather::Gather;
 use crate::domain::ids::EngineKind;
 use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::event::MigrationProgress;
@@ -49,7 +48,7 @@ impl MigrationState {
 
     /// Returns the engines that the agent has migrated away from and that still need cleanup.
     pub(super) fn previous_engines(&self) -> BTreeSet<EngineKind> {
-        self.persisted.old_engines.keys().copied().gather()
+        self.persisted.old_engines.keys().copied().collect()
     }
 }
 

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use super::Reconciler;
 use super::commits::CommitKind;
-use crate::domain::gather::Gather;
 use crate::domain::ids::{CommitId, DnsLabel, RequestId, Source, TaskId, Uid, WorkloadKey};
 use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::effect::{Effect, Level};
@@ -239,8 +238,8 @@ impl Reconciler {
     /// they never came from a file.
     fn workloads_to_prune(&self, apply: &Apply) -> Vec<Applied> {
         let kept: BTreeSet<&WorkloadKey> =
-            apply.manifests.iter().map(|manifest| &manifest.key).gather();
-        let applications: BTreeSet<&DnsLabel> = kept.iter().map(|key| &key.application).gather();
+            apply.manifests.iter().map(|manifest| &manifest.key).collect();
+        let applications: BTreeSet<&DnsLabel> = kept.iter().map(|key| &key.application).collect();
         let others = self
             .by_key
             .iter()

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use crate::domain::gather::Gather;
 use crate::domain::spec::workload::{LogSpec, Port, Protocol};
 
 /// The annotation that lists the published ports, separated by spaces, each like
@@ -48,7 +47,7 @@ impl Annotations {
             (LOG, log),
             (RUNTIME, self.oci_patch.clone()),
         ];
-        texts.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).gather()
+        texts.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
     }
 
     /// Decodes a CRI annotation map. Missing or malformed annotations are ignored.

@@ -6,7 +6,6 @@ use serde::Deserialize;
 
 use super::annotations::{self, Annotations};
 use super::wire::{containerd, cri};
-use crate::domain::gather::Gather;
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::container::{
     ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
@@ -25,9 +24,9 @@ pub(super) fn list(
         .iter()
         .filter(|sandbox| sandbox.state == cri::sandbox_state::READY)
         .map(|sandbox| sandbox.id.as_str())
-        .gather();
+        .collect();
     let occupied: BTreeSet<&str> =
-        containers.iter().map(|container| container.pod_sandbox_id.as_str()).gather();
+        containers.iter().map(|container| container.pod_sandbox_id.as_str()).collect();
     let empty_sandboxes =
         sandboxes.iter().filter(|sandbox| !occupied.contains(sandbox.id.as_str()));
     let empty_sandboxes = empty_sandboxes.filter_map(|sandbox| {
@@ -52,7 +51,7 @@ pub(super) fn names<'a>(
         containers.iter().filter_map(|container| Some(container.metadata.as_ref()?.name.as_str()));
     let sandbox_names =
         sandboxes.iter().filter_map(|sandbox| Some(sandbox.metadata.as_ref()?.name.as_str()));
-    container_names.chain(sandbox_names).gather()
+    container_names.chain(sandbox_names).collect()
 }
 
 fn summary(

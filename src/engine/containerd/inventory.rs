@@ -9,7 +9,6 @@ use super::convert;
 use super::state_dirs::StateDirs;
 use super::transport::Rpc;
 use super::wire::{containerd, cri};
-use crate::domain::gather::Gather;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::runtime::inventory::{ResourceUser, StoredImage};
 
@@ -59,7 +58,7 @@ pub(super) fn resource_users(
     // may refer to a newer image by now.
     let cri_image_ids =
         client.list_containers(None)?.into_iter().map(|one| (one.id, one.image_ref));
-    let ids: BTreeMap<String, String> = cri_image_ids.gather();
+    let ids: BTreeMap<String, String> = cri_image_ids.collect();
     let images = list(client)?;
     let by_name = |name: &str| {
         let mut images = images.iter();
@@ -96,7 +95,7 @@ pub(super) fn resource_users(
 /// image only by pinning it, while containerd 1.6 has no pins and reports it in its configuration.
 fn system_images(images: &[cri::Image], sandbox_image_id: Option<String>) -> BTreeSet<String> {
     let pinned = images.iter().filter(|image| image.pinned).map(|image| image.id.clone());
-    pinned.chain(sandbox_image_id).gather()
+    pinned.chain(sandbox_image_id).collect()
 }
 
 /// Returns the source paths of all mounts in a container's OCI spec.

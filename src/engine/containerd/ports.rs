@@ -13,7 +13,6 @@ use super::client::Client;
 use super::remove;
 use super::transport::Rpc;
 use super::wire::cri::{sandbox_state, state};
-use crate::domain::gather::Gather;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::workload::Port;
 use crate::engine::host::ports;
@@ -89,7 +88,7 @@ fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> Result<(), E
     let sandboxes = client.list_sandboxes(None)?;
     let containers = client.list_containers(None)?;
     let by_sandbox: BTreeMap<&str, _> =
-        containers.iter().map(|item| (item.pod_sandbox_id.as_str(), item)).gather();
+        containers.iter().map(|item| (item.pod_sandbox_id.as_str(), item)).collect();
     for sandbox in sandboxes {
         let container = by_sandbox.get(sandbox.id.as_str());
         if sandbox.state != sandbox_state::READY

@@ -8,7 +8,6 @@ use super::health::Healthcheck;
 use super::resources::Limits;
 use super::security::SecurityFields;
 use super::wire::HostPort;
-use crate::domain::gather::Gather;
 use crate::domain::protocol::operation::{AppNetwork, NewContainer};
 use crate::domain::runtime::container::label;
 use crate::domain::spec::health_check::HealthCheck;
@@ -121,7 +120,7 @@ impl<'a> CreateRequest<'a> {
             user: spec.user.as_deref(),
             hostname: spec.security_context.hostname.as_deref(),
             labels: &new.labels,
-            exposed_ports: spec.ports.iter().map(|port| (port_key(port), Empty {})).gather(),
+            exposed_ports: spec.ports.iter().map(|port| (port_key(port), Empty {})).collect(),
             stop_signal: spec.stop.signal.as_deref(),
             stop_timeout: spec.stop.grace.0.div_ceil(1_000),
             healthcheck: spec.health_check.as_ref().map(Healthcheck::new),
@@ -162,7 +161,7 @@ fn networking_config(network: Option<&AppNetwork>) -> NetworkingConfig<'_> {
     let endpoints = network
         .iter()
         .map(|AppNetwork { name, aliases, .. }| (name.as_str(), Endpoint { aliases }));
-    NetworkingConfig { endpoints_config: endpoints.gather() }
+    NetworkingConfig { endpoints_config: endpoints.collect() }
 }
 
 fn port_key(port: &Port) -> String {
@@ -201,7 +200,7 @@ pub(super) fn shared_resource_labels(
     [label::STORE, label::APPLICATION, label::NODE]
         .into_iter()
         .filter_map(|name| Some((name, labels.get(name)?.as_str())))
-        .gather()
+        .collect()
 }
 
 fn log_config(log: &LogSpec) -> LogConfig<'_> {

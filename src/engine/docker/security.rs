@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::domain::gather::Gather;
 use crate::domain::spec::security::{Device, SecurityContext as Declared, Tmpfs};
 
 /// The security, namespace and device fields of Docker's `HostConfig`.
@@ -96,7 +95,7 @@ impl<'a> SecurityFields<'a> {
             init: security.init,
             extra_hosts: extra_hosts.collect(),
             dns: security.dns.iter().map(ToString::to_string).collect(),
-            tmpfs: tmpfs.gather(),
+            tmpfs: tmpfs.collect(),
             devices: security.devices.iter().map(wire_device).collect(),
         }
     }

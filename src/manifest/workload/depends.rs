@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::domain::gather::Gather;
 use crate::domain::ids::{DnsLabel, WorkloadKey};
 use crate::domain::spec::dependency::{Condition, Dependency, OnUpdate};
 use crate::domain::spec::workload::Spec;
@@ -115,5 +114,5 @@ pub fn render(spec: &Spec, own_application: &DnsLabel) -> BTreeMap<String, Depen
         };
         (name, json)
     });
-    all.gather()
+    all.collect()
 }

@@ -7,7 +7,6 @@ use serde::Serialize;
 
 use super::security::SecurityContextJson;
 use super::{depends, health, ports, volumes};
-use crate::domain::gather::Gather;
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::workload::{LogSpec, Resources, RestartSpec, Spec, StopSpec};
 use crate::manifest::enums;
@@ -162,7 +161,7 @@ fn env_json(spec: &Spec) -> BTreeMap<&str, EnvJson<'_>> {
     let values = spec.env.iter().map(|(name, value)| (name.as_str(), EnvJson::Value(value)));
     let files = spec.env_files.iter();
     let files = files.map(|(name, file)| (name.as_str(), EnvJson::File { file: &file.path }));
-    values.chain(files).gather()
+    values.chain(files).collect()
 }
 
 fn resources_json(resources: &Resources) -> Option<ResourcesJson<'_>> {

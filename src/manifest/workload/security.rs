@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use super::volumes::normalize_path;
 use super::{capabilities, devices, hosts, kernel};
-use crate::domain::gather::Gather;
 use crate::domain::spec::security::{SecurityContext, Ulimit};
 use crate::domain::spec::workload::{Network, Spec};
 use crate::manifest::{enums, quantity};
@@ -176,7 +175,7 @@ impl<'a> SecurityContextJson<'a> {
             tmpfs: isolation.tmpfs.iter().map(devices::format_tmpfs).collect(),
             devices: isolation.devices.iter().map(devices::format_device).collect(),
             hostname: isolation.hostname.as_deref(),
-            extra_hosts: extra_hosts.map(|(name, ip)| (name.as_str(), ip.to_string())).gather(),
+            extra_hosts: extra_hosts.map(|(name, ip)| (name.as_str(), ip.to_string())).collect(),
             dns: isolation.dns.iter().map(ToString::to_string).collect(),
             privileged: isolation.privileged,
             read_only: isolation.read_only,
@@ -184,7 +183,7 @@ impl<'a> SecurityContextJson<'a> {
             cap_drop: &isolation.cap_drop,
             security_opt: isolation.security_opts.iter().map(ToString::to_string).collect(),
             sysctls: &isolation.sysctls,
-            ulimits: ulimits.map(|(name, limit)| (name.as_str(), ulimit(limit))).gather(),
+            ulimits: ulimits.map(|(name, limit)| (name.as_str(), ulimit(limit))).collect(),
             pid: host(isolation.host_pid),
             ipc: host(isolation.host_ipc),
             shm_size: isolation.shm_bytes.map(quantity::format_size),

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::domain::gather::Gather;
 use crate::domain::ids::Source;
 use crate::domain::record::one_off::OneOffRun;
 use crate::domain::record::{Desired, Origin};
@@ -28,7 +27,7 @@ pub type SecretDigests = BTreeMap<String, String>;
 /// Collects the digests of the secret files that a manifest refers to.
 pub fn secret_digests(manifest: &WorkloadManifest) -> SecretDigests {
     let files = manifest.spec.env_files.iter();
-    files.filter_map(|(name, file)| Some((name.clone(), file.secret_digest.clone()?))).gather()
+    files.filter_map(|(name, file)| Some((name.clone(), file.secret_digest.clone()?))).collect()
 }
 
 /// Parses a stored manifest and attaches its secret digests. Fails if the manifest no longer passes

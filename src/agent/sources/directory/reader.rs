@@ -10,7 +10,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::domain::gather::Gather;
 use crate::domain::protocol::scan::{DirectoryListing, FileContents, FileState, ScanResult};
 use crate::domain::spec::workload::ValidationError;
 use crate::limits::{
@@ -236,7 +235,7 @@ impl Reader {
             let content = tracked.content.clone().unwrap_or(FileState::Changing);
             (name.as_str().into(), content)
         });
-        Ok(DirectoryListing { mount, files: files.gather(), ignored })
+        Ok(DirectoryListing { mount, files: files.collect(), ignored })
     }
 
     /// Updates the cached file states from the current fingerprints. Deletions are debounced too,

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use crate::domain::gather::Gather;
 use crate::domain::ids::{Source, Uid, WorkloadKey};
 use crate::domain::protocol::scan::{
     DirectoryListing, FileContents, FileState, ScanResult, UniqueName,
@@ -252,7 +251,7 @@ impl<'a> SyncPlanner<'a> {
             FileState::Invalid(errors) => Some((file.clone(), errors.to_vec())),
             _ => None,
         });
-        let rejected = rejected.gather();
+        let rejected = rejected.collect();
         let mut planner = Self {
             path,
             listing,
