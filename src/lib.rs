@@ -15,6 +15,7 @@ pub mod manifest;
 pub mod os;
 pub mod store;
 pub mod telemetry;
+pub mod util;
 pub mod yaml;
 
 #[cfg(feature = "testkit")]

@@ -14,6 +14,7 @@ use crate::domain::ids::{ContainerId, ContainerName, Uid};
 use crate::domain::protocol::commit::{Commit, Write};
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
 use crate::limits::ENTRY_TEXT_BYTES;
+use crate::util::text::truncate;
 
 use super::checksum::Checksum;
 use super::database::{WriteError, to_string_lossy};
@@ -314,13 +315,8 @@ impl RawEntry {
 }
 
 /// Truncates text from an unreadable journal entry to a length suitable for display.
-fn truncate_for_display(mut text: String) -> String {
-    let mut end = ENTRY_TEXT_BYTES.min(text.len());
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text.truncate(end);
-    text
+fn truncate_for_display(text: String) -> String {
+    truncate(&text, ENTRY_TEXT_BYTES).to_owned()
 }
 
 type Text<'a> = Cow<'a, str>;

@@ -14,6 +14,7 @@ use crate::domain::status::state::State;
 use crate::domain::status::task::Task;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::time::{BootInstant, Now};
+use crate::util::text::join_limited;
 
 /// Maximum number of workload names listed in a message; the rest are only counted.
 const MAX_NAMES_LISTED: usize = 5;
@@ -121,16 +122,9 @@ fn to_wall_ms(tick: BootInstant, now: Now) -> u64 {
 /// Returns a message saying that `operation` (such as a removal) is blocked by the dependent
 /// workloads in `names`. Only the first few names are listed.
 pub fn blocked_by_message(operation: &str, names: &[String]) -> String {
-    let listed =
-        names.iter().take(MAX_NAMES_LISTED).map(String::as_str).collect::<Vec<_>>().join(", ");
-    let (more, depend) = match names.len() {
-        1 => (String::new(), "depends"),
-        count if count > MAX_NAMES_LISTED => {
-            (format!(" and {} more", count - MAX_NAMES_LISTED), "depend")
-        }
-        _ => (String::new(), "depend"),
-    };
-    format!("{operation} is waiting for {listed}{more}, which {depend} on this workload")
+    let listed = join_limited(names, MAX_NAMES_LISTED);
+    let depend = if names.len() == 1 { "depends" } else { "depend" };
+    format!("{operation} is waiting for {listed}, which {depend} on this workload")
 }
 
 /// Returns the dependent workloads that block a removal task. Dependents that are themselves being

@@ -13,6 +13,7 @@ use crate::domain::status::transition::{Transition, TransitionReason};
 use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::workload::{Context, Workload};
 use crate::limits::TRANSITION_INFO_BYTES;
+use crate::util::text::truncate;
 
 impl Reconciler {
     pub(super) fn publish(&mut self, uid: &Uid) {
@@ -59,8 +60,6 @@ impl Reconciler {
         reason: TransitionReason,
     ) -> Effect {
         let message = if to == State::Removed { "" } else { &status.message };
-        let mut ends = (0..=message.len().min(TRANSITION_INFO_BYTES)).rev();
-        let end = ends.find(|at| message.is_char_boundary(*at)).unwrap_or(0);
         Effect::Transition(Transition {
             at_ms: self.now.wall_ms,
             at: self.now.instant,
@@ -72,7 +71,7 @@ impl Reconciler {
             from,
             to,
             health: status.health.filter(|_| to != State::Removed),
-            message: message[..end].to_owned(),
+            message: truncate(message, TRANSITION_INFO_BYTES).to_owned(),
             container: status.container.clone(),
         })
     }

@@ -5,6 +5,7 @@
 //! fails.
 
 use crate::domain::ids::WorkloadKey;
+use crate::util::text::join_limited;
 
 /// One entry of `spec.dependsOn`: how a workload depends on another one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -109,12 +110,7 @@ const MAX_DEPENDENTS_LISTED: usize = 5;
 /// Formats the status message of a workload that must wait for `dependents`. `action` is a past
 /// participle such as "removed".
 pub fn blocked_message(action: &str, dependents: &[WorkloadKey]) -> String {
-    let names: Vec<String> =
-        dependents.iter().take(MAX_DEPENDENTS_LISTED).map(ToString::to_string).collect();
-    let more = match dependents.len().saturating_sub(MAX_DEPENDENTS_LISTED) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
+    let names = join_limited(dependents, MAX_DEPENDENTS_LISTED);
     let depend = if dependents.len() == 1 { "depends" } else { "depend" };
-    format!("will be {action} after {}{more}, which {depend} on it", names.join(", "))
+    format!("will be {action} after {names}, which {depend} on it")
 }

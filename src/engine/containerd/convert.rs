@@ -12,6 +12,7 @@ use crate::domain::runtime::container::{
 };
 use crate::domain::time::rfc3339;
 use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
+use crate::util::text::truncate;
 
 /// Builds the container list from the CRI's sandboxes and containers, omitting those without
 /// bargee's labels. A sandbox without a container is left over from an interrupted create or
@@ -138,7 +139,7 @@ pub(super) fn container_details(
         exit_code_unreliable: container_state == ContainerState::Exited
             && status.reason == "Unknown",
         error: if container_state == ContainerState::Dead {
-            truncate_message(&status.message)
+            truncate(&status.message, MAX_ENGINE_MESSAGE_BYTES).to_owned()
         } else {
             String::new()
         },
@@ -175,15 +176,6 @@ pub(super) fn empty_sandbox_details(sandbox: cri::PodSandboxStatus) -> Container
         stop_signal: None,
         health: None,
     }
-}
-
-/// Truncates an engine error message to the maximum length, at a character boundary.
-fn truncate_message(message: &str) -> String {
-    let mut end = message.len().min(MAX_ENGINE_MESSAGE_BYTES);
-    while !message.is_char_boundary(end) {
-        end -= 1;
-    }
-    message[..end].to_owned()
 }
 
 /// An image that is present in containerd's image store.

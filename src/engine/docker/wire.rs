@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::domain::ids::EngineId;
 use crate::limits;
+use crate::util::text::truncate;
 
 /// Deserializes a field, falling back to its default if the JSON value has the wrong type.
 fn lenient<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(
@@ -311,15 +312,6 @@ pub(super) fn error_message(status: u16, body: &[u8]) -> String {
 /// so that the same cause always produces the same message.
 pub(super) fn normalize_message(text: &str) -> String {
     without_ids(truncate(text, limits::MAX_ENGINE_MESSAGE_BYTES))
-}
-
-/// Returns at most the first `bytes` bytes of `text`, ending at a character boundary.
-pub(super) fn truncate(text: &str, bytes: usize) -> &str {
-    let mut end = text.len().min(bytes);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
 }
 
 /// Removes every parenthesized ID of 64 hex digits from `text`, with the space before it.

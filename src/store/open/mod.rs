@@ -15,6 +15,7 @@ use crate::domain::record::journal_entry::{Entry, Seq};
 use crate::domain::record::managed_images::ManagedImages;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::spec::registry::Registries;
+use crate::util::text::join_limited;
 
 use super::database::{self, DamagedRow, Meta, WriteError, Writer, put_meta};
 use super::error::{StoreError, is_corruption};
@@ -455,12 +456,5 @@ fn describe_repairs(plan: &RepairPlan) -> Option<String> {
 }
 
 fn format_names(names: &[String]) -> String {
-    if names.is_empty() {
-        return "none".to_owned();
-    }
-    let shown = names[..names.len().min(MAX_NAMES_LISTED)].join(", ");
-    match names.len().saturating_sub(MAX_NAMES_LISTED) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
-    }
+    if names.is_empty() { "none".to_owned() } else { join_limited(names, MAX_NAMES_LISTED) }
 }

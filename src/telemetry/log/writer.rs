@@ -17,6 +17,7 @@ use super::dedup::{Deduplicator, Line};
 use super::file::LogFile;
 use crate::limits;
 use crate::os::{clock, thread};
+use crate::util::text::truncate;
 
 /// A destination for log lines.
 pub trait Sink: Send {
@@ -228,11 +229,7 @@ impl Writer {
             Some(time) => format!("{} {level:<5} {text}", time(wall_ms)),
             None => format!("{level:<5} {text}"),
         };
-        let max = limits::AGENT_LOG_LINE_BYTES - 1;
-        if line.len() > max {
-            let end = (0..=max).rev().find(|at| line.is_char_boundary(*at));
-            line.truncate(end.unwrap_or(0));
-        }
+        line.truncate(truncate(&line, limits::AGENT_LOG_LINE_BYTES - 1).len());
         line.push('\n');
         line
     }

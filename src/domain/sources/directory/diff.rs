@@ -17,6 +17,7 @@ use crate::domain::record::Origin;
 use crate::domain::spec::registry::{Registries, Registry};
 use crate::domain::spec::workload::{ValidationError, WorkloadManifest};
 use crate::limits;
+use crate::util::text::join_limited;
 
 #[cfg(test)]
 mod tests;
@@ -399,12 +400,7 @@ impl fmt::Display for SuspendReason {
 
 /// Joins names with commas. A long list is cut short and ends with "and N more".
 pub fn format_names(keys: &[String]) -> String {
-    let listed = keys.len().min(limits::MAX_MANIFEST_NAMES_LISTED);
-    let mut text = keys[..listed].join(", ");
-    if keys.len() > listed {
-        text.push_str(&format!(" and {} more", keys.len() - listed));
-    }
-    text
+    join_limited(keys, limits::MAX_MANIFEST_NAMES_LISTED)
 }
 
 /// Summarizes rejected manifest files in one line, with the first error of each.

@@ -8,6 +8,7 @@ use crate::domain::record::Desired;
 use crate::domain::runtime::redact;
 use crate::domain::workload::Workload;
 use crate::limits;
+use crate::util::text::tail;
 
 /// The last lines of output from a container whose update failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,11 +72,7 @@ pub fn last_lines(output: &[u8], secrets: &[&str]) -> String {
     let text = text.trim_end();
     let lines = text.rmatch_indices('\n').nth(limits::FAILED_OUTPUT_LINES - 1);
     let text = &text[lines.map_or(0, |(at, _)| at + 1)..];
-    let mut begin = text.len().saturating_sub(limits::FAILED_OUTPUT_BYTES);
-    while !text.is_char_boundary(begin) {
-        begin += 1;
-    }
-    text[begin..].to_owned()
+    tail(text, limits::FAILED_OUTPUT_BYTES).to_owned()
 }
 
 #[cfg(test)]
