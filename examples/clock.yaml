@@ -1,4 +1,5 @@
-# On the host's network, with a file of the host; the path must be there, or it waits and says so.
+# Prints the host name and the time, using the host network and a bind-mounted host file. If the
+# host path does not exist, the workload waits for it and its status shows why.
 apiVersion: bargee/v1
 kind: Workload
 metadata:

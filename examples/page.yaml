@@ -1,4 +1,4 @@
-# A job: it writes the page that `web` serves, and is done: Succeeded.
+# A job that writes the page served by `web`, then exits. Its final state is Succeeded.
 apiVersion: bargee/v1
 kind: Workload
 metadata:
@@ -8,10 +8,10 @@ spec:
   image: localtest/busybox:1
   workingDir: /www
   env: {GREETING: "Hello from bargee"}
-  # Every container knows who it is by variables such as BARGEE_NAME.
+  # bargee sets variables such as BARGEE_NAME and BARGEE_APPLICATION in every container.
   command:
     - sh
     - -c
     - echo "$GREETING, written by $BARGEE_APPLICATION/$BARGEE_NAME" >index.html
   volumes: ["pages:/www"]
-  restart: {policy: on-failure}   # exit 0 ends it; anything else is tried again
+  restart: {policy: on-failure}   # restart only after a non-zero exit code

@@ -1,4 +1,5 @@
-# A worker that asks `web` by its name, every five seconds: bargee logs -f visitor
+# Fetches the page from `web` by its DNS name every five seconds. Watch it with `bargee logs -f
+# visitor`.
 apiVersion: bargee/v1
 kind: Workload
 metadata:
@@ -9,14 +10,14 @@ spec:
   user: "65534:65534"
   env:
     URL: http://web:8080/
-  # As process 1 a shell gets SIGTERM only if it asks for it, and then stops at once.
+  # A shell that runs as PID 1 ignores SIGTERM unless it sets a trap.
   command:
     - sh
     - -c
     - |
       trap 'exit 0' TERM
       while :; do
-        wget -q -O - "$URL" || echo "web has nothing for us yet"
+        wget -q -O - "$URL" || echo "failed to fetch $URL; retrying in 5s"
         sleep 5 &
         wait
       done

@@ -1,47 +1,49 @@
 #!/usr/bin/env bash
-# Builds bargee for shipping: one static, stripped file and its checksum.
+# Builds the release binary: one static, stripped file and its checksum.
 #
-#   scripts/build.sh [x86_64|aarch64]...     default: this machine's own kind
-#   scripts/build.sh --check ARCH            only runs `cargo check` for ARCH
-#   scripts/build.sh --packages ARCH         only installs the toolchain for ARCH
+#   scripts/build.sh [x86_64|aarch64]...     default: the host architecture
+#   scripts/build.sh --check ARCH            only run `cargo check` for ARCH
+#   scripts/build.sh --packages ARCH         only install the toolchain for ARCH
 #
-# Writes target/dist/bargee-ARCH and target/dist/bargee-ARCH.sha256 (for `sha256sum -c` there).
-# Beside them bargee-ARCH.debug has the symbols, for `bargee debug` and for reports of errors.
-# The musl targets are taken where this Rust has them (`rustup target add`), else glibc, linked
-# statically. For the other kind of machine a cross compiler is needed, and where this Rust has no
-# standard library for it, Debian's own Rust with a folder of its own under target/.
+# Writes bargee-ARCH, bargee-ARCH.sha256 (for `sha256sum -c`) and bargee-ARCH.debug to target/dist.
+# The .debug file keeps the symbols, for `bargee debug` and for error reports.
+#
+# Uses the musl target if it is installed (`rustup target add`), otherwise statically linked glibc.
+# Cross builds need a C cross compiler. If the installed Rust lacks the standard library for the
+# target, Debian's Rust is used instead and builds in target/cross.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 cd "$TOP"
 
-# What is shipped must not depend on who builds it, and RUSTFLAGS would replace the flags below.
+# The binary must not depend on the builder's environment. RUSTFLAGS would override the flags below.
 unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_TARGET
 
 host_arch() {
     case $(uname -m) in
         x86_64 | amd64) echo x86_64 ;;
         aarch64 | arm64) echo aarch64 ;;
-        *) die "no release build for $(uname -m): x86_64 and aarch64 only" ;;
+        *) die "unsupported architecture $(uname -m): expected x86_64 or aarch64" ;;
     esac
 }
 
-# rust_has_std TARGET : can this Rust build for TARGET?
+# rust_has_std TARGET : succeeds if the standard library for TARGET is installed.
 rust_has_std() {
-    local folder
-    folder=$("$RUSTC" --print target-libdir --target "$1" 2>/dev/null) || return 1
-    compgen -G "$folder/libstd-*.rlib" >/dev/null
+    local libdir
+    libdir=$("$RUSTC" --print target-libdir --target "$1" 2>/dev/null) || return 1
+    compgen -G "$libdir/libstd-*.rlib" >/dev/null
 }
 
-# Chooses for ARCH: TRIPLE, CROSS (prefix of the C tools) and WHERE (cargo's target folder).
+# choose_toolchain ARCH : sets TRIPLE, CROSS (the prefix of the C tools) and cargo's TARGET_DIR.
 choose_toolchain() {
     local arch=$1
     need_cargo
     CROSS=
-    WHERE=${CARGO_TARGET_DIR:-$TOP/target}
+    TARGET_DIR=${CARGO_TARGET_DIR:-$TOP/target}
     if rust_has_std "$arch-unknown-linux-musl" && have "$arch-linux-musl-gcc"; then
         TRIPLE=$arch-unknown-linux-musl CROSS=$arch-linux-musl-
-    elif [ "$arch" = "$(host_arch)" ] && rust_has_std "$arch-unknown-linux-musl" && have musl-gcc; then
+    elif [ "$arch" = "$(host_arch)" ] && rust_has_std "$arch-unknown-linux-musl" \
+        && have musl-gcc; then
         TRIPLE=$arch-unknown-linux-musl
     else
         TRIPLE=$arch-unknown-linux-gnu
@@ -49,7 +51,7 @@ choose_toolchain() {
     fi
 }
 
-# glibc for another kind of machine.
+# choose_cross_toolchain ARCH : sets up a cross build against glibc.
 choose_cross_toolchain() {
     CROSS=$1-linux-gnu-
     case $1 in
@@ -58,8 +60,8 @@ choose_cross_toolchain() {
     esac
     need_cross_libc "$1"
     rust_has_std "$TRIPLE" && return
-    # Two versions of Rust would throw out each other's artefacts in one folder.
-    WHERE=$WHERE/cross
+    # Two Rust versions that share a target directory invalidate each other's artifacts.
+    TARGET_DIR=$TARGET_DIR/cross
     use_debian_rust
     need_cross_std "$1"
     rust_has_std "$TRIPLE" || die "no standard library for $TRIPLE found"
@@ -72,14 +74,14 @@ debian_arch() {
     esac
 }
 
-# The static C library for ARCH. Only Debian's packages are known here.
+# need_cross_libc ARCH : installs Debian's static C library for ARCH if static linking fails.
 need_cross_libc() {
     printf 'int main(void) { return 0; }\n' \
         | "${CROSS}gcc" -static -x c -o /dev/null - 2>/dev/null && return
     need_packages "libc6-dev-$(debian_arch "$1")-cross"
 }
 
-# Debian's standard library for ARCH, which comes from that architecture's own packages.
+# need_cross_std ARCH : installs Debian's Rust standard library for ARCH, which requires multiarch.
 need_cross_std() {
     local arch package
     arch=$(debian_arch "$1")
@@ -92,8 +94,8 @@ need_cross_std() {
     need_packages "$package"
 }
 
-# packs_relocations : can the list of what is relocated at the start of the program be packed? It is
-# 130 KiB else. A glibc before 2.36 does not unpack it, so it is tried.
+# Succeeds if the toolchain supports packed relative relocations (RELR), which save 130 KiB. glibc
+# before 2.36 cannot load them, so this builds and runs a test program.
 packs_relocations() {
     local probe result=1
     [ -z "$CROSS" ] || return 1
@@ -121,7 +123,7 @@ use_toolchain() {
 check() {
     use_toolchain "$1"
     # SQLite is compiled even for a check, and optimizing it would double the time.
-    "$CARGO" check --locked --bin bargee --target "$TRIPLE" --target-dir "$WHERE" \
+    "$CARGO" check --locked --bin bargee --target "$TRIPLE" --target-dir "$TARGET_DIR" \
         --config 'profile.dev.package."*".opt-level=0'
 }
 
@@ -131,30 +133,32 @@ build() {
     use_toolchain "$arch"
     say "building $TRIPLE with $("$RUSTC" --version)"
     packs_relocations && pack="'-Clink-arg=-Wl,-z,pack-relative-relocs',"
-    # The remapped paths keep the builder's folders out of panic messages in the shipped file.
-    "$CARGO" build --locked --release --bin bargee --target "$TRIPLE" --target-dir "$WHERE" \
+    # The remapped paths keep the builder's directories out of panic messages.
+    "$CARGO" build --locked --release --bin bargee --target "$TRIPLE" --target-dir "$TARGET_DIR" \
         --config "target.$TRIPLE.rustflags=['-Ctarget-feature=+crt-static', $pack
             '--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo',
             '--remap-path-prefix=$TOP=/bargee']"
-    ship "$arch" "$WHERE/$TRIPLE/release/bargee"
+    package "$arch" "$TARGET_DIR/$TRIPLE/release/bargee"
 }
 
-# tool NAME : the cross compiler's own one where it has it; musl-tools has none.
+# tool NAME : prints the cross toolchain's version of NAME, or the host's if there is none, as with
+# musl-tools.
 tool() {
     if have "$CROSS$1"; then echo "$CROSS$1"; else echo "$1"; fi
 }
 
-# ship ARCH FILE : checks, strips and sums up.
-ship() {
+# package ARCH FILE : strips and verifies the binary, then writes it and its checksum to
+# target/dist.
+package() {
     local dist=$TOP/target/dist name=bargee-$1
     mkdir -p "$dist"
     "$(tool strip)" --strip-all -o "$dist/$name.new" "$2"
-    # No interpreter and no needed library: it runs on any Linux of that kind.
+    # A static binary has no ELF interpreter and needs no shared library.
     if "$(tool readelf)" -ldW "$dist/$name.new" | grep -E 'INTERP|NEEDED' >&2; then
         die "$name is not static"
     fi
     if grep -qF _BARGEE_TIMING "$dist/$name.new"; then
-        die "$name contains test code: its periods could be changed from the environment"
+        die "$name contains test code: its timing can be overridden through the environment"
     fi
     mv "$dist/$name.new" "$dist/$name"
     cp "$2" "$dist/$name.debug"

@@ -1,31 +1,32 @@
 #!/usr/bin/env bash
-# Private container engines for the tests and the quick start, each in a folder of its own.
+# Manages private container engines for the tests and the quick start. Each engine has its own
+# directory, socket and subnet. Engines that this script did not start are never stopped or removed.
 #
-#   scripts/engines.sh start KIND DIR        an engine with the test image; prints its URL
-#   scripts/engines.sh stop KIND DIR         stops it as an operator would; keeps its data
-#   scripts/engines.sh stop KIND DIR --now   cuts its power: kills it, what supervises its
-#                                            containers, and these; keeps what a disk would
-#   scripts/engines.sh remove KIND DIR       stop --now, then deletes DIR
-#   scripts/engines.sh image KIND DIR        makes sure that the test image is there
-#   scripts/engines.sh image KIND SOCKET     the same on any engine of that kind
-#   scripts/engines.sh packages KIND         installs what such an engine needs
-#   scripts/engines.sh busybox               prints the path of a static busybox
-#   scripts/engines.sh status                all private engines of this machine
+#   scripts/engines.sh start KIND DIR        start an engine, load the test image, print the URL
+#   scripts/engines.sh stop KIND DIR         stop the engine gracefully and keep its data
+#   scripts/engines.sh stop KIND DIR --now   simulate a power cut: kill the engine, its shims and
+#                                            its containers, and keep only the data on disk
+#   scripts/engines.sh remove KIND DIR       stop --now, then delete DIR
+#   scripts/engines.sh image KIND DIR        load the test image if it is missing
+#   scripts/engines.sh image KIND SOCKET     load the test image into the engine on SOCKET
+#   scripts/engines.sh packages KIND         install the packages that the engine needs
+#   scripts/engines.sh busybox               print the path of a static busybox
+#   scripts/engines.sh status                list all private engines on this host
 #
-# KIND is docker, podman or containerd. Where an engine's socket, process ids and logs are, and what a stop
-# leaves running, is at the top of scripts/engines/KIND.sh. A killed engine is started again with
-# `start`. An engine that was not started here is never touched.
+# KIND is docker, podman or containerd. `start` also restarts a stopped or killed engine. The header
+# of scripts/engines/KIND.sh lists the engine's socket, PID files and logs.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
-# Each kind has these functions, which find the engine's folders in DIR and EXEC, and the number of
-# its network in NET; those of paths get DIR as an argument:
-#   need_KIND_packages                installs what is missing
-#   start_KIND                        starts what does not run; fails when it does not come up
-#   stop_KIND [--now]                 as above
-#   image_KIND SOCKET                 makes sure that the test image is there
-#   answers_KIND SOCKET               whether an engine answers there
-#   socket_of_KIND, pid_file_of_KIND  paths
+# Each scripts/engines/KIND.sh defines the functions below. They use the globals DIR (persistent
+# data), EXEC (runtime state) and NET (the N of the engine's subnet 10.N.0.0/16).
+#   need_KIND_packages     installs missing packages
+#   start_KIND             starts the daemons that are not running; exits on failure
+#   stop_KIND [--now]      see `stop` above
+#   image_KIND SOCKET      loads the test image if it is missing
+#   answers_KIND SOCKET    succeeds if the engine responds
+#   socket_of_KIND DIR     prints the path of the socket
+#   pid_file_of_KIND DIR   prints the path of the PID file
 # shellcheck source=scripts/engines/containerd.sh
 . "$TOP/scripts/engines/containerd.sh"
 # shellcheck source=scripts/engines/docker.sh
@@ -35,9 +36,10 @@ set -euo pipefail
 # shellcheck source=scripts/engines/image.sh
 . "$TOP/scripts/engines/image.sh"
 
-# One folder per private engine, named after its network: `dir` leads back to DIR, `exec` is the
-# engine's volatile state. It is here and not in DIR because Unix socket paths end at 107 bytes.
-REGISTRY=/run/bargee-engines
+# Holds one directory per private engine, named after NET. In it, `dir` is a symlink to DIR and
+# `exec` is the runtime state, which is kept out of DIR because socket paths are limited to 107
+# bytes.
+RUN_DIR=/run/bargee-engines
 
 usage() {
     sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "$0" >&2
@@ -46,25 +48,26 @@ usage() {
 
 # ---- networks ------------------------------------------------------------------------------------
 
-# Is 10.N free? Not when the machine routes there, nor when a private engine still runs there, nor
-# when one whose folder still exists may have networks stored there.
+# network_is_free N : succeeds if 10.N.0.0/16 is unused: the host has no route to it, no private
+# engine is running on it, and no existing engine directory has claimed it.
 network_is_free() {
     local owner
     if ip -4 route show | grep -q "^10\.$1\."; then return 1; fi
-    if grep -qsF -e "$REGISTRY/$1/exec/" /proc/[0-9]*/cmdline; then return 1; fi
-    owner=$(readlink "$REGISTRY/$1/dir" 2>/dev/null) || return 0
+    if grep -qsF -e "$RUN_DIR/$1/exec/" /proc/[0-9]*/cmdline; then return 1; fi
+    owner=$(readlink "$RUN_DIR/$1/dir" 2>/dev/null) || return 0
     [ "$(cat "$owner/network" 2>/dev/null)" != "$1" ]
 }
 
-# Gives DIR a 10.N.0.0/16 that is its own for as long as DIR exists, so that engines side by side
-# never hand out the same address.
+# Reserves a subnet 10.N.0.0/16 for as long as DIR exists, so that concurrent engines never assign
+# the same address.
 claim_network() {
     local n
-    mkdir -p "$REGISTRY"
-    exec 8>"$REGISTRY/lock"
+    mkdir -p "$RUN_DIR"
+    exec 8>"$RUN_DIR/lock"
     flock 8
     NET=$(cat "$DIR/network" 2>/dev/null || true)
-    if [ -z "$NET" ] || [ "$(readlink "$REGISTRY/$NET/dir" 2>/dev/null || echo "$DIR")" != "$DIR" ]; then
+    if [ -z "$NET" ] \
+        || [ "$(readlink "$RUN_DIR/$NET/dir" 2>/dev/null || echo "$DIR")" != "$DIR" ]; then
         n=$(printf %s "$DIR" | cksum | cut -d ' ' -f 1)
         NET=
         for ((n = n % 190, tries = 0; tries < 190; tries++, n = (n + 1) % 190)); do
@@ -74,36 +77,37 @@ claim_network() {
             fi
         done
         [ -n "$NET" ] || die "no free 10.N.0.0/16 network left: see scripts/engines.sh status"
-        rm -rf "${REGISTRY:?}/$NET"
+        rm -rf "${RUN_DIR:?}/$NET"
         echo "$NET" >"$DIR/network"
     fi
     use_network "$NET"
     mkdir -p "$EXEC"
-    ln -sfn "$DIR" "$REGISTRY/$NET/dir"
+    ln -sfn "$DIR" "$RUN_DIR/$NET/dir"
     ln -sfn "$EXEC" "$DIR/exec"
     exec 8>&-
 }
 
-# use_network N : sets what follows from the network's number.
+# use_network N : sets NET and EXEC.
 use_network() {
     NET=$1
-    EXEC=$REGISTRY/$NET/exec
+    EXEC=$RUN_DIR/$NET/exec
 }
 
 # ---- processes -----------------------------------------------------------------------------------
 
-# launch LOG COMMAND... : in the background; sets LAUNCHED to its process id.
+# launch LOG COMMAND... : starts COMMAND in the background and sets LAUNCHED_PID to its PID.
 launch() {
     local log=$1
     shift
     printf -- '---- %s: %s\n' "$(date -Is)" "$*" >>"$log"
-    # setsid: an engine must not get the signals of the terminal or test that called us.
-    # 9: the lock on DIR must not live as long as the engine.
+    # setsid shields the engine from signals sent to the calling terminal or test. Descriptor 9 is
+    # closed so that the engine does not inherit the lock on DIR.
     setsid "$@" </dev/null >>"$log" 2>&1 9>&- &
-    LAUNCHED=$!
+    LAUNCHED_PID=$!
 }
 
-# end_process PID [--now] [TENTHS] : TERM, then KILL when that takes too long.
+# end_process PID [--now] [TENTHS] : sends SIGTERM, then SIGKILL after TENTHS tenths of a second.
+# With --now, sends SIGKILL immediately.
 end_process() {
     [ -n "$1" ] || return 0
     if [ "$2" != --now ]; then
@@ -111,10 +115,10 @@ end_process() {
         wait_gone "$1" "$3" && return 0
     fi
     kill -9 "$1" 2>/dev/null || true
-    wait_gone "$1" 50 || die "process $1 of the engine in $DIR does not end"
+    wait_gone "$1" 50 || die "process $1 of the engine in $DIR did not exit after SIGKILL"
 }
 
-# Everything still mounted under DIR, deepest first; mountinfo writes a space as \040.
+# Unmounts everything under DIR and EXEC, deepest first. mountinfo escapes a space as \040.
 unmount_leftovers() {
     local point
     awk '{print $5}' /proc/self/mountinfo | sort -r | while read -r point; do
@@ -150,7 +154,7 @@ stop() {
 remove() {
     stop --now
     rm -rf "$DIR"
-    [ -z "${NET:-}" ] || rm -rf "${REGISTRY:?}/$NET"
+    [ -z "${NET:-}" ] || rm -rf "${RUN_DIR:?}/$NET"
 }
 
 image() { "image_$KIND" "$("socket_of_$KIND" "$DIR")"; }
@@ -158,7 +162,7 @@ image() { "image_$KIND" "$("socket_of_$KIND" "$DIR")"; }
 status() {
     local entry dir kind state
     need_commands curl=curl
-    for entry in "$REGISTRY"/*/dir; do
+    for entry in "$RUN_DIR"/*/dir; do
         [ -L "$entry" ] || continue
         dir=$(readlink "$entry")
         kind=$(cat "$dir/kind" 2>/dev/null || echo docker)
@@ -170,15 +174,15 @@ status() {
     done
 }
 
-# Sets DIR from the argument, made absolute without following links.
+# set_dir PATH : sets DIR to the absolute form of PATH, without resolving symlinks.
 set_dir() {
     [ -n "${1:-}" ] || usage
     DIR=$(realpath -ms -- "$1")
-    # The kernel ends a Unix socket's path at 107 bytes.
+    # Unix socket paths are limited to 107 bytes.
     [ $((${#DIR} + 16)) -le 107 ] || die "the path $DIR is too long for a Unix socket"
 }
 
-# Tests may ask for one engine from several processes at once.
+# Locks DIR, because several test processes may operate on the same engine concurrently.
 lock_dir() {
     exec 9>"$DIR/lock"
     flock -w 300 9 || die "another $0 has held $DIR/lock for five minutes"
@@ -197,7 +201,7 @@ main() {
     esac
     case $KIND in
         docker | podman | containerd) ;;
-        *) die "unknown kind of engine '$KIND': docker, podman or containerd" ;;
+        *) die "unknown engine '$KIND': expected docker, podman or containerd" ;;
     esac
     if [ "$command" = packages ]; then
         "need_${KIND}_packages"

@@ -1,13 +1,16 @@
 #!/bin/sh
-# Installs bargee on this device, or takes it away again. A plain sh and busybox are enough.
+# Installs or uninstalls bargee on this device. Requires only a POSIX shell and busybox.
 #
 #   install.sh [--binary FILE] [--init systemd|sysv] [--root DIR] [--no-start]
 #   install.sh --uninstall [--purge] [--root DIR]
 #
-# FILE defaults to bargee-ARCH beside this script, then to target/dist/bargee-ARCH. A checksum in
-# FILE.sha256 is checked. --root DIR puts the files under DIR and starts nothing, for images and
-# tests. Installing again replaces the binary and restarts the agent; workloads go on meanwhile.
-# --uninstall leaves settings, data and workloads; --purge takes settings and data as well.
+# FILE defaults to bargee-ARCH next to this script, then to target/dist/bargee-ARCH. It is verified
+# against FILE.sha256 if that exists. --root DIR installs under DIR and starts nothing, which is
+# useful for OS images and tests.
+#
+# Reinstalling replaces the binary and restarts the agent while the workloads keep running.
+# --uninstall keeps the configuration, data and containers; --purge also deletes configuration and
+# data.
 set -eu
 
 HERE=$(cd "$(dirname "$0")" && pwd)
@@ -30,7 +33,7 @@ parse_arguments() {
     while [ $# -gt 0 ]; do
         case $1 in
             --binary | --init | --root)
-                [ $# -ge 2 ] || die "$1 needs a value"
+                [ $# -ge 2 ] || die "$1 requires a value"
                 case $1 in
                     --binary) BINARY=$2 ;;
                     --init) INIT=$2 ;;
@@ -48,7 +51,7 @@ parse_arguments() {
         esac
         shift
     done
-    # In another root there is nothing to start.
+    # A service installed under --root cannot be started.
     [ -z "$ROOT" ] || START=
 }
 
@@ -60,19 +63,19 @@ find_binary() {
             return 0
         fi
     done
-    die "no bargee-$(uname -m) found: run scripts/build.sh first, or name one with --binary"
+    die "no bargee-$(uname -m) found: run scripts/build.sh first, or pass --binary FILE"
 }
 
-check_sum() {
+verify_checksum() {
     [ -f "$BINARY.sha256" ] || return 0
-    wanted=$(cut -d ' ' -f 1 "$BINARY.sha256")
-    found=$(sha256sum "$BINARY" | cut -d ' ' -f 1)
-    [ "$wanted" = "$found" ] || die "$BINARY does not match $BINARY.sha256"
+    expected=$(cut -d ' ' -f 1 "$BINARY.sha256")
+    actual=$(sha256sum "$BINARY" | cut -d ' ' -f 1)
+    [ "$expected" = "$actual" ] || die "$BINARY does not match $BINARY.sha256"
 }
 
-# put FILE PLACE MODE : complete or not at all, also after a power cut, and also while the old file
-# is running.
-put() {
+# install_file SOURCE DESTINATION MODE : replaces DESTINATION atomically, so it is safe against
+# power cuts and works while the old binary is running.
+install_file() {
     mkdir -p "$(dirname "$ROOT$2")"
     cp "$1" "$ROOT$2.new"
     chmod "$3" "$ROOT$2.new"
@@ -80,11 +83,11 @@ put() {
     mv -f "$ROOT$2.new" "$ROOT$2"
 }
 
-# Which init runs here; for another root it must be said, or is seen by its folders.
-find_init() {
+# Sets INIT, unless --init was given. With --root, looks for systemd in that directory.
+detect_init() {
     if [ -n "$INIT" ]; then
         case $INIT in systemd | sysv) return 0 ;; esac
-        die "--init is systemd or sysv, not '$INIT'"
+        die "--init must be systemd or sysv, not '$INIT'"
     fi
     INIT=sysv
     if [ -z "$ROOT" ]; then
@@ -95,26 +98,26 @@ find_init() {
 }
 
 install_files() {
-    put "$BINARY" /usr/local/bin/bargee 755
+    install_file "$BINARY" /usr/local/bin/bargee 755
     mkdir -p "$ROOT/etc/bargee"
-    # Secrets may lie in it.
+    # The configuration may contain secrets.
     chmod 750 "$ROOT/etc/bargee"
     mkdir -p "$ROOT/var/lib/bargee"
     chmod 700 "$ROOT/var/lib/bargee"
     if [ "$INIT" = systemd ]; then
-        put "$HERE/service/bargee.service" /etc/systemd/system/bargee.service 644
+        install_file "$HERE/service/bargee.service" /etc/systemd/system/bargee.service 644
         if [ -x "$ROOT/usr/bin/podman" ]; then
-            put "$HERE/service/podman.conf" "$DROP_INS/podman.conf" 644
+            install_file "$HERE/service/podman.conf" "$DROP_INS/podman.conf" 644
         fi
     else
-        put "$HERE/service/bargee.init" /etc/init.d/bargee 755
+        install_file "$HERE/service/bargee.init" /etc/init.d/bargee 755
     fi
 }
 
-# Makes the device start bargee when it boots.
+# Enables the service at boot.
 enable_service() {
     if [ "$INIT" = systemd ]; then
-        # By hand where systemd does not run: that is what `systemctl enable` does.
+        # Equivalent to `systemctl enable`, but also works when systemd is not running.
         mkdir -p "$ROOT/etc/systemd/system/multi-user.target.wants"
         ln -sf ../bargee.service "$ROOT/etc/systemd/system/multi-user.target.wants/bargee.service"
         [ -n "$ROOT" ] || ! have systemctl || systemctl daemon-reload || true
@@ -124,7 +127,7 @@ enable_service() {
         # busybox init, as Buildroot sets it up, runs all S?? files in order.
         ln -sf bargee "$ROOT/etc/init.d/S95bargee"
     else
-        echo "Add /etc/init.d/bargee to what this device starts at boot." >&2
+        echo "To start bargee at boot, add /etc/init.d/bargee to this device's boot scripts." >&2
     fi
 }
 
@@ -158,12 +161,12 @@ uninstall() {
     if [ -n "$PURGE" ]; then
         rm -rf "$ROOT/etc/bargee" "$ROOT/etc/default/bargee" "$ROOT/var/lib/bargee" \
             "$ROOT/var/log/bargee.log" "$ROOT/var/log/bargee.log.1"
-        echo "bargee is gone, and its settings and data. Containers that it made run on; their"
+        echo "Uninstalled bargee and deleted its configuration and data."
     else
-        echo "bargee is gone; /etc/bargee and /var/lib/bargee are still there, and its containers"
-        echo "run on. An agent installed again takes them up as they are. Without one, their"
+        echo "Uninstalled bargee. Kept /etc/bargee and /var/lib/bargee."
+        echo "If you reinstall bargee, it adopts its existing containers."
     fi
-    echo "engine lists them with: docker ps --filter label=bargee.uid"
+    echo "Its containers were not removed. List them with: docker ps --filter label=bargee.uid"
 }
 
 parse_arguments "$@"
@@ -173,9 +176,9 @@ if [ "$ACTION" = uninstall ]; then
 fi
 [ -n "$ROOT" ] || [ "$(id -u)" = 0 ] || die "run as root, or with --root DIR"
 find_binary
-check_sum
-find_init
+verify_checksum
+detect_init
 install_files
 enable_service
 start_service
-echo "bargee is installed ($INIT). Manifests: bargee deploy -f FILE. State: bargee ps"
+echo "Installed bargee ($INIT). Deploy with 'bargee deploy -f FILE'; check with 'bargee ps'."

@@ -1,14 +1,13 @@
 # shellcheck shell=bash
-# Helpers that the scripts share. Sourced, never run.
+# Functions shared by the scripts. Source this file; do not run it.
 #
-# Everything here asks for what is missing and leaves what is there alone: a developer's rustup, a
-# Docker engine from another source or a newer shellcheck is used as it is, and only a bare machine
-# gets Debian's packages.
+# The need_* functions install Debian packages only for missing tools. Existing installations, such
+# as rustup, Docker from another source or a newer shellcheck, are used as they are.
 
-# The top of the source tree, whatever folder the caller stands in.
+# The repository root, independent of the caller's working directory.
 TOP=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
-# Daemons and their tools live in sbin folders that a user's PATH may lack.
+# Daemons and their tools live in sbin directories that a user's PATH may lack.
 export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 
 say() { printf '== %s\n' "$*" >&2; }
@@ -25,20 +24,20 @@ have_package() {
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null || true)" = installed ]
 }
 
-# apt_get ARGS... : waits for another apt instead of failing on its lock.
+# apt_get ARGS... : runs apt-get non-interactively, waiting for the dpkg lock if necessary.
 apt_get() {
     DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=600 -o Dpkg::Use-Pty=0 "$@"
 }
 
-# Refreshes the package lists. Their lock has no timeout of its own, hence the few tries.
+# Refreshes the package lists. Retries, because apt cannot wait for the lock on the lists.
 update_package_lists() {
-    local try
-    for try in 1 2 3 4 5; do
+    local attempt
+    for attempt in 1 2 3 4 5; do
         apt_get update >&2 && return
-        say "apt-get update failed (try $try of 5)"
-        sleep $((try * 2))
+        say "apt-get update failed (attempt $attempt of 5)"
+        sleep $((attempt * 2))
     done
-    die "apt-get update failed: is the network there?"
+    die "apt-get update failed: check the network connection"
 }
 
 # need_packages NAME... : installs the Debian packages that are missing. Their services are neither
@@ -49,16 +48,16 @@ need_packages() {
         have_package "$name" || missing+=("$name")
     done
     [ ${#missing[@]} -eq 0 ] && return
-    have apt-get || die "this is no Debian: install by hand (Debian's names): ${missing[*]}"
-    [ "$(id -u)" = 0 ] || die "run as root, or first: apt-get install ${missing[*]}"
+    have apt-get || die "apt-get not found; install these manually (Debian names): ${missing[*]}"
+    [ "$(id -u)" = 0 ] || die "run as root, or first run: apt-get install ${missing[*]}"
     update_package_lists
     say "installing ${missing[*]}"
     apt_get -o DPkg::Path="$TOP/scripts/no-services:/usr/sbin:/usr/bin:/sbin:/bin" \
         install -y --no-install-recommends "${missing[@]}" >&2
 }
 
-# need_commands COMMAND=PACKAGE... : a command from elsewhere (docker-ce, a tarball, nix) will do,
-# and must not be replaced by Debian's package.
+# need_commands COMMAND=PACKAGE... : installs PACKAGE only if COMMAND is not in the PATH, so a
+# command from another source (docker-ce, a tarball, nix) is never replaced.
 need_commands() {
     local pair missing=()
     for pair in "$@"; do
@@ -67,40 +66,40 @@ need_commands() {
     [ ${#missing[@]} -eq 0 ] || need_packages "${missing[@]}"
 }
 
-# newer_or_equal A B : version A is at least B.
+# newer_or_equal A B : succeeds if version A is at least B.
 newer_or_equal() {
     [ "$(printf '%s\n%s\n' "$1" "$2" | sort -V | head -n 1)" = "$2" ]
 }
 
-# The oldest Rust that builds bargee, as Cargo.toml says.
-wanted_rust() {
+# Prints the minimum supported Rust version from Cargo.toml.
+minimum_rust_version() {
     sed -n 's/^rust-version *= *"\(.*\)".*/\1/p' "$TOP/Cargo.toml" | head -n 1
 }
 
 # rust_is_new_enough CARGO RUSTC
 rust_is_new_enough() {
-    local cargo rustc wanted
-    wanted=$(wanted_rust)
+    local cargo rustc minimum
+    minimum=$(minimum_rust_version)
     cargo=$("$1" --version 2>/dev/null | cut -d ' ' -f 2) || return 1
     rustc=$("$2" --version 2>/dev/null | cut -d ' ' -f 2) || return 1
     [ -n "$cargo" ] && [ -n "$rustc" ] || return 1
-    newer_or_equal "$cargo" "$wanted" && newer_or_equal "$rustc" "$wanted"
+    newer_or_equal "$cargo" "$minimum" && newer_or_equal "$rustc" "$minimum"
 }
 
-# Debian 12's own rustc is 1.63. Its rust toolchain for web browsers follows upstream closely.
+# Debian 12's default rustc is 1.63. The -web packages, which exist to build browsers, are recent.
 DEBIAN_RUST=(rustc-web cargo-web rust-web-clippy rustfmt-web)
 
-# Makes this shell and its children use Debian's toolchain, also where an older one is in the PATH:
-# cargo looks for cargo-clippy and cargo-fmt there.
+# Switches this shell and its children to Debian's toolchain. /usr/bin goes first in the PATH
+# because cargo looks up cargo-clippy and cargo-fmt there and could find older versions.
 use_debian_rust() {
     need_packages "${DEBIAN_RUST[@]}" ca-certificates
     export CARGO=/usr/bin/cargo RUSTC=/usr/bin/rustc RUSTDOC=/usr/bin/rustdoc
     export PATH="/usr/bin:$PATH"
     rust_is_new_enough "$CARGO" "$RUSTC" \
-        || die "Debian's rustc-web is older than $(wanted_rust): use rustup"
+        || die "Debian's rustc-web is older than $(minimum_rust_version): use rustup"
 }
 
-# SQLite is compiled in, so a C compiler that links is needed too.
+# Installs a C compiler unless a working one exists. The bundled SQLite needs it.
 need_cc() {
     local out
     out=$(mktemp)
@@ -114,18 +113,18 @@ need_cc() {
 need_cargo() {
     need_cc
     [ -e /etc/ssl/certs/ca-certificates.crt ] || ! have apt-get || need_packages ca-certificates
-    # A user who just ran rustup may not have its folder in the PATH yet.
+    # A user who just ran rustup may not have ~/.cargo/bin in the PATH yet.
     have cargo || [ ! -x "$HOME/.cargo/bin/cargo" ] || export PATH="$HOME/.cargo/bin:$PATH"
     if rust_is_new_enough "${CARGO:-cargo}" "${RUSTC:-rustc}"; then
         export CARGO="${CARGO:-cargo}" RUSTC="${RUSTC:-rustc}"
     else
-        say "no cargo of at least $(wanted_rust) found: using Debian's"
+        say "cargo $(minimum_rust_version) or newer not found; using Debian's toolchain"
         use_debian_rust
     fi
 }
 
-# alive PID : runs, and is not a zombie that nobody has collected yet. `kill -0` cannot tell these
-# apart, and neither can dockerd when it finds its old pid file.
+# alive PID : succeeds if the process exists and is not a zombie. `kill -0` also succeeds for
+# zombies.
 alive() {
     local stat
     stat=$(cat "/proc/$1/stat" 2>/dev/null) || return 1
@@ -133,13 +132,13 @@ alive() {
     case $stat in Z* | X* | '') return 1 ;; esac
 }
 
-# runs_with PID TEXT : PID is alive and TEXT is one of its arguments. Guards every kill against a
-# process id that was used again.
+# runs_with PID TEXT : succeeds if PID is alive and TEXT is one of its arguments. Call this before
+# killing a PID read from a file, because the PID may have been reused.
 runs_with() {
     [ -n "$1" ] && alive "$1" && tr '\0' '\n' <"/proc/$1/cmdline" 2>/dev/null | grep -qxF -e "$2"
 }
 
-# wait_gone PID TENTHS : waits until PID has ended.
+# wait_gone PID TENTHS : waits up to TENTHS tenths of a second for PID to exit. Fails on timeout.
 wait_gone() {
     local n
     for ((n = 0; n < $2; n++)); do
@@ -149,7 +148,7 @@ wait_gone() {
     ! alive "$1"
 }
 
-# engine_answers SOCKET
+# engine_answers SOCKET : succeeds if a Docker-compatible engine responds to a ping on SOCKET.
 engine_answers() {
     [ -S "$1" ] \
         && [ "$(curl -s --max-time 5 --unix-socket "$1" http://engine/_ping 2>/dev/null)" = OK ]

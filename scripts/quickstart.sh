@@ -1,57 +1,58 @@
 #!/usr/bin/env bash
-# From a fresh Debian to running workloads, in one command.
+# Goes from a fresh Debian to running workloads in one command.
 #
-#   scripts/quickstart.sh          builds bargee, starts it, deploys examples/
-#   scripts/quickstart.sh stop     takes all of that away again
+#   scripts/quickstart.sh          build bargee, start the agent and deploy examples/
+#   scripts/quickstart.sh stop     stop and remove everything that the quick start created
 #
-# Uses the Docker engine of this machine if one answers, else starts a private one. Everything it
-# makes is under target/quickstart, and as often as it is run, the result is the same.
+# Uses the host's Docker engine if it is running, and otherwise starts a private one. All state is
+# kept in target/quickstart. The script is safe to run repeatedly.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 cd "$TOP"
 
-FOLDER=$TOP/target/quickstart
+STATE_DIR=$TOP/target/quickstart
 BARGEE=$TOP/target/dist/bargee-$(uname -m | sed 's/arm64/aarch64/;s/amd64/x86_64/')
-OWN_ENGINE=/var/run/docker.sock
-PAGES=bargee-demo.pages # the volume of the examples
+HOST_SOCKET=/var/run/docker.sock
+EXAMPLE_VOLUME=bargee-demo.pages
 
-# What the agent and the commands below go by.
-export BARGEE_DATA_DIR=$FOLDER/data BARGEE_API_SOCKET=$FOLDER/bargee.sock
+# Read by both the agent and the CLI.
+export BARGEE_DATA_DIR=$STATE_DIR/data BARGEE_API_SOCKET=$STATE_DIR/bargee.sock
 
-# Sets SOCKET. The choice of the first run stands: its workloads are there.
+# Sets SOCKET. Later runs reuse the first run's engine, because the workloads are on it.
 choose_engine() {
-    if [ -f "$FOLDER/socket" ]; then
-        SOCKET=$(cat "$FOLDER/socket")
-    elif engine_answers "$OWN_ENGINE"; then
-        SOCKET=$OWN_ENGINE
+    if [ -f "$STATE_DIR/socket" ]; then
+        SOCKET=$(cat "$STATE_DIR/socket")
+    elif engine_answers "$HOST_SOCKET"; then
+        SOCKET=$HOST_SOCKET
     else
-        SOCKET=$FOLDER/engine/docker.sock
+        SOCKET=$STATE_DIR/engine/docker.sock
     fi
-    echo "$SOCKET" >"$FOLDER/socket"
+    echo "$SOCKET" >"$STATE_DIR/socket"
     export BARGEE_ENGINE_URL=unix://$SOCKET
 }
 
-engine_is_private() { [ "$SOCKET" != "$OWN_ENGINE" ]; }
+engine_is_private() { [ "$SOCKET" != "$HOST_SOCKET" ]; }
 
 start_engine() {
     if engine_is_private; then
         say "starting a private Docker engine in target/quickstart/engine"
-        scripts/engines.sh start docker "$FOLDER/engine" >/dev/null
+        scripts/engines.sh start docker "$STATE_DIR/engine" >/dev/null
         return
     fi
     say "using the Docker engine on $SOCKET"
-    # Remembers that the image is ours to remove.
-    if ! curl -sf -o /dev/null --unix-socket "$SOCKET" http://engine/images/localtest/busybox:1/json; then
-        touch "$FOLDER/image-is-ours"
+    # Record that this script loaded the image, so that `stop` removes it.
+    if ! curl -sf -o /dev/null --unix-socket "$SOCKET" \
+        http://engine/images/localtest/busybox:1/json; then
+        touch "$STATE_DIR/image-is-ours"
     fi
     scripts/engines.sh image docker "$SOCKET"
 }
 
-# The live agent, if any.
+# Prints the agent's PID, or nothing if it is not running.
 agent_pid() {
     local pid
-    pid=$(cat "$FOLDER/agent.pid" 2>/dev/null) || return 0
+    pid=$(cat "$STATE_DIR/agent.pid" 2>/dev/null) || return 0
     if runs_with "$pid" "$BARGEE"; then echo "$pid"; fi
 }
 
@@ -70,24 +71,24 @@ stop_agent() {
 start_agent() {
     local pid n
     pid=$(agent_pid)
-    # A new build takes over from the old one; the workloads do not notice.
+    # Restart the agent if its binary was rebuilt. The workloads keep running.
     case $(readlink "/proc/${pid:-none}/exe") in *' (deleted)') stop_agent && pid= ;; esac
     if [ -z "$pid" ]; then
         say "starting the agent"
-        setsid "$BARGEE" agent </dev/null >>"$FOLDER/agent.log" 2>&1 &
+        setsid "$BARGEE" agent </dev/null >>"$STATE_DIR/agent.log" 2>&1 &
         pid=$!
-        echo "$pid" >"$FOLDER/agent.pid"
+        echo "$pid" >"$STATE_DIR/agent.pid"
     fi
     for ((n = 0; n < 600; n++)); do
         agent_is_ready && return
         alive "$pid" || break
         sleep 0.1
     done
-    tail -n 20 "$FOLDER/agent.log" >&2
-    die "the agent does not become ready: see target/quickstart/agent.log"
+    tail -n 20 "$STATE_DIR/agent.log" >&2
+    die "the agent did not become ready: see target/quickstart/agent.log"
 }
 
-# application/name of each example.
+# Prints the application/name of each example.
 example_workloads() {
     awk '/^  name:/ {name = $2} /^  application:/ {app = $2}
         /^spec:/ {print app "/" name}' examples/*.yaml
@@ -97,74 +98,88 @@ start() {
     local failed=
     need_commands curl=curl
     scripts/build.sh "${BARGEE##*-}"
-    mkdir -p "$FOLDER"
+    mkdir -p "$STATE_DIR"
     choose_engine
     start_engine
     start_agent
     say "bargee deploy -f examples/"
-    # Where one does not run, a taken port say, the rest does, and the way on is needed all the more.
+    # If one example fails, for example because its port is in use, still print the next steps.
     "$BARGEE" deploy -f examples/ --wait=120s || failed=yes
     echo
     "$BARGEE" ps
     echo
-    echo "The last line of demo/visitor:"
+    echo "Last log line of demo/visitor:"
     "$BARGEE" logs --tail 1 demo/visitor || failed=yes
-    explain
-    [ -z "$failed" ] || die "not all of the examples run: the errors above say why"
+    print_next_steps
+    [ -z "$failed" ] || die "some examples are not running: see the errors above"
 }
 
-explain() {
+print_next_steps() {
     cat <<TEXT
 
-To look further, in this shell:
+To use the agent from this shell, run:
 
-  export PATH="\$PATH:$FOLDER/bin"
+  export PATH="\$PATH:$STATE_DIR/bin"
   export BARGEE_API_SOCKET=$BARGEE_API_SOCKET
-  bargee ps                          what runs
-  bargee inspect web                 all about one workload
-  bargee logs -f visitor             follow its output
-  curl http://127.0.0.1:18080        ask the web server
-  bargee kill visitor; bargee ps     it comes back
-  bargee events -f                   and what happened
+
+Then try:
+
+  bargee ps                          # list the workloads
+  bargee inspect web                 # show the details of one workload
+  bargee logs -f visitor             # follow a workload's output
+  curl http://127.0.0.1:18080        # fetch the page from the web server
+  bargee kill visitor; bargee ps     # kill a container; bargee restarts it
+  bargee events -f                   # follow state changes
+
+TEXT
+    if engine_is_private; then
+        echo "The containers run on a private Docker engine. To reach it with the Docker CLI:"
+        printf '\n  export DOCKER_HOST=%q\n' "unix://$SOCKET"
+    else
+        printf "The containers run on this host's Docker engine (%s):\n\n" "unix://$SOCKET"
+    fi
+    cat <<TEXT
+  docker ps --filter label=bargee.uid
 
 To stop and remove everything: scripts/quickstart.sh stop
 TEXT
-    mkdir -p "$FOLDER/bin"
-    ln -sfn "$BARGEE" "$FOLDER/bin/bargee"
+    mkdir -p "$STATE_DIR/bin"
+    ln -sfn "$BARGEE" "$STATE_DIR/bin/bargee"
 }
 
-# What bargee leaves on purpose, since it outlives workloads, and what we brought.
-clean_own_engine() {
-    curl -s -o /dev/null --unix-socket "$SOCKET" -X DELETE "http://engine/volumes/$PAGES"
-    [ ! -e "$FOLDER/image-is-ours" ] || curl -s -o /dev/null --unix-socket "$SOCKET" -X DELETE \
+# Removes the examples' volume, which bargee keeps when workloads are removed, and the test image if
+# this script loaded it.
+clean_host_engine() {
+    curl -s -o /dev/null --unix-socket "$SOCKET" -X DELETE "http://engine/volumes/$EXAMPLE_VOLUME"
+    [ ! -e "$STATE_DIR/image-is-ours" ] || curl -s -o /dev/null --unix-socket "$SOCKET" -X DELETE \
         http://engine/images/localtest/busybox:1
 }
 
 stop() {
     local workload
-    if [ ! -f "$FOLDER/socket" ]; then
+    if [ ! -f "$STATE_DIR/socket" ]; then
         echo "Nothing to stop."
         return
     fi
     choose_engine
-    # On an engine that stays, only the agent knows what is its own.
+    # The host's engine is not removed, so the agent must be running to remove its containers.
     if engine_is_private || ! engine_answers "$SOCKET"; then
-        agent_is_ready || say "the agent does not answer: its containers go with their engine"
+        agent_is_ready || say "the agent is not responding; skipping workload removal"
     else
         start_agent
     fi
     if agent_is_ready; then
         for workload in $(example_workloads); do
-            "$BARGEE" rm "$workload" || say "could not remove $workload"
+            "$BARGEE" rm "$workload" || say "failed to remove $workload"
         done
     fi
     stop_agent
     if engine_is_private; then
-        scripts/engines.sh remove docker "$FOLDER/engine"
+        scripts/engines.sh remove docker "$STATE_DIR/engine"
     else
-        clean_own_engine
+        clean_host_engine
     fi
-    rm -rf "$FOLDER"
+    rm -rf "$STATE_DIR"
     echo "Everything is stopped and removed. The build is still in target/."
 }
 

@@ -38,7 +38,7 @@ ENGINES=(docker podman containerd)
 # The parts that select ignored tests by their attribute.
 MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm)
 
-# Ends a step that hangs, so that the summary still names it.
+# A step that hangs is killed after this time and reported in the summary.
 STEP_TIMEOUT_S=${BARGEE_TEST_STEP_TIMEOUT_S:-1800}
 
 usage() {
@@ -103,7 +103,7 @@ finish_step() {
     record "$1" $result "${STEP_START[$1]}"
 }
 
-# step NAME COMMAND... : runs one step to its end, so that no compiler competes with a test.
+# step NAME COMMAND... : runs a step and waits for it, so that no compiler competes with a test.
 step() {
     start_step "$@"
     finish_step "$1"
@@ -117,13 +117,13 @@ summarize() {
     echo "$PASSED passed, $FAILED failed"
 }
 
-# Ends the running steps, removes this run's engines, and kills whatever inherited its TMPDIR.
+# Kills the running steps, removes this run's engines, and kills whatever inherited its TMPDIR.
 cleanup() {
     local dir file kind pid
     trap '' INT TERM HUP
     # `timeout` makes each step a process group.
     for pid in "${STEP_PID[@]}"; do kill -9 -- "-$pid" 2>/dev/null || true; done
-    # Engines come before other processes: a container outlives its shim if that is killed first.
+    # Remove the engines first: a container outlives its shim if that is killed first.
     scripts/engines.sh status 2>/dev/null | sed -n "s,^\([a-z]*\) .* \($TMPDIR/.*\),\1 \2,p" \
         | while read -r kind dir; do scripts/engines.sh remove "$kind" "$dir" || true; done
     for file in /proc/[0-9]*/environ; do
@@ -178,7 +178,7 @@ start_marked() {
         "${CARGO_TEST[@]}" -- --ignored --test-threads "$threads" --exact "${names[@]}"
 }
 
-# run_marked NAME THREADS PART... : runs such a step to its end.
+# run_marked NAME THREADS PART... : calls start_marked and waits for the step.
 run_marked() {
     start_marked "$@"
     finish_step "$1"
@@ -260,10 +260,12 @@ run_part() {
         soak) BARGEE_IDLE_MINUTES=${BARGEE_IDLE_MINUTES:-10} start_marked soak 1 soak ;;
         seeds)
             BARGEE_SIM_SEED=$SEED BARGEE_SIM_STEPS=${BARGEE_SIM_STEPS:-2000000} \
-                PROPTEST_RNG_SEED=$SEED step seeds "${CARGO_TEST[@]}" -- --skip agent:: --skip crash::
+                PROPTEST_RNG_SEED=$SEED step seeds "${CARGO_TEST[@]}" \
+                -- --skip agent:: --skip crash::
             ;;
         fuzz)
-            step "clippy fuzz" "$CARGO" clippy --locked --example fuzz --features fuzzing -- -D warnings
+            step "clippy fuzz" "$CARGO" clippy --locked --example fuzz --features fuzzing \
+                -- -D warnings
             step fuzz scripts/fuzz.sh 60 "$SEED"
             ;;
         schemathesis) run_marked schemathesis 1 schemathesis ;;
@@ -276,7 +278,7 @@ run_part() {
     esac
 }
 
-# Waits for the soak test if it is running. Its reported duration includes the parts beside it.
+# Waits for the soak test if it is running. Its reported duration includes the concurrent parts.
 finish_soak() {
     [ -z "${STEP_PID[soak]:-}" ] || finish_step soak
 }

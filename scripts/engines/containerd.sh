@@ -1,22 +1,22 @@
 # shellcheck shell=bash
-# A private containerd with the CRI. Sourced by scripts/engines.sh.
+# A private containerd with the CRI plugin enabled. Sourced by scripts/engines.sh.
 #
-# DIR/containerd.sock leads to its socket, DIR/exec/containerd/containerd.pid has its process id,
-# DIR/containerd.log what it said. Pods have a bridge of their own. Its containers outlive it: `stop`
-# ends containerd only, `stop --now` all.
+# Socket: DIR/containerd.sock (a symlink). PID file: DIR/exec/containerd/containerd.pid. Log:
+# DIR/containerd.log. Pods use a dedicated bridge. `stop` stops only containerd and leaves the
+# containers running; `stop --now` kills them too.
 
-PAUSE=docker.io/localtest/pause:1
+PAUSE_IMAGE=docker.io/localtest/pause:1
 
 socket_of_containerd() { echo "$1/containerd.sock"; }
 pid_file_of_containerd() { echo "$1/exec/containerd/containerd.pid"; }
 
 need_containerd_packages() {
-    # iptables: the CNI plugin `portmap` publishes ports with it.
+    # The CNI plugin `portmap` needs iptables to publish ports.
     need_commands containerd=containerd ctr=containerd runc=runc iptables=iptables ip=iproute2
     need_packages containernetworking-plugins
 }
 
-# The CNI network of the pods. Names do not resolve on it: that is so with every CRI.
+# Configures the pod network. As with any CRI runtime, it has no DNS for container names.
 write_cni_config() {
     mkdir -p "$DIR/cni"
     cat >"$DIR/cni/10-bargee.conflist" <<END
@@ -38,19 +38,19 @@ write_cni_config() {
 END
 }
 
-# restrict_oom_score_adj: a machine may not be allowed to lower one. native: overlayfs does not work
-# on every file system that DIR may be on.
+# restrict_oom_score_adj is set because the host may not permit lowering OOM scores. The native
+# snapshotter is used because overlayfs does not work on every file system that DIR may be on.
 write_containerd_config() {
-    local cri='[plugins."io.containerd.grpc.v1.cri"' folder=$EXEC/containerd
-    mkdir -p "$folder"
-    cat >"$folder/containerd.toml" <<END
+    local cri='[plugins."io.containerd.grpc.v1.cri"' dir=$EXEC/containerd
+    mkdir -p "$dir"
+    cat >"$dir/containerd.toml" <<END
 version = 2
 root = "$DIR/containerd"
-state = "$folder/daemon"
+state = "$dir/daemon"
 [grpc]
-address = "$folder/containerd.sock"
+address = "$dir/containerd.sock"
 $cri]
-sandbox_image = "$PAUSE"
+sandbox_image = "$PAUSE_IMAGE"
 restrict_oom_score_adj = true
 netns_mounts_under_state_dir = true
 $cri.containerd]
@@ -69,17 +69,17 @@ answers_containerd() {
 }
 
 bring_up_containerd() {
-    local n daemon
-    daemon=$(containerd_pid "$EXEC")
-    if [ -z "$daemon" ]; then
+    local n pid
+    pid=$(containerd_pid "$EXEC")
+    if [ -z "$pid" ]; then
         rm -f "$EXEC/containerd/containerd.sock"
         launch "$DIR/containerd.log" containerd --config "$EXEC/containerd/containerd.toml"
-        daemon=$LAUNCHED
-        echo "$daemon" >"$EXEC/containerd/containerd.pid"
+        pid=$LAUNCHED_PID
+        echo "$pid" >"$EXEC/containerd/containerd.pid"
     fi
     for ((n = 0; n < 600; n++)); do
         answers_containerd "$EXEC/containerd/containerd.sock" && return 0
-        alive "$daemon" || return 1
+        alive "$pid" || return 1
         sleep 0.05
     done
     return 1
@@ -91,26 +91,26 @@ start_containerd() {
     ln -sfn "$EXEC/containerd/containerd.sock" "$DIR/containerd.sock"
     bring_up_containerd || {
         tail -n 20 "$DIR/containerd.log" >&2
-        die "the containerd in $DIR does not start: see $DIR/containerd.log"
+        die "failed to start containerd in $DIR: see $DIR/containerd.log"
     }
 }
 
-# Control groups of killed containers and sandboxes stay until someone removes the folders.
+# Removes the cgroups that killed containers and sandboxes leave behind.
 remove_pod_cgroups() {
-    local folder
-    for folder in "$DIR"/containerd/io.containerd.grpc.v1.cri/*/*; do
-        rmdir "/sys/fs/cgroup/k8s.io/${folder##*/}" /sys/fs/cgroup/*/k8s.io/"${folder##*/}" \
+    local dir
+    for dir in "$DIR"/containerd/io.containerd.grpc.v1.cri/*/*; do
+        rmdir "/sys/fs/cgroup/k8s.io/${dir##*/}" /sys/fs/cgroup/*/k8s.io/"${dir##*/}" \
             2>/dev/null || true
     done
 }
 
-# Published ports are rules of the firewall, which killed pods leave behind.
+# Removes the iptables rules for published ports that killed pods leave behind.
 remove_port_rules() {
     local line chain
     iptables -w -t nat -S CNI-HOSTPORT-DNAT 2>/dev/null | grep -F "\"bargee-$NET\\\"" \
         | while read -r line; do
             chain=${line##* }
-            # As iptables itself wrote it for a shell.
+            # `iptables -S` prints rules with shell quoting, hence the eval.
             eval "iptables -w -t nat -D ${line#-A }"
             iptables -w -t nat -F "$chain" && iptables -w -t nat -X "$chain"
         done || true
@@ -125,21 +125,21 @@ stop_containerd() {
     remove_port_rules
     unmount_leftovers
     remove_pod_cgroups
-    # What a boot would have emptied.
+    # A reboot would clear this runtime state.
     rm -rf "$EXEC/containerd/daemon" "$EXEC/cni"
     ip link delete "bargee-$NET" 2>/dev/null || true
 }
 
-# image_containerd SOCKET : the test image, and one for the sandboxes, which only has to sleep.
+# image_containerd SOCKET : imports the test image and a pause image for pod sandboxes.
 image_containerd() {
-    local folder name
-    local -A words=([$IMAGE]='["/bin/sh"]' [$PAUSE]='["/bin/sleep","2147483647"]')
-    for name in "$IMAGE" "$PAUSE"; do
+    local dir name
+    local -A commands=([$IMAGE]='["/bin/sh"]' [$PAUSE_IMAGE]='["/bin/sleep","2147483647"]')
+    for name in "$IMAGE" "$PAUSE_IMAGE"; do
         if ctr -a "$1" -n k8s.io images ls -q | grep -qxF -e "$name"; then continue; fi
-        folder=$(mktemp -d)
-        make_image "$folder" "$name" "${words[$name]}"
-        ctr -a "$1" -n k8s.io images import --snapshotter native "$folder/image.tar" >/dev/null \
-            || die "containerd did not take the image $name"
-        rm -rf "$folder"
+        dir=$(mktemp -d)
+        make_image "$dir" "$name" "${commands[$name]}"
+        ctr -a "$1" -n k8s.io images import --snapshotter native "$dir/image.tar" >/dev/null \
+            || die "failed to import image $name into containerd"
+        rm -rf "$dir"
     done
 }

@@ -1,28 +1,29 @@
 # shellcheck shell=bash
-# A private Docker engine: dockerd, and a containerd of its own. Sourced by scripts/engines.sh.
+# A private Docker engine: dockerd and a dedicated containerd. Sourced by scripts/engines.sh.
 #
-# DIR/docker.pid and DIR/exec/containerd/containerd.pid hold the process ids, DIR/dockerd.log and
-# DIR/containerd.log what they said.
+# Socket: DIR/docker.sock. PID files: DIR/docker.pid and DIR/exec/containerd/containerd.pid. Logs:
+# DIR/dockerd.log and DIR/containerd.log. `stop` also stops the containers.
 
 socket_of_docker() { echo "$1/docker.sock"; }
 answers_docker() { engine_answers "$1"; }
 pid_file_of_docker() { echo "$1/docker.pid"; }
 
-# The live dockerd of DIR, if any.
+# Prints the PID of this engine's dockerd, or nothing if it is not running.
 dockerd_pid() {
     local pid
     pid=$(cat "$DIR/docker.pid" 2>/dev/null) || return 0
     if runs_with "$pid" "$DIR/docker.pid"; then echo "$pid"; fi
 }
 
-# containerd_pid EXEC : the live containerd there, if any.
+# containerd_pid EXEC : prints the PID of the containerd in EXEC, or nothing if it is not running.
 containerd_pid() {
     local pid
     pid=$(cat "$1/containerd/containerd.pid" 2>/dev/null) || return 0
     if runs_with "$pid" "$1/containerd/containerd.toml"; then echo "$pid"; fi
 }
 
-# Shims outlive their containerd; ours are known by its address among their arguments.
+# Prints the PIDs of this engine's shims. Shims outlive containerd, so they are identified by its
+# socket path in their arguments.
 shim_pids() {
     local pid
     { grep -lsF -e "$EXEC/containerd/containerd.sock" /proc/[0-9]*/cmdline || true; } \
@@ -33,7 +34,7 @@ shim_pids() {
         done
 }
 
-# A shim that is killed leaves its container running, so the container goes first.
+# Kills each container and then its shim. Killing only the shim would leave the container running.
 kill_shims() {
     local shim child
     for shim in $(shim_pids); do
@@ -43,8 +44,8 @@ kill_shims() {
     done
 }
 
-# A default bridge of the engine's own: two engines would fight over docker0, and one that is told
-# to have no default bridge deletes docker0, whoever it belongs to.
+# Creates a dedicated default bridge. Two engines cannot share docker0, and --bridge=none makes
+# dockerd delete docker0 even if another engine owns it.
 make_bridge() {
     BRIDGE=bargee-$NET
     ip link show "$BRIDGE" >/dev/null 2>&1 || ip link add "$BRIDGE" type bridge
@@ -52,7 +53,8 @@ make_bridge() {
     ip link set "$BRIDGE" up
 }
 
-# Bridges outlive their dockerd; ours are known by the ids in its network store.
+# Deletes this engine's bridges. They outlive dockerd, so their IDs are read from its network
+# database.
 delete_bridges() {
     local name
     {
@@ -62,72 +64,72 @@ delete_bridges() {
     } | while read -r name; do ip link delete "$name" 2>/dev/null || true; done
 }
 
-# Where a firewall or another Docker engine drops what is forwarded, that goes for the bridges of a
-# private engine too. This lets containers on one bridge talk to each other. It comes last, so that
-# whatever others forbid on theirs stays forbidden.
-allow_own_traffic() {
+# Lets containers on the same bridge reach each other when a firewall or another Docker engine has
+# set the FORWARD policy to DROP. The rule is appended, so existing rules take precedence.
+add_forward_rule() {
     iptables -w -S FORWARD 2>/dev/null | grep -qx -e '-P FORWARD DROP' || return 0
-    set_own_traffic
-    iptables -w -C FORWARD "${OWN_TRAFFIC[@]}" 2>/dev/null \
-        || iptables -w -A FORWARD "${OWN_TRAFFIC[@]}"
+    define_forward_rule
+    iptables -w -C FORWARD "${FORWARD_RULE[@]}" 2>/dev/null \
+        || iptables -w -A FORWARD "${FORWARD_RULE[@]}"
 }
 
-forbid_own_traffic() {
-    set_own_traffic
-    while iptables -w -D FORWARD "${OWN_TRAFFIC[@]}" 2>/dev/null; do :; done
+delete_forward_rule() {
+    define_forward_rule
+    while iptables -w -D FORWARD "${FORWARD_RULE[@]}" 2>/dev/null; do :; done
 }
 
-set_own_traffic() {
-    OWN_TRAFFIC=(-i br-+ -o br-+ -m physdev --physdev-is-bridged
+define_forward_rule() {
+    FORWARD_RULE=(-i br-+ -o br-+ -m physdev --physdev-is-bridged
         -m comment --comment "bargee-$NET" -j ACCEPT)
 }
 
 need_docker_packages() {
-    # iptables: Docker's name server in each container is reached through it.
+    # Docker's embedded DNS server needs iptables inside each container's network namespace.
     need_commands dockerd=docker.io containerd=containerd runc=runc iptables=iptables ip=iproute2 \
         curl=curl
 }
 
-# Takes away what a killed engine left and a new one would stumble over: dockerd refuses to start
-# while a zombie still has the process id in its pid file.
+# Removes the PID files and sockets of a killed engine. dockerd refuses to start while the PID in
+# its PID file exists, even as a zombie.
 clear_stale_state() {
     [ -n "$(dockerd_pid)" ] || rm -f "$DIR/docker.pid" "$DIR/docker.sock"
     [ -n "$(containerd_pid "$EXEC")" ] \
         || rm -f "$EXEC/containerd/containerd.pid" "$EXEC/containerd/containerd.sock"
 }
 
-# dockerd would start a containerd by itself, but not where the machine's own one runs: there it
-# would mix its containers with those of the machine's own engine.
+# Starts a dedicated containerd. Otherwise dockerd would use the host's containerd if one is
+# running, and mix its containers with those of the host's engine.
 launch_containerd() {
-    local n folder=$EXEC/containerd
-    mkdir -p "$folder"
-    printf '%s\n' 'version = 2' "root = \"$DIR/containerd\"" "state = \"$folder/daemon\"" \
+    local n dir=$EXEC/containerd
+    mkdir -p "$dir"
+    printf '%s\n' 'version = 2' "root = \"$DIR/containerd\"" "state = \"$dir/daemon\"" \
         'disabled_plugins = ["io.containerd.grpc.v1.cri"]' \
-        '[grpc]' "address = \"$folder/containerd.sock\"" >"$folder/containerd.toml"
-    launch "$DIR/containerd.log" containerd --config "$folder/containerd.toml"
-    echo "$LAUNCHED" >"$folder/containerd.pid"
+        '[grpc]' "address = \"$dir/containerd.sock\"" >"$dir/containerd.toml"
+    launch "$DIR/containerd.log" containerd --config "$dir/containerd.toml"
+    echo "$LAUNCHED_PID" >"$dir/containerd.pid"
     for ((n = 0; n < 600; n++)); do
-        if [ -S "$folder/containerd.sock" ]; then return; fi
-        alive "$LAUNCHED" || return 1
+        if [ -S "$dir/containerd.sock" ]; then return; fi
+        alive "$LAUNCHED_PID" || return 1
         sleep 0.05
     done
     return 1
 }
 
-# With address pools of its own, dockerd deletes docker0 at its second start, whoever it belongs to.
-# Where there is one, Docker's own pools must do: it leaves out what the machine routes already.
+# Prints the address pool option, unless docker0 exists: with a custom pool, dockerd deletes docker0
+# on its second start even if another engine owns it. The default pools are safe in that case,
+# because dockerd skips subnets that the host already routes.
 address_pool() {
     ip link show docker0 >/dev/null 2>&1 \
         || echo "--default-address-pool=base=10.$NET.0.0/17,size=24"
 }
 
-# Starts dockerd so that it leaves the machine as it is: no docker0, no iptables chains (starting
-# would flush those of another engine), no forwarding switch, no settings from /etc/docker.
-# Networks of one's own, their names and published ports all work; containers reach each other and
-# this machine, but nothing beyond it.
+# Starts dockerd without affecting the host: it does not touch docker0, iptables chains (which would
+# flush another engine's rules) or IP forwarding, and it ignores /etc/docker/daemon.json.
+# User-defined networks, DNS and published ports work. Containers can reach each other and the host,
+# but no external address.
 launch_dockerd() {
     echo '{}' >"$DIR/daemon.json"
-    # shellcheck disable=SC2046 # one word, or none
+    # shellcheck disable=SC2046 # expands to zero or one argument
     launch "$DIR/dockerd.log" dockerd --config-file "$DIR/daemon.json" \
         --data-root "$DIR/docker" --exec-root "$EXEC" \
         --containerd "$EXEC/containerd/containerd.sock" \
@@ -136,8 +138,9 @@ launch_dockerd() {
         $(address_pool)
 }
 
-# Waits until the engine answers, or its process has ended. The time is long because dockerd first
-# stops the containers that outlived a killed one, each with its own grace.
+# wait_for_dockerd PID : waits until the engine responds, and fails if PID exits. The timeout is
+# long because after a kill, dockerd first stops the surviving containers, each with its grace
+# period.
 wait_for_dockerd() {
     local n
     for ((n = 0; n < 1800; n++)); do
@@ -148,54 +151,54 @@ wait_for_dockerd() {
     return 1
 }
 
-# Starts what does not run yet; fails when it does not come up.
-bring_up() {
-    local daemon
+# Starts containerd and dockerd unless they are running, and waits until the engine responds.
+bring_up_docker() {
+    local pid
     clear_stale_state
     [ -n "$(containerd_pid "$EXEC")" ] || launch_containerd || return 1
-    daemon=$(dockerd_pid)
-    if [ -z "$daemon" ]; then
+    pid=$(dockerd_pid)
+    if [ -z "$pid" ]; then
         launch_dockerd
-        daemon=$LAUNCHED
+        pid=$LAUNCHED_PID
     fi
-    wait_for_dockerd "$daemon"
+    wait_for_dockerd "$pid"
 }
 
 start_docker() {
     make_bridge
-    allow_own_traffic
-    if ! bring_up; then
-        # Seen after a SIGKILL: one of the two did not come up in time. The next try works.
-        say "the engine in $DIR did not come up, second try"
+    add_forward_rule
+    if ! bring_up_docker; then
+        # After a SIGKILL, containerd or dockerd occasionally fails to start in time. A retry works.
+        say "the engine in $DIR failed to start; retrying"
         end_process "$(dockerd_pid)" --now
         end_process "$(containerd_pid "$EXEC")" --now
-        bring_up || {
+        bring_up_docker || {
             tail -n 20 "$DIR/containerd.log" "$DIR/dockerd.log" >&2
-            die "the engine does not start: see the logs in $DIR"
+            die "failed to start Docker: see the logs in $DIR"
         }
     fi
 }
 
-# Control groups of killed containers stay until someone removes the folders.
+# Removes the cgroups that killed containers leave behind.
 remove_cgroups() {
-    local folder
-    for folder in "$DIR"/docker/containers/*; do
-        [ -d "$folder" ] || continue
-        rmdir /sys/fs/cgroup/docker/"${folder##*/}" /sys/fs/cgroup/*/docker/"${folder##*/}" \
+    local dir
+    for dir in "$DIR"/docker/containers/*; do
+        [ -d "$dir" ] || continue
+        rmdir /sys/fs/cgroup/docker/"${dir##*/}" /sys/fs/cgroup/*/docker/"${dir##*/}" \
             2>/dev/null || true
     done
 }
 
 # stop_docker [--now]
 stop_docker() {
-    local how=${1:-}
-    # Without --now dockerd stops its containers, each within its own grace.
-    end_process "$(dockerd_pid)" "$how" 300
-    end_process "$(containerd_pid "$EXEC")" "$how" 50
+    local mode=${1:-}
+    # Without --now dockerd stops its containers, each with its own grace period.
+    end_process "$(dockerd_pid)" "$mode" 300
+    end_process "$(containerd_pid "$EXEC")" "$mode" 50
     kill_shims
     unmount_leftovers
     delete_bridges
-    forbid_own_traffic
+    delete_forward_rule
     remove_cgroups
     rm -f "$DIR/docker.pid" "$DIR/docker.sock" "$EXEC/containerd/containerd.pid"
 }

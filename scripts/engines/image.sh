@@ -1,10 +1,10 @@
 # shellcheck shell=bash
-# The test image, which no registry has: it is made here. Sourced by scripts/engines.sh.
+# Builds the test image locally, so that no registry is needed. Sourced by scripts/engines.sh.
 
-# Docker calls it localtest/busybox:1.
+# Docker shortens this name to localtest/busybox:1.
 IMAGE=docker.io/localtest/busybox:1
 
-# A statically linked busybox; the package `busybox` has a dynamic one.
+# Prints the path of a static busybox, installing one if needed. Debian's `busybox` is dynamic.
 busybox() {
     local file
     for file in "$(command -v busybox || true)" /bin/busybox; do
@@ -17,7 +17,7 @@ busybox() {
     echo /bin/busybox
 }
 
-# make_rootfs FOLDER : busybox with all its applets, a few users, and the usual empty folders.
+# make_rootfs DIR : creates a root file system with busybox, its applets and a few users.
 make_rootfs() {
     local program applet
     program=$(busybox)
@@ -32,7 +32,7 @@ make_rootfs() {
     printf '%s\n' 'root:x:0:' 'app:x:1000:' 'nogroup:x:65534:' >"$1/etc/group"
 }
 
-# This machine's kind, as images call it.
+# Prints the host architecture as named in OCI images.
 image_architecture() {
     case $(uname -m) in
         x86_64) echo amd64 ;;
@@ -41,35 +41,35 @@ image_architecture() {
     esac
 }
 
-# make_image FOLDER [NAME [COMMAND_JSON]] : writes FOLDER/image.tar, an archive as `docker save`
-# makes one, which every engine takes. The same busybox gives the same image.
+# make_image DIR [NAME [COMMAND_JSON]] : writes DIR/image.tar in the `docker save` format, which all
+# engines can load. The image is reproducible for a given busybox binary.
 make_image() {
-    local folder=$1 name=${2:-$IMAGE} command=${3:-'["/bin/sh"]'} sum
-    make_rootfs "$folder/rootfs"
-    tar -C "$folder/rootfs" --sort=name --owner=0 --group=0 --mtime=@0 -cf "$folder/layer.tar" .
-    sum=$(sha256sum "$folder/layer.tar" | cut -d ' ' -f 1)
+    local dir=$1 name=${2:-$IMAGE} command=${3:-'["/bin/sh"]'} sum
+    make_rootfs "$dir/rootfs"
+    tar -C "$dir/rootfs" --sort=name --owner=0 --group=0 --mtime=@0 -cf "$dir/layer.tar" .
+    sum=$(sha256sum "$dir/layer.tar" | cut -d ' ' -f 1)
     printf '{"architecture":"%s","os":"linux","created":"1970-01-01T00:00:00Z",%s,%s,%s}' \
         "$(image_architecture)" "\"config\":{\"Cmd\":$command}" \
         "\"rootfs\":{\"type\":\"layers\",\"diff_ids\":[\"sha256:$sum\"]}" \
-        '"history":[{"created":"1970-01-01T00:00:00Z"}]' >"$folder/config.json"
+        '"history":[{"created":"1970-01-01T00:00:00Z"}]' >"$dir/config.json"
     printf '[{"Config":"config.json","RepoTags":["%s"],"Layers":["layer.tar"]}]' "$name" \
-        >"$folder/manifest.json"
-    tar -C "$folder" -cf "$folder/image.tar" manifest.json config.json layer.tar
+        >"$dir/manifest.json"
+    tar -C "$dir" -cf "$dir/image.tar" manifest.json config.json layer.tar
 }
 
-# load_image SOCKET : brings the image into the engine there, which speaks Docker's API.
+# load_image SOCKET : loads the test image through the Docker API, unless the engine already has it.
 load_image() {
-    local socket=$1 folder answer
+    local socket=$1 dir response
     if curl -sf -o /dev/null --unix-socket "$socket" "http://engine/images/$IMAGE/json"; then
         return
     fi
-    folder=$(mktemp -d)
-    make_image "$folder"
-    answer=$(curl -sS -X POST --unix-socket "$socket" -H 'Content-Type: application/x-tar' \
-        -H 'Expect:' -T "$folder/image.tar" http://engine/images/load)
-    rm -rf "$folder"
-    case $answer in
+    dir=$(mktemp -d)
+    make_image "$dir"
+    response=$(curl -sS -X POST --unix-socket "$socket" -H 'Content-Type: application/x-tar' \
+        -H 'Expect:' -T "$dir/image.tar" http://engine/images/load)
+    rm -rf "$dir"
+    case $response in
         *'Loaded image'*) ;;
-        *) die "the engine did not take the image $IMAGE: $answer" ;;
+        *) die "failed to load image $IMAGE: $response" ;;
     esac
 }

@@ -1,66 +1,66 @@
 # shellcheck shell=bash
-# A private Podman: its service, which answers on a socket, and what supervises its containers.
-# Sourced by scripts/engines.sh.
+# A private Podman: the API service and its conmon processes. Sourced by scripts/engines.sh.
 #
-# DIR/podman.sock, DIR/podman.pid and DIR/podman.log are those of the service. Its settings,
-# DIR/containers.conf, are written at the first start and may be changed after that. Podman's
-# containers outlive its service: `stop` ends the service only, `stop --now` all.
+# Socket: DIR/podman.sock. PID file: DIR/podman.pid. Log: DIR/podman.log. DIR/containers.conf is
+# written on the first start and may be edited afterward. `stop` stops only the service and leaves
+# the containers running; `stop --now` kills them too.
 
 socket_of_podman() { echo "$1/podman.sock"; }
 answers_podman() { engine_answers "$1"; }
 pid_file_of_podman() { echo "$1/podman.pid"; }
 
 need_podman_packages() {
-    # netavark and aardvark-dns are no commands in the PATH, so they are asked for as packages,
-    # and only beside Debian's Podman.
+    # netavark and aardvark-dns are not in the PATH, so check for their packages instead, and only
+    # if Podman itself comes from Debian.
     need_commands podman=podman conmon=conmon runc=runc iptables=iptables ip=iproute2 curl=curl \
         catatonit=catatonit nsenter=util-linux
     if have_package podman; then need_packages netavark aardvark-dns; fi
 }
 
-# The live service of DIR, if any.
+# Prints the PID of this engine's API service, or nothing if it is not running.
 podman_pid() {
     local pid
     pid=$(cat "$DIR/podman.pid" 2>/dev/null) || return 0
     if runs_with "$pid" "unix://$DIR/podman.sock"; then echo "$pid"; fi
 }
 
-# ---- a view of its own ---------------------------------------------------------------------------
+# ---- mount namespace -----------------------------------------------------------------------------
 
-# Whatever its settings say, Podman keeps addresses and names of its networks in /run/containers,
-# their namespaces in /run/netns, and runc what runs in /run/runc: two engines would mix theirs, and
-# a killed one would leave its there. So each gets a view of the machine's files in which these are
-# its own. The view outlives the service, as containers do, and when it ends, all that was mounted
-# in it is gone.
-make_view() {
-    local folder
+# Regardless of configuration, Podman keeps network state in /run/containers and network namespaces
+# in /run/netns, and runc keeps container state in /run/runc. Two engines would mix their state
+# there, and a killed engine would leave it behind. Each engine therefore runs in a mount namespace
+# with private copies of these directories. Like the containers, the namespace outlives the service.
+# Destroying it releases all its mounts.
+make_mount_namespace() {
+    local dir
     mkdir -p "$EXEC"/{view,containers,netns,runc} /run/{containers,netns,runc}
     if nsenter --mount="$EXEC/view/mnt" true 2>/dev/null; then return; fi
-    # A view can be kept only where mounts are not shared.
+    # Persist the namespace at EXEC/view/mnt, which requires a mount with private propagation.
     mountpoint -q "$EXEC/view" || mount --bind "$EXEC/view" "$EXEC/view"
     mount --make-private "$EXEC/view"
     touch "$EXEC/view/mnt"
-    # What is mounted on the machine later is seen in the view as well.
+    # Slave propagation makes later host mounts visible inside the namespace.
     unshare --mount="$EXEC/view/mnt" --propagation slave true
-    for folder in containers netns runc; do
-        nsenter --mount="$EXEC/view/mnt" mount --bind "$EXEC/$folder" "/run/$folder"
+    for dir in containers netns runc; do
+        nsenter --mount="$EXEC/view/mnt" mount --bind "$EXEC/$dir" "/run/$dir"
     done
 }
 
-# All processes that see it: the service, the monitors of containers, the name server. The
-# containers have views of their own.
-view_pids() {
-    local view process
-    view=$(nsenter --mount="$EXEC/view/mnt" readlink /proc/self/ns/mnt 2>/dev/null) || return 0
+# Prints the PIDs in the engine's mount namespace: the service, conmon and aardvark-dns. Containers
+# have their own namespaces and are not included.
+mount_namespace_pids() {
+    local namespace process
+    namespace=$(nsenter --mount="$EXEC/view/mnt" readlink /proc/self/ns/mnt 2>/dev/null) || return 0
     for process in /proc/[0-9]*; do
-        [ "$(readlink "$process/ns/mnt" 2>/dev/null)" != "$view" ] || echo "${process#/proc/}"
+        [ "$(readlink "$process/ns/mnt" 2>/dev/null)" != "$namespace" ] || echo "${process#/proc/}"
     done
 }
 
 # ---- settings ------------------------------------------------------------------------------------
 
 # Where Podman looks for netavark and aardvark-dns by default.
-PODMAN_HELPER_DIRS=(/usr/local/libexec/podman /usr/local/lib/podman /usr/libexec/podman /usr/lib/podman)
+PODMAN_HELPER_DIRS=(/usr/local/libexec/podman /usr/local/lib/podman
+    /usr/libexec/podman /usr/lib/podman)
 
 # Podman names a network's bridge podmanN, with the lowest N that is free when the network is
 # created, but the bridge exists only while a container runs on it. Two engines can therefore pick
@@ -82,9 +82,10 @@ WRAPPER
 write_podman_settings() {
     mkdir -p "$DIR/networks" "$DIR/pulls"
     write_netavark_wrapper
-    # nofile, nproc: this Podman takes soft for hard and hard for soft. runc: crun refuses machines
-    # that have both versions of control groups. lock_type: the other kind is shared by all.
-    # network: the default would be everybody's podman0.
+    # default_ulimits: soft and hard limits are equal because Debian's Podman swaps them.
+    # runtime: crun does not support hosts that mount both cgroup v1 and v2.
+    # lock_type: the default shared-memory locks are shared by all Podman instances.
+    # default_network: by default, all instances would use the bridge podman0.
     cat >"$DIR/containers.conf" <<SETTINGS
 [containers]
 default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
@@ -112,7 +113,7 @@ SETTINGS
         >"$DIR/networks/bargee-$NET.json"
     printf '[storage]\ndriver = "overlay"\ngraphroot = "%s"\nrunroot = "%s"\n' \
         "$DIR/podman" "$EXEC/root" >"$DIR/storage.conf"
-    # Registries of tests speak plain HTTP. What is not listed here, `localhost`, needs another way.
+    # Test registries on 127.0.0.1 use plain HTTP. `localhost` is not listed, so it requires TLS.
     printf '%s\n' 'unqualified-search-registries = []' '[[registry]]' 'location = "127.0.0.1"' \
         'insecure = true' >"$DIR/registries.conf"
 }
@@ -122,7 +123,7 @@ SETTINGS
 start_podman() {
     local pid n
     [ -e "$DIR/containers.conf" ] || write_podman_settings
-    make_view
+    make_mount_namespace
     pid=$(podman_pid)
     if [ -z "$pid" ]; then
         rm -f "$DIR/podman.sock"
@@ -130,7 +131,7 @@ start_podman() {
             CONTAINERS_REGISTRIES_CONF=$DIR/registries.conf \
             launch "$DIR/podman.log" nsenter --mount="$EXEC/view/mnt" \
             podman --runroot "$EXEC/root" system service -t 0 "unix://$DIR/podman.sock"
-        pid=$LAUNCHED
+        pid=$LAUNCHED_PID
         echo "$pid" >"$DIR/podman.pid"
     fi
     for ((n = 0; n < 600; n++)); do
@@ -139,7 +140,7 @@ start_podman() {
         sleep 0.05
     done
     tail -n 20 "$DIR/podman.log" >&2
-    die "the engine does not start: see $DIR/podman.log"
+    die "failed to start Podman: see $DIR/podman.log"
 }
 
 image_podman() { load_image "$1"; }
@@ -152,55 +153,58 @@ stop_podman() {
     end_process "$(podman_pid)" "${1:-}" 100
     rm -f "$DIR/podman.pid" "$DIR/podman.sock"
     [ "${1:-}" = --now ] || return 0
-    # Containers go last: a monitor that saw its container end would write that down.
-    for pid in $(view_pids); do
+    # Kill conmon before the containers, or it would record their exits, unlike in a power cut.
+    for pid in $(mount_namespace_pids); do
         kill -9 "$pid" 2>/dev/null || true
-        wait_gone "$pid" 50 || die "process $pid of the engine in $DIR does not end"
+        wait_gone "$pid" 50 || die "process $pid of the engine in $DIR did not exit after SIGKILL"
     done
     kill_podman_containers
     unmount_leftovers
-    forget_podman_rules
+    delete_podman_rules
     delete_podman_bridges
-    # This is in memory only, and would be gone after a power cut.
+    # A power cut would clear this runtime state.
     rm -rf "$EXEC"
     mkdir -p "$EXEC"
 }
 
-# A container whose monitor was killed has no parent of ours, but its control group has its id.
+# Kills the containers and removes their cgroups. Once conmon is dead, a container's processes can
+# only be found through its cgroup, which is named after the container ID.
 kill_podman_containers() {
-    local folder group pid
-    for folder in "$DIR"/podman/overlay-containers/*/; do
-        for group in /sys/fs/cgroup/{,*/}libpod_parent/libpod-"$(basename "$folder")"; do
+    local dir cgroup pid
+    for dir in "$DIR"/podman/overlay-containers/*/; do
+        for cgroup in /sys/fs/cgroup/{,*/}libpod_parent/libpod-"$(basename "$dir")"; do
             while read -r pid; do
                 kill -9 "$pid" 2>/dev/null || true
                 wait_gone "$pid" 50 || true
-            done < <(find "$group" -name cgroup.procs -exec cat {} + 2>/dev/null)
-            # From the inside out; a group that is not empty yet would be found by a test.
-            find "$group" -depth -type d -exec rmdir {} + 2>/dev/null || true
+            done < <(find "$cgroup" -name cgroup.procs -exec cat {} + 2>/dev/null)
+            # Remove child cgroups first. Tests check that no cgroup is left behind.
+            find "$cgroup" -depth -type d -exec rmdir {} + 2>/dev/null || true
         done
     done
 }
 
-# rules TABLE PATTERN : those that match, as `iptables -S` prints them.
-rules() { iptables -w -t "$1" -S 2>/dev/null | sed -n '/^-A /p' | grep -e "$2" || true; }
+# list_rules TABLE PATTERN : prints the matching rules in `iptables -S` format.
+list_rules() { iptables -w -t "$1" -S 2>/dev/null | sed -n '/^-A /p' | grep -e "$2" || true; }
 
 # delete_rules TABLE PATTERN
 delete_rules() {
-    rules "$1" "$2" | while read -r rule; do
-        # xargs takes the quotes off, as a shell would.
+    list_rules "$1" "$2" | while read -r rule; do
+        # xargs removes the shell quoting.
         printf '%s\n' "${rule/#-A/-D}" | xargs iptables -w -t "$1" || true
     done
 }
 
-# netavark's rules for this engine's addresses, the chains of its networks, and what leads there.
-# Chains that another engine uses stay: they are named after the network's name alone.
-forget_podman_rules() {
+# Deletes netavark's iptables rules for this engine's subnet, the chains of its networks, and the
+# jumps to those chains. Chain names depend only on the network name, so a chain that another engine
+# still uses is kept.
+delete_podman_rules() {
     local chain
     delete_rules filter " 10\.$NET\.[0-9]"
-    for chain in $(rules nat " 10\.$NET\.[0-9]" | sed -n 's/^-A \(NETAVARK-[^ ]*\) .*/\1/p' | sort -u); do
+    for chain in $(list_rules nat " 10\.$NET\.[0-9]" \
+        | sed -n 's/^-A \(NETAVARK-[^ ]*\) .*/\1/p' | sort -u); do
         delete_rules nat "^-A .* 10\.$NET\.[0-9].* -j $chain\$"
         delete_rules nat "^-A $chain .* 10\.$NET\.[0-9]"
-        if [ -n "$(rules nat "^-A $chain .* 10\.[0-9]*\.")" ]; then continue; fi
+        if [ -n "$(list_rules nat "^-A $chain .* 10\.[0-9]*\.")" ]; then continue; fi
         delete_rules nat "^-A .* -j $chain\$"
         iptables -w -t nat -F "$chain"
         iptables -w -t nat -X "$chain"
