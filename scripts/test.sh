@@ -252,9 +252,10 @@ run_part() {
             BARGEE_TEST_ENGINE=$1 BARGEE_STORM_SEED=$SEED run_marked "$1" 6 smoke "$1"
             ;;
         real-time)
-            # The crash matrix would take half an hour; `soak::agent_crash` covers it in real time.
+            # The crash matrix would take half an hour. `soak::agent_crash` covers it in real time,
+            # but belongs to the part `docker` and would otherwise match the filter `crash::`.
             step real-time "$CARGO" test --locked --test it -- --include-ignored \
-                agent:: crash:: --skip crash::matrix --skip agent::overload
+                agent:: crash:: --skip crash::matrix --skip agent::overload --skip soak::
             run_marked floods 1 real-time
             ;;
         soak) BARGEE_IDLE_MINUTES=${BARGEE_IDLE_MINUTES:-10} start_marked soak 1 soak ;;
