@@ -4,7 +4,7 @@ use tiny_http::Request;
 
 use super::auth::Role;
 use super::backend::{ApplyOptions, Backend, BackendError, ManifestFile};
-use super::convert::dependencies::{self, DependencyIndex};
+use super::convert::dependencies::DependencyIndex;
 use super::convert::workload;
 use super::handlers::{journal, node, registries, resources};
 use super::http::decode;
@@ -13,6 +13,7 @@ use super::route::{self, Action, Filter};
 use super::select::select;
 use super::wire::config::Settings;
 use super::{ApiState, metrics, wire};
+use crate::api::convert::{deploy, system, task};
 use crate::domain::ids::{TaskId, Uid};
 use crate::domain::protocol::request::Request as AgentRequest;
 use crate::domain::record::one_off::OneOffRun;
@@ -69,7 +70,7 @@ fn dispatch(
         Action::Apply(options) => apply(backend, request, options)?,
         Action::Node(fix) => node::resources(backend, fix)?,
         Action::Run(one_off, id) => run(backend, request, one_off, id)?,
-        Action::Status => Reply::json(200, &workload::status(backend)),
+        Action::Status => Reply::json(200, &system::status(backend)),
         Action::Version => {
             let version = backend.identity().version.to_owned();
             Reply::json(200, &wire::Version { version })
@@ -119,7 +120,7 @@ fn dispatch(
 }
 
 fn ready(backend: &dyn Backend) -> Reply {
-    match workload::not_ready_reason(&backend.status()) {
+    match system::not_ready_reason(&backend.status()) {
         None => Reply::json(200, &wire::Health { ok: true, cause: String::new() }),
         Some(cause) => Reply::json(503, &wire::Health { ok: false, cause }),
     }
@@ -177,9 +178,9 @@ fn submit_workload_action(
 fn task(backend: &dyn Backend, id: TaskId, is_admin: bool) -> Result<Reply, ApiError> {
     match backend.task(id) {
         Some(task) => {
-            let quiesce_message = workload::quiesce_message(&backend.status(), backend.now());
-            let blockers = dependencies::blocking_dependents(backend, &task);
-            let task = workload::task(&task, quiesce_message, blockers);
+            let quiesce_message = system::quiesce_message(&backend.status(), backend.now());
+            let blockers = task::blocking_dependents(backend, &task);
+            let task = task::task(&task, quiesce_message, blockers);
             let message = workload::redact(&task.message, is_admin);
             Ok(Reply::json(200, &wire::Task { message, ..task }))
         }
@@ -196,7 +197,7 @@ fn apply(
     options: ApplyOptions,
 ) -> Result<Reply, ApiError> {
     let (applied, registries, revision) = backend.apply(&read_manifest_files(request)?, options)?;
-    Ok(Reply::json(200, &workload::applied(backend, &applied, &registries, revision)))
+    Ok(Reply::json(200, &deploy::applied(backend, &applied, &registries, revision)))
 }
 
 fn run(
@@ -206,7 +207,7 @@ fn run(
     id: Option<u128>,
 ) -> Result<Reply, ApiError> {
     let (applied, revision) = backend.run_one_off(&read_manifest_files(request)?, one_off, id)?;
-    Ok(Reply::json(200, &workload::applied(backend, &applied, &[], revision)))
+    Ok(Reply::json(200, &deploy::applied(backend, &applied, &[], revision)))
 }
 
 /// Reads the manifest files from the request body.

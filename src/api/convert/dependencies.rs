@@ -1,17 +1,14 @@
 //! Describes a workload's dependencies in API responses, using the state of the other workloads at
 //! the time of the request.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::workload;
-use crate::api::backend::Backend;
 use crate::api::wire;
 use crate::domain::ids::WorkloadKey;
 use crate::domain::record::Desired;
 use crate::domain::spec::dependency::{Condition, UnmetDependency};
 use crate::domain::status::state::State;
-use crate::domain::status::task::Task;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::time::{BootInstant, Now};
 use crate::util::text::join_limited;
@@ -125,24 +122,4 @@ pub fn blocked_by_message(operation: &str, names: &[String]) -> String {
     let listed = join_limited(names, MAX_NAMES_LISTED);
     let depend = if names.len() == 1 { "depends" } else { "depend" };
     format!("{operation} is waiting for {listed}, which {depend} on this workload")
-}
-
-/// Returns the dependent workloads that block a removal task. Dependents that are themselves being
-/// stopped or removed are left out, because they will be gone soon.
-pub fn blocking_dependents(backend: &dyn Backend, task: &Task) -> Vec<String> {
-    let Some(uid) =
-        task.uid.as_ref().filter(|_| task.action == "rm" && workload::awaits_reconciliation(task))
-    else {
-        return Vec::new();
-    };
-    let views = backend.workloads();
-    let is_blocked = |view: &&Arc<WorkloadStatus>| {
-        view.uid == *uid && view.state == State::StoppingWaitingToStop
-    };
-    let Some(view) = views.iter().find(is_blocked) else { return Vec::new() };
-    let keys: BTreeSet<&WorkloadKey> = view.blocking_dependents.iter().collect();
-    let remaining = views
-        .iter()
-        .filter(|other| other.desired == Desired::Running && keys.contains(&other.manifest.key));
-    remaining.map(|other| other.manifest.key.to_string()).collect()
 }

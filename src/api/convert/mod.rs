@@ -1,4 +1,10 @@
 //! Converts the status types of the domain to the JSON types of the API.
 
 pub mod dependencies;
+pub mod deploy;
+pub mod event;
+pub mod inventory;
+pub mod node;
+pub mod system;
+pub mod task;
 pub mod workload;

@@ -1,22 +1,14 @@
-//! Converts the published status of workloads, tasks and the node to the API's JSON types.
+//! Converts the published status of a workload to its JSON form.
 
 use serde_json::value::RawValue;
 
-use super::dependencies::{self, DependencyIndex};
-use crate::api::backend::{Backend, Usage};
-use crate::api::handlers::{node, registries};
+use crate::api::backend::Usage;
+use crate::api::convert::dependencies::DependencyIndex;
+use crate::api::convert::system::quiesce_message;
 use crate::api::route::Filter;
 use crate::api::wire;
-use crate::domain::protocol::response::{Applied, AppliedRegistry};
-use crate::domain::record::Desired;
-use crate::domain::record::quiesce::Quiesce;
-use crate::domain::runtime::capabilities::Capabilities;
-use crate::domain::runtime::health;
-use crate::domain::runtime::health::Health;
-use crate::domain::status::node::{ManifestDirStatus, NodeStatus};
-use crate::domain::status::state::State;
-use crate::domain::status::task::{Task, TaskState};
-use crate::domain::status::transition::Transition;
+use crate::domain::runtime::health::{self, Health};
+use crate::domain::status::node::NodeStatus;
 use crate::domain::status::workload::{PullProgress, WorkloadStatus};
 use crate::domain::time::Now;
 use crate::limits;
@@ -156,13 +148,6 @@ fn engine_unreachable_message(context: ResponseContext, info: &str) -> Option<St
     Some(if info.is_empty() { unreachable } else { format!("{unreachable}; {info}") })
 }
 
-/// Returns a message that says how much longer reconciliation is paused, or `None` if it is not
-/// paused.
-pub fn quiesce_message(status: &NodeStatus, now: Now) -> Option<String> {
-    let remaining_s = status.quiesced.as_ref()?.until.since(now.instant).0.div_ceil(1_000);
-    Some(format!("reconciliation is paused for another {remaining_s}s"))
-}
-
 /// Appends the time until the next retry to a status message. The countdown is computed on each
 /// read, so the status need not be republished every second.
 fn state_info(info: &str, wait_ms: Option<u64>) -> String {
@@ -183,198 +168,10 @@ pub fn matches_filter(view: &WorkloadStatus, filter: &Filter) -> bool {
         && field_matches(&filter.state, view.state.parts().0)
 }
 
-fn progress(pull: PullProgress, quiet_ms: u64) -> wire::PullProgress {
+pub(super) fn progress(pull: PullProgress, quiet_ms: u64) -> wire::PullProgress {
     wire::PullProgress { done_bytes: pull.done_bytes, total_bytes: pull.total_bytes, quiet_ms }
 }
 
-/// Returns true if the task still needs the reconciler in order to progress. An image pull that has
-/// already started continues on its own.
-pub fn awaits_reconciliation(task: &Task) -> bool {
-    match task.state {
-        TaskState::Pending => true,
-        TaskState::Running => task.uid.is_some(),
-        _ => false,
-    }
-}
-
-/// Converts a task to its JSON form. `blocked_message` is set if reconciliation is paused;
-/// otherwise `blocked_by` names the workloads that block a removal.
-pub fn task(
-    task: &Task,
-    blocked_message: Option<String>,
-    mut blocked_by: Vec<String>,
-) -> wire::Task {
-    let mut blocked_message = blocked_message.filter(|_| awaits_reconciliation(task));
-    if blocked_message.is_some() {
-        blocked_by.clear();
-    } else if !blocked_by.is_empty() {
-        blocked_message = Some(dependencies::blocked_by_message("removal", &blocked_by));
-    }
-    wire::Task {
-        held: blocked_message.is_some(),
-        held_by: blocked_by,
-        id: task.id.0,
-        verb: task.action.to_owned(),
-        uid: task.uid.as_ref().map(|uid| uid.as_str().to_owned()).unwrap_or_default(),
-        key: task.key.clone(),
-        state: task.state.as_str().to_owned(),
-        message: blocked_message.unwrap_or_else(|| task.message.clone()),
-        pull_progress: task.progress.map(|pull| progress(pull, 0)),
-        pull_error: task
-            .pull_error_reason
-            .map(|reason| reason.as_str().to_owned())
-            .unwrap_or_default(),
-    }
-}
-
-/// Converts a state transition to one line of the event stream.
-pub fn transition(seq: u64, transition: &Transition, is_admin: bool) -> wire::Transition {
-    wire::Transition {
-        seq,
-        at: transition.at_ms,
-        boot_time: transition.at.0,
-        boot_id: transition.boot.to_string(),
-        cause: transition.reason.as_str().to_owned(),
-        uid: transition.uid.as_str().to_owned(),
-        key: transition.key.clone(),
-        generation: transition.generation,
-        from: transition.from.map(State::text).unwrap_or_default(),
-        to: transition.to.text(),
-        health: health_name(transition.health),
-        info: redact(&transition.message, is_admin),
-        container_id: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
-    }
-}
-
-fn health_name(health: Option<Health>) -> String {
+pub(super) fn health_name(health: Option<Health>) -> String {
     health.map(Health::as_str).unwrap_or_default().to_owned()
-}
-
-/// Builds the JSON status of the agent.
-pub fn status(backend: &dyn Backend) -> wire::Status {
-    let status = backend.status();
-    let identity = backend.identity();
-    let mut counts = std::collections::BTreeMap::new();
-    let mut deploying = std::collections::BTreeMap::new();
-    for view in backend.workloads() {
-        *counts.entry(view.state.parts().0.to_owned()).or_insert(0) += 1;
-        if is_deploying(&view) {
-            *deploying.entry(view.manifest.key.application.to_string()).or_insert(0) += 1;
-        }
-    }
-    let conditions = status.conditions.iter().map(|(kind, message)| wire::Condition {
-        kind: (*kind).to_owned(),
-        message: message.clone(),
-    });
-    wire::Status {
-        node: identity.node.clone(),
-        store_id: identity.store_id.clone(),
-        version: identity.version.to_owned(),
-        ready: not_ready_reason(&status).is_none(),
-        revision: backend.revision(),
-        engine: wire::Engine {
-            name: status.engine.name.clone(),
-            version: status.engine.version.clone(),
-            api_version: status.engine.api_version.clone(),
-            capabilities: capabilities(status.engine.capabilities),
-            up: status.engine_up,
-            error: status.engine_error.clone(),
-        },
-        stream: if status.stream_up { "up" } else { "down" }.to_owned(),
-        counts,
-        deploying,
-        queue: wire::Queue { tasks: status.tasks, limit: crate::limits::TASK_QUEUE },
-        journal: wire::JournalCounts { entries: status.journal.0, failing: status.journal.1 },
-        quiesced: status.quiesced.as_ref().map(|quiesced| quiesce_period(quiesced, backend.now())),
-        recovering: recovering(&status).map(|progress| progress.to_string()).unwrap_or_default(),
-        registries: registries::to_wire(&status.registries, backend.now()),
-        manifests: status.manifests.as_deref().map(manifests),
-        conditions: conditions.collect(),
-    }
-}
-
-fn capabilities(has: Capabilities) -> Vec<String> {
-    let all = [
-        ("containersOutlive", has.live_restore),
-        ("runsOnce", has.recreate_on_restart),
-        ("leavesChecks", has.agent_runs_probes),
-    ];
-    all.into_iter().filter(|(_, has)| *has).map(|(name, _)| name.to_owned()).collect()
-}
-
-/// Converts the start and end of a reconciliation pause from the boot clock to the wall clock,
-/// which may have been changed since the pause began.
-fn quiesce_period(quiesced: &Quiesce, now: Now) -> wire::Quiesced {
-    let (since, until) = (now.instant.since(quiesced.since).0, quiesced.until.since(now.instant).0);
-    wire::Quiesced {
-        since: now.wall_ms.saturating_sub(since),
-        until: now.wall_ms.saturating_add(until),
-    }
-}
-
-fn manifests(scan: &ManifestDirStatus) -> wire::Manifests {
-    wire::Manifests {
-        directory: scan.path.to_string(),
-        files: scan.files,
-        settling: scan.changing,
-        ignored: scan.ignored.clone(),
-        ignored_count: scan.ignored_count,
-    }
-}
-
-/// Returns the progress of the journal replay, or `None` once the replay has finished.
-fn recovering(status: &NodeStatus) -> Option<wire::Recovering> {
-    status.recovering.map(|(done, total)| wire::Recovering { done, total })
-}
-
-/// Returns the reason why the agent is not ready, or `None` if it is ready.
-pub fn not_ready_reason(status: &NodeStatus) -> Option<String> {
-    if let Some(progress) = recovering(status) {
-        return Some(format!("recovering {progress}"));
-    }
-    if !status.engine_up {
-        let reason = match status.engine_error.as_str() {
-            "not connected yet" => "it was not reached yet",
-            error => error,
-        };
-        return Some(format!("container engine is unreachable: {reason}"));
-    }
-    (!status.listed).then(|| "the engine's containers have not been listed yet".to_owned())
-}
-
-/// Returns true if a rollout of the workload is in progress and has not failed, or if it is an
-/// unfinished one-off run. This is derived from the status instead of a counter, so a crash cannot
-/// leave the count too high.
-pub fn is_deploying(view: &WorkloadStatus) -> bool {
-    if view.is_one_off {
-        // Just after the agent starts, a finished run is still `Pending(Initial)` because it has
-        // not been inspected yet.
-        let had_ended = view.state == State::PendingInitial && view.exit_code.is_some();
-        return view.desired == Desired::Running
-            && !had_ended
-            && !crate::api::handlers::output::has_ended(view);
-    }
-    let is_under_way = view.observed_generation < view.generation && view.failed_update.is_none();
-    view.desired == Desired::Running && is_under_way && view.state != State::PendingStartingFailed
-}
-
-/// Converts the result of applying manifests, or of a dry run, to its JSON form.
-pub fn applied(
-    backend: &dyn Backend,
-    workloads: &[Applied],
-    registries: &[AppliedRegistry],
-    revision: u64,
-) -> wire::Applied {
-    let items = workloads.iter().map(|one| wire::AppliedItem {
-        key: one.key.to_string(),
-        uid: one.uid.as_str().to_owned(),
-        generation: one.generation,
-        change: one.change.as_str().to_owned(),
-    });
-    let registries = registries.iter().map(|one| wire::AppliedRegistry {
-        name: one.name.as_str().to_owned(),
-        change: one.change.as_str().to_owned(),
-    });
-    let warnings = node::memory_overcommit_warning(backend, workloads).into_iter().collect();
-    wire::Applied { revision, items: items.collect(), registries: registries.collect(), warnings }
 }

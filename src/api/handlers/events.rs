@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::api::auth::Role;
 use crate::api::context::{BodyWriter, RequestContext, StreamAborted};
-use crate::api::convert::workload;
+use crate::api::convert::event;
 use crate::api::http::response::{ApiError, Code};
 use crate::api::route::EventsQuery;
 use crate::limits::{EVENT_HEARTBEAT_MS, EVENT_POLL_INTERVAL_MS};
@@ -41,7 +41,7 @@ fn write_events(
         let mut lines = Vec::new();
         for (seq, transition) in &transitions {
             since = *seq;
-            serde_json::to_writer(&mut lines, &workload::transition(*seq, transition, is_admin))?;
+            serde_json::to_writer(&mut lines, &event::transition(*seq, transition, is_admin))?;
             lines.push(b'\n');
         }
         idle_ms = if transitions.is_empty() { idle_ms + EVENT_POLL_INTERVAL_MS } else { 0 };

@@ -1,13 +1,12 @@
 //! Handlers for images and volumes. Each one calls the engine, which may be slow, so they run on
 //! the request's own thread instead of a shared worker.
 
-use std::collections::BTreeSet;
 use std::io::Read;
 
-use crate::api::backend::{Backend, PruneResult, WithUsers};
+use crate::api::backend::{Backend, PruneResult};
+use crate::api::convert::inventory::{image, image_without_users, volume};
 use crate::api::http::response::{ApiError, Reply};
 use crate::api::wire;
-use crate::domain::runtime::inventory::{StoredImage, StoredVolume, volume_parts};
 
 /// An API request that concerns images or volumes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,25 +56,4 @@ pub fn handle(
         InventoryRequest::RemoveVolume(name) => backend.remove_volume(name)?,
     };
     Ok(Reply::json(200, &wire::Done { message }))
-}
-
-/// Converts an image to its JSON form without looking up which workloads use it.
-fn image_without_users(item: StoredImage) -> wire::Image {
-    image(WithUsers { item, size_bytes: None, users: BTreeSet::new() })
-}
-
-fn image(entry: WithUsers<StoredImage>) -> wire::Image {
-    let StoredImage { id, tags, size_bytes: size, created_ms: created_at } = entry.item;
-    wire::Image { id, tags, size, created_at, used_by: entry.users.into_iter().collect() }
-}
-
-fn volume(entry: WithUsers<StoredVolume>) -> wire::Volume {
-    let (application, name) = volume_parts(&entry.item.name).unwrap_or_default();
-    wire::Volume {
-        application: application.to_owned(),
-        name: name.to_owned(),
-        engine_name: entry.item.name.clone(),
-        size: entry.size_bytes,
-        used_by: entry.users.into_iter().collect(),
-    }
 }

@@ -2,14 +2,13 @@
 //! whose actual limits have drifted, and damaged rows in the store.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use crate::api::backend::Backend;
+use crate::api::convert::node::{total_usage, workload_resources};
 use crate::api::http::response::{ApiError, Reply};
-use crate::api::wire::{NodeResources, NodeUsage, NodeWorkload};
+use crate::api::wire::NodeResources;
 use crate::domain::ids::{EngineKind, Uid};
 use crate::domain::protocol::request::Request;
-use crate::domain::protocol::response::Applied;
 use crate::domain::reconciler::capacity::Capacity;
 use crate::domain::record::Desired;
 use crate::domain::resources::cpuset;
@@ -56,52 +55,6 @@ pub fn resources(backend: &dyn Backend, fix: bool) -> Result<Reply, ApiError> {
             fixed: fix,
         },
     ))
-}
-
-/// Sums the limits and reservations in the specs of all workloads that are not being removed.
-pub fn total_usage(views: &[Arc<WorkloadStatus>]) -> NodeUsage {
-    let sum = |field: fn(&Resources) -> Option<u64>| {
-        let active = views.iter().filter(|view| view.desired != Desired::Deleted);
-        active.filter_map(|view| field(&view.manifest.spec.resources)).fold(0, u64::saturating_add)
-    };
-    let bound = |one: &Resources| one.cpus_milli.filter(|_| one.cpu_bind).map(u64::from);
-    NodeUsage {
-        memory_reservation: sum(|one| one.memory_reservation_bytes),
-        memory: sum(|one| one.memory_bytes),
-        cpus: sum(|one| one.cpus_milli.map(u64::from)) as f64 / 1_000.0,
-        bound_cpus: sum(bound) as f64 / 1_000.0,
-    }
-}
-
-/// Returns a warning if the applied workloads have a memory limit and all limits together exceed
-/// the device's memory. Limits are not reservations, so this never causes a rejection.
-pub fn memory_overcommit_warning(backend: &dyn Backend, applied: &[Applied]) -> Option<String> {
-    let mut workloads = applied.iter().filter_map(|one| backend.workload(&one.uid));
-    workloads.find(|view| view.manifest.spec.resources.memory_bytes.is_some())?;
-    let (sum, available) =
-        (total_usage(&backend.workloads()).memory, backend.identity().capacity.memory_bytes);
-    (sum > available).then(|| {
-        let [sum, available] = [sum, available].map(|bytes| bytes.div_ceil(1 << 20));
-        format!(
-            "memory limits of all workloads total {sum}Mi, but this device has {available}Mi \
-             available; if they use that much, the kernel will kill one of them"
-        )
-    })
-}
-
-/// Describes a workload's resources, or returns `None` if it has no limits or reservations.
-fn workload_resources(view: &WorkloadStatus) -> Option<NodeWorkload> {
-    // Report the limits in effect, not those in the spec, which the engine may have rejected.
-    let limits @ Resources { cpus_milli, memory_bytes, memory_reservation_bytes, .. } =
-        &view.limits;
-    (*limits != Resources::default()).then(|| NodeWorkload {
-        name: view.manifest.key.to_string(),
-        memory_reservation: *memory_reservation_bytes,
-        memory: *memory_bytes,
-        cpus: cpus_milli.map(|milli| f64::from(milli) / 1_000.0),
-        cpuset: limits.cpuset.clone(),
-        bound: view.manifest.spec.resources.cpu_bind,
-    })
 }
 
 /// Describes each difference between a workload's expected limits and those in its container's

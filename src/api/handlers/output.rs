@@ -9,7 +9,6 @@ use crate::api::http::response::ApiError;
 use crate::api::select::select;
 use crate::api::wire::OutputEvent;
 use crate::domain::ids::{ContainerId, Uid};
-use crate::domain::status::state::State;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::limits;
 use crate::os::http::stdcopy::{self, Frames};
@@ -146,15 +145,7 @@ fn exit_event(view: &WorkloadStatus) -> Option<OutputEvent> {
     if exit_code.is_none() && error.is_empty() {
         error = "its container was removed or never started".to_owned();
     }
-    has_ended(view).then(|| OutputEvent { exit_code, error, ..empty_event() })
-}
-
-/// Returns true if a one-off run has finished: it succeeded, failed or was stopped.
-pub(crate) fn has_ended(view: &WorkloadStatus) -> bool {
-    matches!(
-        view.state,
-        State::SucceededOk | State::StoppedOk | State::FailedExecFailed | State::FailedLost
-    )
+    view.has_ended().then(|| OutputEvent { exit_code, error, ..empty_event() })
 }
 
 fn waiting_reason(view: &WorkloadStatus, backend: &dyn Backend) -> String {

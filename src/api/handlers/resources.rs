@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use tiny_http::Request;
 
 use crate::api::backend::{Backend, ManifestFile};
-use crate::api::convert::workload;
+use crate::api::convert::deploy;
 use crate::api::http::decode;
 use crate::api::http::response::{ApiError, Reply};
 use crate::api::select::select;
@@ -21,7 +21,7 @@ pub fn set(backend: &dyn Backend, request: &mut Request, name: &str) -> Result<R
         .ok_or_else(|| ApiError::invalid("failed to parse the workload's manifest"))?;
     let file = ManifestFile { name: view.manifest.key.to_string(), text };
     let (applied, revision) = backend.set_resources(&view.uid, view.generation, &file)?;
-    Ok(Reply::json(200, &workload::applied(backend, &applied, &[], revision)))
+    Ok(Reply::json(200, &deploy::applied(backend, &applied, &[], revision)))
 }
 
 fn parse_patch(body: &[u8]) -> Result<Map<String, Value>, ApiError> {

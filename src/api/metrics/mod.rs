@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 pub use self::formats::{PROMETHEUS_CONTENT_TYPE, prometheus, statsd};
 use super::backend::Backend;
-use super::convert::workload;
-use super::handlers::node;
+use crate::api::convert::{node, system};
 use crate::domain::runtime::health::Health;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::time::BootInstant;
@@ -126,9 +125,9 @@ fn node_metrics(backend: &dyn Backend, views: &[Arc<WorkloadStatus>]) -> Vec<Fam
         (&backend.identity().capacity, node::total_usage(views), process::usage());
     let optional = |number: Option<u64>| Values::Node(number.map(|number| number as f64));
     let integer = |number: u64| optional(Some(number));
-    let deploying = views.iter().filter(|view| workload::is_deploying(view)).count();
+    let deploying = views.iter().filter(|view| view.is_deploying()).count();
     let oldest = counters.oldest_entry.map_or(0.0, |since| now.since(since).0 as f64 / 1_000.0);
-    let is_ready = workload::not_ready_reason(&status).is_none();
+    let is_ready = system::not_ready_reason(&status).is_none();
     let all = [
         ("deploys_total", "Workload generations applied.", integer(counters.deploys)),
         ("deploys_in_flight", "Rollouts and one-off runs in progress.", integer(deploying as u64)),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::is_zero;
+use super::common::is_zero;
 
 /// A thread dump or CPU profile of the agent.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]

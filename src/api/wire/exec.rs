@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::is_zero;
+use super::common::is_zero;
 
 /// A request to run a command in a container. The response is the command's output in
 /// [`frames`](crate::os::frames), and the last frame is an [`ExecEnd`]. A client that upgraded the

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::is_zero;
+use super::common::is_zero;
 
 /// An image stored on the device.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]

@@ -28,6 +28,16 @@ impl Task {
     pub fn belongs_to(&self, uid: &Uid) -> bool {
         self.uid.as_ref() == Some(uid)
     }
+
+    /// Returns true if the task still needs the reconciler in order to progress. An image pull that
+    /// has already started continues on its own.
+    pub fn awaits_reconciliation(&self) -> bool {
+        match self.state {
+            TaskState::Pending => true,
+            TaskState::Running => self.uid.is_some(),
+            _ => false,
+        }
+    }
 }
 
 /// The state of a background task.

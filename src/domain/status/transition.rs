@@ -4,7 +4,6 @@ use super::state::State;
 use super::workload::WorkloadStatus;
 use crate::domain::ids::{BootId, ContainerId, Uid};
 use crate::domain::protocol::event::Event;
-use crate::domain::record::Desired;
 use crate::domain::runtime::health::Health;
 use crate::domain::time::BootInstant;
 
@@ -73,9 +72,6 @@ impl TransitionReason {
         let is_waiting_on_others = |status: &WorkloadStatus| {
             !status.unmet_dependencies.is_empty() || !status.blocking_dependents.is_empty()
         };
-        let is_updating = after.desired == Desired::Running
-            && after.observed_generation < after.generation
-            && after.failed_update.is_none();
         match before {
             _ if matches!(self, Self::AgentStart | Self::AgentStop) => self,
             None => Self::SpecChanged,
@@ -84,7 +80,7 @@ impl TransitionReason {
             Some(_) if self == Self::Request => self,
             Some(before) if before.state == after.state => Self::Health,
             Some(before) if before.state == State::RunningOk && after.pid == 0 => Self::Exit,
-            Some(_) if after.state == State::StoppingRequestedAtRuntime && is_updating => {
+            Some(_) if after.state == State::StoppingRequestedAtRuntime && after.is_updating() => {
                 Self::SpecChanged
             }
             Some(before) if is_waiting_on_others(before) || is_waiting_on_others(after) => {

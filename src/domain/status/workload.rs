@@ -115,6 +115,32 @@ impl WorkloadStatus {
         let previous = self.previous_process.as_ref().map(|(id, pid)| (id, *pid));
         current.into_iter().chain(previous).filter(|(_, pid)| *pid != 0)
     }
+
+    /// Returns true if the workload's process has exited or was stopped, and is not restarted.
+    pub fn has_ended(&self) -> bool {
+        use State::{FailedExecFailed, FailedLost, StoppedOk, SucceededOk};
+        matches!(self.state, SucceededOk | StoppedOk | FailedExecFailed | FailedLost)
+    }
+
+    /// Returns true if no container of the desired generation has run yet, and the agent has not
+    /// given up on that generation.
+    pub fn is_updating(&self) -> bool {
+        self.desired == Desired::Running
+            && self.observed_generation < self.generation
+            && self.failed_update.is_none()
+    }
+
+    /// Returns true if the desired generation is still being started, or if the workload is an
+    /// unfinished one-off run.
+    pub fn is_deploying(&self) -> bool {
+        if self.is_one_off {
+            // Just after the agent starts, a finished run is still `Pending(Initial)` because it
+            // has not been inspected yet.
+            let had_ended = self.state == State::PendingInitial && self.exit_code.is_some();
+            return self.desired == Desired::Running && !had_ended && !self.has_ended();
+        }
+        self.is_updating() && self.state != State::PendingStartingFailed
+    }
 }
 
 /// Progress of an image pull. `total_bytes` is 0 while the size is unknown.

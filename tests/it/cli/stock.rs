@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bargee::api::backend::{BackendError, PruneResult, WithUsers};
-use bargee::api::convert::workload;
+use bargee::api::convert::task;
 use bargee::domain::ids::Uid;
 use bargee::domain::protocol::request::Request;
 use bargee::domain::protocol::response::Rejection;
@@ -156,9 +156,8 @@ fn a_pull_that_failed_tells_its_class() {
 #[test]
 fn a_pull_that_another_agent_knows_nothing_of_is_over() {
     let served = stocked();
-    let held = |state, uid| {
-        workload::task(&Task { uid, ..look(state, "") }, Some("held".into()), Vec::new())
-    };
+    let held =
+        |state, uid| task::task(&Task { uid, ..look(state, "") }, Some("held".into()), Vec::new());
     let other = Task { key: "team/other:1".into(), ..look(TaskState::Done, "") };
     served.fake.set(|inner| inner.pull_polls = [other].into());
     let ran = Terminal::of(&served).run("image pull team/app:1");

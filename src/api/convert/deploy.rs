@@ -1,0 +1,43 @@
+//! Converts the result of applying manifests to its JSON form.
+
+use crate::api::backend::Backend;
+use crate::api::convert::node::total_usage;
+use crate::api::wire;
+use crate::domain::protocol::response::{Applied, AppliedRegistry};
+
+/// Converts the result of applying manifests, or of a dry run, to its JSON form.
+pub fn applied(
+    backend: &dyn Backend,
+    workloads: &[Applied],
+    registries: &[AppliedRegistry],
+    revision: u64,
+) -> wire::Applied {
+    let items = workloads.iter().map(|one| wire::AppliedItem {
+        key: one.key.to_string(),
+        uid: one.uid.as_str().to_owned(),
+        generation: one.generation,
+        change: one.change.as_str().to_owned(),
+    });
+    let registries = registries.iter().map(|one| wire::AppliedRegistry {
+        name: one.name.as_str().to_owned(),
+        change: one.change.as_str().to_owned(),
+    });
+    let warnings = memory_overcommit_warning(backend, workloads).into_iter().collect();
+    wire::Applied { revision, items: items.collect(), registries: registries.collect(), warnings }
+}
+
+/// Returns a warning if the applied workloads have a memory limit and all limits together exceed
+/// the device's memory. Limits are not reservations, so this never causes a rejection.
+pub fn memory_overcommit_warning(backend: &dyn Backend, applied: &[Applied]) -> Option<String> {
+    let mut workloads = applied.iter().filter_map(|one| backend.workload(&one.uid));
+    workloads.find(|view| view.manifest.spec.resources.memory_bytes.is_some())?;
+    let (sum, available) =
+        (total_usage(&backend.workloads()).memory, backend.identity().capacity.memory_bytes);
+    (sum > available).then(|| {
+        let [sum, available] = [sum, available].map(|bytes| bytes.div_ceil(1 << 20));
+        format!(
+            "memory limits of all workloads total {sum}Mi, but this device has {available}Mi \
+             available; if they use that much, the kernel will kill one of them"
+        )
+    })
+}

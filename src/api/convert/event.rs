@@ -1,0 +1,25 @@
+//! Converts state transitions to the lines of the event stream.
+
+use crate::api::convert::workload::{health_name, redact};
+use crate::api::wire;
+use crate::domain::status::state::State;
+use crate::domain::status::transition::Transition;
+
+/// Converts a state transition to one line of the event stream.
+pub fn transition(seq: u64, transition: &Transition, is_admin: bool) -> wire::Transition {
+    wire::Transition {
+        seq,
+        at: transition.at_ms,
+        boot_time: transition.at.0,
+        boot_id: transition.boot.to_string(),
+        cause: transition.reason.as_str().to_owned(),
+        uid: transition.uid.as_str().to_owned(),
+        key: transition.key.clone(),
+        generation: transition.generation,
+        from: transition.from.map(State::text).unwrap_or_default(),
+        to: transition.to.text(),
+        health: health_name(transition.health),
+        info: redact(&transition.message, is_admin),
+        container_id: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
+    }
+}

@@ -1,0 +1,30 @@
+//! Converts images and volumes to their JSON form.
+
+use std::collections::BTreeSet;
+
+use crate::api::backend::WithUsers;
+use crate::api::wire;
+use crate::domain::runtime::inventory::{StoredImage, StoredVolume, volume_parts};
+
+/// Converts an image to its JSON form without looking up which workloads use it.
+pub fn image_without_users(item: StoredImage) -> wire::Image {
+    image(WithUsers { item, size_bytes: None, users: BTreeSet::new() })
+}
+
+/// Converts an image to its JSON form.
+pub fn image(entry: WithUsers<StoredImage>) -> wire::Image {
+    let StoredImage { id, tags, size_bytes: size, created_ms: created_at } = entry.item;
+    wire::Image { id, tags, size, created_at, used_by: entry.users.into_iter().collect() }
+}
+
+/// Converts a volume to its JSON form.
+pub fn volume(entry: WithUsers<StoredVolume>) -> wire::Volume {
+    let (application, name) = volume_parts(&entry.item.name).unwrap_or_default();
+    wire::Volume {
+        application: application.to_owned(),
+        name: name.to_owned(),
+        engine_name: entry.item.name.clone(),
+        size: entry.size_bytes,
+        used_by: entry.users.into_iter().collect(),
+    }
+}

@@ -1,0 +1,122 @@
+//! Converts the status of the agent, its engine and its registries to JSON types.
+
+use crate::api::backend::Backend;
+use crate::api::wire;
+use crate::domain::record::quiesce::Quiesce;
+use crate::domain::runtime::capabilities::Capabilities;
+use crate::domain::status::node::{ManifestDirStatus, NodeStatus, RegistryStatus};
+use crate::domain::time::Now;
+
+/// Returns a message that says how much longer reconciliation is paused, or `None` if it is not
+/// paused.
+pub fn quiesce_message(status: &NodeStatus, now: Now) -> Option<String> {
+    let remaining_s = status.quiesced.as_ref()?.until.since(now.instant).0.div_ceil(1_000);
+    Some(format!("reconciliation is paused for another {remaining_s}s"))
+}
+
+/// Builds the JSON status of the agent.
+pub fn status(backend: &dyn Backend) -> wire::Status {
+    let status = backend.status();
+    let identity = backend.identity();
+    let mut counts = std::collections::BTreeMap::new();
+    let mut deploying = std::collections::BTreeMap::new();
+    for view in backend.workloads() {
+        *counts.entry(view.state.parts().0.to_owned()).or_insert(0) += 1;
+        if view.is_deploying() {
+            *deploying.entry(view.manifest.key.application.to_string()).or_insert(0) += 1;
+        }
+    }
+    let conditions = status.conditions.iter().map(|(kind, message)| wire::Condition {
+        kind: (*kind).to_owned(),
+        message: message.clone(),
+    });
+    wire::Status {
+        node: identity.node.clone(),
+        store_id: identity.store_id.clone(),
+        version: identity.version.to_owned(),
+        ready: not_ready_reason(&status).is_none(),
+        revision: backend.revision(),
+        engine: wire::Engine {
+            name: status.engine.name.clone(),
+            version: status.engine.version.clone(),
+            api_version: status.engine.api_version.clone(),
+            capabilities: capabilities(status.engine.capabilities),
+            up: status.engine_up,
+            error: status.engine_error.clone(),
+        },
+        stream: if status.stream_up { "up" } else { "down" }.to_owned(),
+        counts,
+        deploying,
+        queue: wire::Queue { tasks: status.tasks, limit: crate::limits::TASK_QUEUE },
+        journal: wire::JournalCounts { entries: status.journal.0, failing: status.journal.1 },
+        quiesced: status.quiesced.as_ref().map(|quiesced| quiesce_period(quiesced, backend.now())),
+        recovering: recovering(&status).map(|progress| progress.to_string()).unwrap_or_default(),
+        registries: registries(&status.registries, backend.now()),
+        manifests: status.manifests.as_deref().map(manifests),
+        conditions: conditions.collect(),
+    }
+}
+
+fn capabilities(has: Capabilities) -> Vec<String> {
+    let all = [
+        ("containersOutlive", has.live_restore),
+        ("runsOnce", has.recreate_on_restart),
+        ("leavesChecks", has.agent_runs_probes),
+    ];
+    all.into_iter().filter(|(_, has)| *has).map(|(name, _)| name.to_owned()).collect()
+}
+
+/// Converts the start and end of a reconciliation pause from the boot clock to the wall clock,
+/// which may have been changed since the pause began.
+fn quiesce_period(quiesced: &Quiesce, now: Now) -> wire::Quiesced {
+    let (since, until) = (now.instant.since(quiesced.since).0, quiesced.until.since(now.instant).0);
+    wire::Quiesced {
+        since: now.wall_ms.saturating_sub(since),
+        until: now.wall_ms.saturating_add(until),
+    }
+}
+
+fn manifests(scan: &ManifestDirStatus) -> wire::Manifests {
+    wire::Manifests {
+        directory: scan.path.to_string(),
+        files: scan.files,
+        settling: scan.changing,
+        ignored: scan.ignored.clone(),
+        ignored_count: scan.ignored_count,
+    }
+}
+
+/// Returns the progress of the journal replay, or `None` once the replay has finished.
+fn recovering(status: &NodeStatus) -> Option<wire::Recovering> {
+    status.recovering.map(|(done, total)| wire::Recovering { done, total })
+}
+
+/// Returns the reason why the agent is not ready, or `None` if it is ready.
+pub fn not_ready_reason(status: &NodeStatus) -> Option<String> {
+    if let Some(progress) = recovering(status) {
+        return Some(format!("recovering {progress}"));
+    }
+    if !status.engine_up {
+        let reason = match status.engine_error.as_str() {
+            "not connected yet" => "it was not reached yet",
+            error => error,
+        };
+        return Some(format!("container engine is unreachable: {reason}"));
+    }
+    (!status.listed).then(|| "the engine's containers have not been listed yet".to_owned())
+}
+
+/// Converts registries to the JSON form used in the registry list and in the node status.
+pub fn registries(views: &[RegistryStatus], now: Now) -> Vec<wire::Registry> {
+    let show = |view: &RegistryStatus| wire::Registry {
+        name: view.name.as_str().to_owned(),
+        host: view.host.clone(),
+        source: view.source.as_str().to_owned(),
+        last_pull: view.last.map(|last| last.result.to_owned()).unwrap_or_default(),
+        // Correct for any change to the wall clock since the timestamp was taken.
+        since: view.last.map_or(0, |last| {
+            last.since.wall_ms.saturating_add_signed(now.clock_jump_since(last.since))
+        }),
+    };
+    views.iter().map(show).collect()
+}

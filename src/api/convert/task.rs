@@ -1,0 +1,64 @@
+//! Converts background tasks to their JSON form.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::api::backend::Backend;
+use crate::api::convert::dependencies;
+use crate::api::convert::workload::progress;
+use crate::api::wire;
+use crate::domain::ids::WorkloadKey;
+use crate::domain::record::Desired;
+use crate::domain::status::state::State;
+use crate::domain::status::task::Task;
+use crate::domain::status::workload::WorkloadStatus;
+
+/// Converts a task to its JSON form. `blocked_message` is set if reconciliation is paused;
+/// otherwise `blocked_by` names the workloads that block a removal.
+pub fn task(
+    task: &Task,
+    blocked_message: Option<String>,
+    mut blocked_by: Vec<String>,
+) -> wire::Task {
+    let mut blocked_message = blocked_message.filter(|_| task.awaits_reconciliation());
+    if blocked_message.is_some() {
+        blocked_by.clear();
+    } else if !blocked_by.is_empty() {
+        blocked_message = Some(dependencies::blocked_by_message("removal", &blocked_by));
+    }
+    wire::Task {
+        held: blocked_message.is_some(),
+        held_by: blocked_by,
+        id: task.id.0,
+        verb: task.action.to_owned(),
+        uid: task.uid.as_ref().map(|uid| uid.as_str().to_owned()).unwrap_or_default(),
+        key: task.key.clone(),
+        state: task.state.as_str().to_owned(),
+        message: blocked_message.unwrap_or_else(|| task.message.clone()),
+        pull_progress: task.progress.map(|pull| progress(pull, 0)),
+        pull_error: task
+            .pull_error_reason
+            .map(|reason| reason.as_str().to_owned())
+            .unwrap_or_default(),
+    }
+}
+
+/// Returns the dependent workloads that block a removal task. Dependents that are themselves being
+/// stopped or removed are left out, because they will be gone soon.
+pub fn blocking_dependents(backend: &dyn Backend, task: &Task) -> Vec<String> {
+    let Some(uid) =
+        task.uid.as_ref().filter(|_| task.action == "rm" && task.awaits_reconciliation())
+    else {
+        return Vec::new();
+    };
+    let views = backend.workloads();
+    let is_blocked = |view: &&Arc<WorkloadStatus>| {
+        view.uid == *uid && view.state == State::StoppingWaitingToStop
+    };
+    let Some(view) = views.iter().find(is_blocked) else { return Vec::new() };
+    let keys: BTreeSet<&WorkloadKey> = view.blocking_dependents.iter().collect();
+    let remaining = views
+        .iter()
+        .filter(|other| other.desired == Desired::Running && keys.contains(&other.manifest.key));
+    remaining.map(|other| other.manifest.key.to_string()).collect()
+}

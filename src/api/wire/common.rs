@@ -1,0 +1,20 @@
+//! JSON types shared by several resources.
+
+use serde::{Deserialize, Serialize};
+
+/// The envelope of every list response.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct List<T> {
+    pub items: Vec<T>,
+}
+
+pub(super) fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// The response to a request that has been completed.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct Done {
+    /// A sentence that describes the result.
+    pub message: String,
+}

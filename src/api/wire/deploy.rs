@@ -1,0 +1,55 @@
+//! JSON types for applying manifests.
+
+use serde::{Deserialize, Serialize};
+
+/// The JSON body of a request to apply manifests.
+#[derive(Serialize, Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct ApplyBody {
+    pub files: Vec<ApplyFile>,
+}
+
+/// One manifest file.
+#[derive(Serialize, Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct ApplyFile {
+    /// File name to use in error messages.
+    pub name: String,
+    pub text: String,
+}
+
+/// The changes that applying manifests made, or would make in a dry run.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct Applied {
+    /// Revision of the desired state after this request. Every later read reflects at least this
+    /// revision.
+    pub revision: u64,
+    /// The result for each workload, in the order of the manifests.
+    pub items: Vec<AppliedItem>,
+    /// The result for each registry. Omitted if the manifests define none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub registries: Vec<AppliedRegistry>,
+    /// Warnings about settings that were accepted but may be unintended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// The change that applying manifests made, or would make, to one registry.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct AppliedRegistry {
+    pub name: String,
+    /// The kind of change: `created`, `updated` or `unchanged`.
+    pub change: String,
+}
+
+/// The change that applying manifests made, or would make, to one workload.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct AppliedItem {
+    /// The workload's `application/name`.
+    pub key: String,
+    pub uid: String,
+    /// The workload's generation after the change.
+    pub generation: u64,
+    /// The kind of change: `created`, `replaced`, `updated`, `unchanged`, `started` or `removed`.
+    pub change: String,
+}

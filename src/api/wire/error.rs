@@ -1,0 +1,57 @@
+//! JSON types for error responses.
+
+use serde::{Deserialize, Serialize};
+
+use super::common::is_zero;
+
+/// A validation error in a manifest, with its location.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct Problem {
+    /// The file name given by the client.
+    pub file: String,
+    /// Line number, starting at 1. Omitted if the error concerns the whole file.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub line: usize,
+    /// Path of the invalid field, such as `spec.ports[1]`. Omitted if the error concerns the whole
+    /// document.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub field: String,
+    /// Describes the invalid value and what is allowed instead.
+    pub message: String,
+}
+
+/// The body of every error response.
+#[derive(Serialize, Deserialize, Debug)]
+pub struct ErrorBody {
+    pub error: ErrorDetail,
+}
+
+/// The code, message and details of an API error.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
+pub struct ErrorDetail {
+    /// Machine-readable error code, such as `NOT_FOUND`.
+    pub code: String,
+    /// Human-readable error message.
+    pub message: String,
+    /// Structured details, such as all validation errors of a manifest or all workloads that match
+    /// an ambiguous name.
+    #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
+    pub details: serde_json::Value,
+}
+
+impl ErrorDetail {
+    /// Deserializes the error details as `T`, or returns `None` if they have another shape. Goes
+    /// through a JSON string to keep the binary small, because the code that deserializes from a
+    /// string is already linked in.
+    pub fn read<T: serde::de::DeserializeOwned>(&self) -> Option<T> {
+        serde_json::from_str(&self.details.to_string()).ok()
+    }
+}
+
+/// A workload that matches an ambiguous name.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct Match {
+    pub uid: String,
+    /// The workload's `application/name`.
+    pub key: String,
+}

@@ -1,0 +1,40 @@
+//! JSON types for the event stream.
+
+use serde::{Deserialize, Serialize};
+
+/// A change of a workload's state or health: one line of `/v1/events`.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct Transition {
+    /// Sequence number, increasing over the life of the store, with a gap after a crash. Pass it as
+    /// `?since=` to resume after this event.
+    pub seq: u64,
+    /// Time of the transition, in Unix milliseconds.
+    pub at: u64,
+    /// Time of the transition in milliseconds since the device booted. Unaffected by changes to the
+    /// wall clock.
+    pub boot_time: u64,
+    /// ID of the device boot during which the transition happened.
+    pub boot_id: String,
+    /// A one-word reason for the transition.
+    pub cause: String,
+    pub uid: String,
+    /// The workload's `application/name`.
+    pub key: String,
+    /// The workload's desired generation at the time of the transition.
+    pub generation: u64,
+    /// The previous `State(Substate)`. Omitted for a new workload.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub from: String,
+    /// The new `State(Substate)`, or `Removed` once the workload is gone.
+    pub to: String,
+    /// Health after the transition. Omitted if the workload has no health check or is not running.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub health: String,
+    /// The workload's status message at the time of the transition.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub info: String,
+    /// ID of the container that the transition concerns, if any.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub container_id: String,
+}

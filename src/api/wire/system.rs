@@ -1,0 +1,183 @@
+//! JSON types for the status of the agent.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::common::is_zero;
+
+/// A configured image registry. Its credentials are never returned.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct Registry {
+    pub name: String,
+    /// The registry host, as it appears at the start of image references.
+    pub host: String,
+    /// The source of the registry's manifest, such as `local` or `directory`.
+    pub source: String,
+    /// Result of the last pull from this registry: `ok`, `failed`, or one of the `pullError`
+    /// values. Omitted if nothing was pulled since the agent started or the registry was changed.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub last_pull: String,
+    /// The time since which all pulls from this registry have had the same result, in Unix
+    /// milliseconds.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub since: u64,
+}
+
+/// The status of the agent.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct Status {
+    /// Name of the device.
+    pub node: String,
+    /// Unique ID of the agent's store.
+    pub store_id: String,
+    /// Version of bargee.
+    pub version: String,
+    /// Whether `/health/ready` reports the agent as ready.
+    pub ready: bool,
+    /// Number of changes to the desired state published so far.
+    pub revision: u64,
+    pub engine: Engine,
+    /// State of the engine's event stream: `up` or `down`.
+    pub stream: String,
+    /// Number of workloads in each state, ignoring substates.
+    pub counts: BTreeMap<String, usize>,
+    /// Number of rollouts in progress and unfinished one-off runs, per application.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub deploying: BTreeMap<String, usize>,
+    pub queue: Queue,
+    pub journal: JournalCounts,
+    /// Present while reconciliation is paused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quiesced: Option<Quiesced>,
+    /// Progress of the journal replay, such as `3 of 12`. Omitted once the agent accepts changes.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub recovering: String,
+    /// The configured image registries.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub registries: Vec<Registry>,
+    /// Status of the manifests directory. Omitted if the directory does not exist.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifests: Option<Manifests>,
+    /// Problems and notices that need the operator's attention.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
+}
+
+/// The period for which reconciliation is paused.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Quiesced {
+    /// When the pause began, in Unix milliseconds.
+    pub since: u64,
+    /// When reconciliation resumes automatically, in Unix milliseconds.
+    pub until: u64,
+}
+
+/// The container engine, as of its last response.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct Engine {
+    /// The engine's name, such as `docker`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub version: String,
+    /// The API version negotiated with the engine.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub api_version: String,
+    /// The ways in which the engine behaves differently from Docker.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub capabilities: Vec<String>,
+    /// Whether the engine is reachable.
+    pub up: bool,
+    /// Why the engine is unreachable.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub error: String,
+}
+
+/// The manifests directory, as of its last scan.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct Manifests {
+    pub directory: String,
+    /// Number of manifest files in the directory.
+    pub files: usize,
+    /// Number of manifest files that are still being written or have just changed.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub settling: usize,
+    /// The first few directory entries that were ignored because they are not manifests.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ignored: Vec<String>,
+    /// Total number of ignored directory entries.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub ignored_count: usize,
+}
+
+/// The size and capacity of the task queue.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Queue {
+    /// Number of unfinished tasks.
+    pub tasks: usize,
+    /// Maximum number of unfinished tasks. Further requests get HTTP 429.
+    pub limit: usize,
+}
+
+/// The number of entries in the journal.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct JournalCounts {
+    /// Total number of journal entries.
+    pub entries: usize,
+    /// Number of journal entries that failed to replay or cannot be parsed.
+    pub failing: usize,
+}
+
+/// Progress of the journal replay, sent as the details of the temporary error that requests get
+/// during recovery.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Recovering {
+    /// Number of journal entries replayed so far.
+    pub done: usize,
+    /// Total number of journal entries to replay.
+    pub total: usize,
+}
+
+impl fmt::Display for Recovering {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {}", self.done, self.total)
+    }
+}
+
+/// A node-level problem or notice that needs the operator's attention.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct Condition {
+    /// Machine-readable name of the condition.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// Human-readable description of the condition.
+    pub message: String,
+}
+
+/// A newly generated API token. The API returns it only once.
+#[derive(Serialize, Deserialize)]
+pub struct Token {
+    pub token: String,
+}
+
+/// The response that reports bargee's version.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct Version {
+    pub version: String,
+}
+
+/// The response of `/health/live` and `/health/ready`.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct Health {
+    /// Whether the health check passed.
+    pub ok: bool,
+    /// Why the health check failed.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub cause: String,
+}

@@ -1,0 +1,165 @@
+//! JSON types for the status of a workload.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use super::common::is_zero;
+
+/// The status of one workload. Timestamps are in Unix milliseconds.
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+#[expect(missing_docs, reason = "most fields mirror WorkloadStatus and are documented there")]
+pub struct Workload {
+    pub uid: String,
+    pub application: String,
+    pub name: String,
+    pub source: String,
+    pub node: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub engine: String,
+    pub image: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub image_id: String,
+    pub desired_state: String,
+    pub generation: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub observed_generation: u64,
+    pub state: String,
+    pub substate: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub state_info: String,
+    /// Whether the workload has pending work that is delayed because reconciliation is paused.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub held: bool,
+    pub runtime_state: String,
+    /// `starting`, `healthy` or `unhealthy`. Omitted if the workload has no health check or is not
+    /// running.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub health: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pull_progress: Option<PullProgress>,
+    /// Why the last image pull failed: `name`, `connect`, `tls`, `clock`, `auth`, `notFound`,
+    /// `rate`, `space` or `stalled`. Omitted if it did not fail or the reason is unknown.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub pull_error: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub container_id: String,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub pid: u32,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub ip_address: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<String>,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub created_at: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub started_at: u64,
+    /// CPU usage in percent of one core.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpu_usage: Option<f64>,
+    /// Memory usage in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_usage: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<i32>,
+    /// The workload's current error. Always present in the JSON, and empty if there is no error.
+    pub error_message: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub last_error: String,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub last_error_at: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub restart_count: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub failure_count: u32,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub next_attempt_at: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_update: Option<FailedUpdate>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dependencies: Vec<Dependency>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// The applied manifest as JSON, with defaults filled in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<Box<RawValue>>,
+}
+
+impl Workload {
+    /// Returns the workload's key, `application/name`.
+    pub fn key(&self) -> String {
+        format!("{}/{}", self.application, self.name)
+    }
+
+    /// Returns the workload's state formatted as `State(Substate)`.
+    pub fn full_state(&self) -> String {
+        format!("{}({})", self.state, self.substate)
+    }
+
+    /// Returns the state as `State(Substate)`, followed by the health if the workload has a health
+    /// check.
+    pub fn state_and_health(&self) -> String {
+        let state = self.full_state();
+        if self.health.is_empty() { state } else { format!("{state} {}", self.health) }
+    }
+}
+
+/// One dependency of a workload, with its current state.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(default)]
+pub struct Dependency {
+    /// The `application/name` of the workload that is depended on.
+    pub name: String,
+    /// The state that the dependency must reach: `running`, `healthy`, `succeeded` or `failed`.
+    pub condition: String,
+    /// Whether the dependency currently meets the condition.
+    pub met: bool,
+    /// The dependency's `State(Substate)`. Omitted if that workload does not exist.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub state: String,
+    /// When the agent saw the dependency enter its current state, in Unix milliseconds.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub since: u64,
+    /// Set if the wait for this dependency will not end on its own. Explains why, and what would
+    /// end it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub blocked: String,
+    /// Whether only a manifest change can end the wait for this dependency.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub never: bool,
+}
+
+/// The progress of an image pull.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PullProgress {
+    /// Bytes downloaded so far.
+    pub done_bytes: u64,
+    /// Total bytes to download, or 0 if not known yet.
+    pub total_bytes: u64,
+    /// Milliseconds since the pull last made progress. Omitted unless the pause is unusually long.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub quiet_ms: u64,
+}
+
+/// An update of a workload that failed.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase")]
+pub struct FailedUpdate {
+    /// The generation that failed to roll out.
+    pub generation: u64,
+    /// Why the update failed.
+    pub cause: String,
+    /// Whether the agent retries the update automatically. If not, only a rebuild or a newer
+    /// generation triggers another attempt.
+    #[serde(default)]
+    pub retries: bool,
+    /// The last lines of output from the failed container.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub output: Vec<String>,
+    /// Whether the failed container's output has yet to be read from the engine.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub output_pending: bool,
+}
