@@ -62,8 +62,11 @@ pub fn plan(workload: &Workload, may_stop: bool, now: BootInstant) -> Decision {
 
 /// Returns true if none of the workload's containers is running or being started.
 pub fn is_stopped(workload: &Workload) -> bool {
-    let is_starting =
-        workload.in_flight.as_ref().is_some_and(|f| matches!(f.kind, InFlightKind::Start(_)));
+    let is_starting = workload
+        .operation
+        .in_flight
+        .as_ref()
+        .is_some_and(|f| matches!(f.kind, InFlightKind::Start(_)));
     let may_be_running =
         [Slot::Current, Slot::Next, Slot::Previous].into_iter().any(|s| workload.may_be_running(s));
     // Containers on a lost engine cannot be stopped, so the drain does not wait for them.

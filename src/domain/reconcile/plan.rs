@@ -120,10 +120,10 @@ pub enum Decision {
 /// nothing is left to do.
 pub fn plan(workload: &Workload, inputs: &PlanContext) -> Decision {
     let now = inputs.context.now.instant;
-    let in_backoff = workload.retry_at.is_some_and(|at| at > now);
-    if workload.in_flight.is_some()
-        || workload.commit_pending
-        || workload.needs_relist
+    let in_backoff = workload.operation.retry_at.is_some_and(|at| at > now);
+    if workload.operation.in_flight.is_some()
+        || workload.persist.commit_pending
+        || workload.observed.needs_relist
         || !inputs.engine_ready
         || in_backoff
     {
@@ -132,7 +132,7 @@ pub fn plan(workload: &Workload, inputs: &PlanContext) -> Decision {
     if workload.is_engine_lost() {
         // The engine is lost, so a requested signal cannot be delivered. Attempt it anyway, so that
         // the user gets an error.
-        return if workload.pending_kill.is_some() {
+        return if workload.stop.pending_kill.is_some() {
             Decision::OperatorKill
         } else {
             Decision::Nothing
@@ -164,7 +164,7 @@ pub(crate) fn plan_inspect(workload: &Workload, slots: &[Slot]) -> Option<Decisi
 
 fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     let now = inputs.context.now.instant;
-    if workload.pending_kill.is_some() && !workload.needs_inspect(Slot::Current) {
+    if workload.stop.pending_kill.is_some() && !workload.needs_inspect(Slot::Current) {
         return Decision::OperatorKill;
     }
     // A retired container that may be running is removed first, because its replacement waits for
@@ -217,7 +217,7 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
 fn defer_start(workload: &Workload, next: Decision) -> Decision {
     // The wait may be arbitrarily long, so release a container name that was reserved earlier.
     let is_reserved =
-        workload.record.next.is_some() && workload.next_observed == Observation::Absent;
+        workload.record.next.is_some() && workload.observed.next == Observation::Absent;
     match begins_new_run(workload, &next) {
         true if is_reserved => RELEASE_RESERVED_NAME,
         true => Decision::WaitForDependencies,
@@ -244,7 +244,7 @@ pub fn leads_to_start(workload: &Workload, decision: &Decision) -> bool {
         Decision::Stop(Slot::Current) => {
             workload.record.desired == Desired::Running
                 && workload.needs_update()
-                && !workload.pulling
+                && !workload.pull.active
         }
         _ => false,
     }
@@ -259,12 +259,12 @@ pub fn leads_to_start(workload: &Workload, decision: &Decision) -> bool {
 /// that cannot restart containers, any exited container may block its replacement.
 fn is_removal_urgent(workload: &Workload) -> bool {
     let is_process_lost =
-        workload.retired_observed.details().is_some_and(|r| r.state == ContainerState::ProcessLost);
+        workload.observed.retired.details().is_some_and(|r| r.state == ContainerState::ProcessLost);
     let blocks_replacement = workload.recreate_on_restart
         && !is_process_lost
-        && workload.failed_removals < workload.record.retired.len();
+        && workload.cleanup.failed_removals < workload.record.retired.len();
     let has_ports = !workload.record.manifest.spec.ports.is_empty();
-    let holds_ports = is_process_lost && has_ports && workload.failed_removals == 0;
+    let holds_ports = is_process_lost && has_ports && workload.cleanup.failed_removals == 0;
     workload.needs_inspect(Slot::Retired)
         || workload.may_be_running(Slot::Retired)
         || holds_ports
@@ -276,26 +276,26 @@ pub(crate) fn plan_retired(workload: &Workload, now: BootInstant) -> Decision {
     if workload.record.retired.is_empty() {
         return Decision::Nothing;
     }
-    let waiting = workload.retired_deadline.is_some_and(|at| at > now);
-    if waiting && workload.failed_removals >= workload.record.retired.len() {
+    let waiting = workload.cleanup.retired_deadline.is_some_and(|at| at > now);
+    if waiting && workload.cleanup.failed_removals >= workload.record.retired.len() {
         return Decision::Nothing;
     }
     // If only the container's name is known, inspect it first: an unrelated container may have that
     // name by now.
     let by_name = workload.container(Slot::Retired).is_some_and(|first| first.id.is_none());
-    let is_unverified = by_name && workload.retired_observed.details().is_none();
+    let is_unverified = by_name && workload.observed.retired.details().is_none();
     if workload.needs_inspect(Slot::Retired) || is_unverified {
         return Decision::Inspect(Slot::Retired);
     }
     let running =
-        workload.retired_observed.details().is_some_and(|r| r.state == ContainerState::Running);
-    match workload.retired_deadline {
+        workload.observed.retired.details().is_some_and(|r| r.state == ContainerState::Running);
+    match workload.cleanup.retired_deadline {
         // A retired container that still runs, such as a duplicate, gets its grace period before it
         // is force-removed.
         None if running => Decision::Stop(Slot::Retired),
         Some(_) if running && waiting => Decision::Nothing,
         _ if workload.must_read_output() => Decision::ReadOutput,
-        _ if workload.removal_retry_at.is_some_and(|at| at > now) => Decision::Nothing,
+        _ if workload.cleanup.removal_retry_at.is_some_and(|at| at > now) => Decision::Nothing,
         _ => Decision::Remove,
     }
 }
@@ -314,7 +314,7 @@ fn plan_previous(workload: &Workload, now: BootInstant) -> Option<Decision> {
 }
 
 pub(crate) fn stop_previous(workload: &Workload, now: BootInstant) -> Decision {
-    match workload.previous_deadline {
+    match workload.stop.previous_deadline {
         Some(at) if at > now => Decision::Nothing,
         Some(_) => Decision::Kill(Slot::Previous),
         None => Decision::Stop(Slot::Previous),
@@ -336,7 +336,10 @@ fn plan_removal(workload: &Workload, inputs: &PlanContext) -> Decision {
     if !workload.record.retired.is_empty() {
         return Decision::Nothing;
     }
-    if inputs.last_of_application && !inputs.network_being_removed && !workload.network_removed {
+    if inputs.last_of_application
+        && !inputs.network_being_removed
+        && !workload.cleanup.network_removed
+    {
         return Decision::RemoveNetwork;
     }
     Decision::DeleteRecord
@@ -372,7 +375,7 @@ pub(crate) fn plan_stop(workload: &Workload, slot: Slot, now: BootInstant) -> Op
     }
     workload.observation(slot).details()?;
     let recorded = workload.stop_is_recorded(slot);
-    Some(match workload.stop_deadline {
+    Some(match workload.stop.deadline {
         Some(at) if recorded && at > now => Decision::Nothing,
         Some(_) if recorded => Decision::Kill(slot),
         // The stop signal was not sent yet, or the agent crashed after recording the stop and it is
@@ -402,7 +405,7 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
             // a first deployment.
             return Decision::Retire(Slot::Current);
         }
-        if !workload.pulling {
+        if !workload.pull.active {
             let now = inputs.context.now.instant;
             return if workload.recreate_on_restart {
                 recreate::plan_update(workload, now)
@@ -411,7 +414,7 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
             };
         }
         if workload.rebuild_pending()
-            && workload.stopped_until_rebuilt
+            && workload.rollout.stopped_until_rebuilt
             && !workload.may_be_running(Slot::Current)
         {
             return Decision::Nothing;
@@ -452,7 +455,7 @@ fn is_next_superseded(workload: &Workload) -> bool {
 /// Decides the next step of an update: pull the image, create the new container, stop the old one,
 /// start the new one. The old container is removed once the new one is stable.
 fn plan_update(workload: &Workload, now: BootInstant) -> Decision {
-    let next_exists = matches!(workload.next_observed, Observation::Present(_));
+    let next_exists = matches!(workload.observed.next, Observation::Present(_));
     if !next_exists && workload.rebuild_pending() && workload.must_pull_before_create() {
         // Pull first, so that an exited container is left untouched if the rebuild fails.
         return Decision::Pull;
@@ -465,7 +468,7 @@ fn plan_update(workload: &Workload, now: BootInstant) -> Decision {
     if workload.previous_matches_desired() {
         return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RollBack);
     }
-    match &workload.next_observed {
+    match &workload.observed.next {
         Observation::Present(_) => match plan_stop(workload, Slot::Current, now) {
             Some(decision) => decision,
             None => Decision::Start(Slot::Next),
@@ -490,7 +493,7 @@ fn plan_first_container(workload: &Workload, inputs: &PlanContext) -> Decision {
     if is_final && workload.record.next.is_some() {
         return RELEASE_RESERVED_NAME;
     }
-    if workload.pulling || is_final || workload.backoff_deadline(inputs.context).is_some() {
+    if workload.pull.active || is_final || workload.backoff_deadline(inputs.context).is_some() {
         return Decision::Nothing;
     }
     if workload.must_pull_before_create() { Decision::Pull } else { Decision::Create }
@@ -513,14 +516,14 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
         if workload.record.next.is_some() && will_not_restart(workload, inputs) {
             return RELEASE_RESERVED_NAME;
         }
-        let waits_for_image = workload.pulling && !workload.needs_update();
+        let waits_for_image = workload.pull.active && !workload.needs_update();
         return if_restart_allowed(
             workload,
             inputs,
             if waits_for_image { Decision::Nothing } else { Decision::Create },
         );
     }
-    let state = match &workload.observed {
+    let state = match &workload.observed.current {
         Observation::Unknown => return Decision::Inspect(Slot::Current),
         Observation::Absent if workload.recreate_on_restart => {
             return if_restart_allowed(workload, inputs, Decision::RetireForRestart);
@@ -542,7 +545,7 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
         }
         ContainerState::Removing
             if workload.recreate_on_restart
-                && workload.external_removal == ExternalRemoval::Stuck =>
+                && workload.observed.external_removal == ExternalRemoval::Stuck =>
         {
             if_restart_allowed(workload, inputs, Decision::RetireForRestart)
         }
@@ -552,7 +555,9 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
         ContainerState::Dead | ContainerState::ProcessLost => {
             if_restart_allowed(workload, inputs, Decision::Retire(Slot::Current))
         }
-        ContainerState::Removing if workload.external_removal == ExternalRemoval::Stuck => {
+        ContainerState::Removing
+            if workload.observed.external_removal == ExternalRemoval::Stuck =>
+        {
             if_restart_allowed(workload, inputs, Decision::Retire(Slot::Current))
         }
         ContainerState::Removing | ContainerState::Stopping => Decision::Inspect(Slot::Current),
@@ -584,21 +589,22 @@ fn if_restart_allowed(workload: &Workload, inputs: &PlanContext, decision: Decis
 /// event arrives.
 pub fn requeue_at(workload: &Workload, context: Context) -> Option<BootInstant> {
     let now = context.now.instant;
-    let operation_deadline =
-        workload.in_flight.as_ref().and_then(|flight| match (flight.dispatch, flight.kind) {
+    let operation_deadline = workload.operation.in_flight.as_ref().and_then(|flight| {
+        match (flight.dispatch, flight.kind) {
             (_, InFlightKind::ReadOutput(at)) | (Dispatch::AfterCommitOr(at), _) => Some(at),
             (Dispatch::Sent | Dispatch::AfterCommit, _) => None,
-        });
-    let start_expected = workload.start_expected.as_ref().map(|(_, at)| *at);
+        }
+    });
+    let start_expected = workload.observed.start_expected.as_ref().map(|(_, at)| *at);
     [
-        workload.retry_at,
+        workload.operation.retry_at,
         workload.backoff_deadline(context),
-        workload.stop_deadline,
-        workload.unconfirmed_stop_until,
-        workload.retired_deadline,
-        workload.previous_deadline,
+        workload.stop.deadline,
+        workload.stop.unconfirmed_until,
+        workload.cleanup.retired_deadline,
+        workload.stop.previous_deadline,
         workload.update_retry_at(),
-        workload.removal_retry_at,
+        workload.cleanup.removal_retry_at,
         workload.stable_at(context),
         workload.timeout_at(context),
         workload.auto_remove_at(),

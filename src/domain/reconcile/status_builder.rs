@@ -62,9 +62,9 @@ pub fn build_status(
         Desired::Running => summarize_desired_running(workload, context),
     };
     let record = &workload.record;
-    let details = workload.observed.details();
+    let details = workload.observed.current.details();
     let live = details.filter(|r| r.state.is_live());
-    let previous = workload.previous_observed.details().filter(|r| r.state.is_live());
+    let previous = workload.observed.previous.details().filter(|r| r.state.is_live());
     let run = record.current.as_ref().and_then(|c| c.run.as_ref());
     WorkloadStatus {
         uid: record.uid.clone(),
@@ -86,10 +86,10 @@ pub fn build_status(
         runtime_state: summary.runtime,
         health: workload.health().map(|verdict| verdict.health),
         pull: pull
-            .filter(|_| workload.pulling && workload.pull_phase != PullPhase::Queued)
+            .filter(|_| workload.pull.active && workload.pull.phase != PullPhase::Queued)
             .map(|pull| pull.0),
-        pull_progress_at: pull.and_then(|(_, moved_at)| moved_at).filter(|_| workload.pulling),
-        pull_error_reason: workload.pull_error_reason.filter(|_| is_failing(workload)),
+        pull_progress_at: pull.and_then(|(_, moved_at)| moved_at).filter(|_| workload.pull.active),
+        pull_error_reason: workload.pull.error_reason.filter(|_| is_failing(workload)),
         container: record.current.as_ref().and_then(|c| c.id.clone()),
         limits: workload.limits(),
         container_name: workload.container(Slot::Current).map(|c| c.name.to_string()),
@@ -139,9 +139,9 @@ fn new_summary(state: State, runtime: RuntimeState, message: impl Into<String>) 
 }
 
 fn summarize_deleted(workload: &Workload) -> StatusSummary {
-    if !workload.removal_error.is_empty() {
-        let message = format!("failed to remove the container: {}", workload.removal_error);
-        let at = workload.retired_deadline;
+    if !workload.cleanup.removal_error.is_empty() {
+        let message = format!("failed to remove the container: {}", workload.cleanup.removal_error);
+        let at = workload.cleanup.retired_deadline;
         return StatusSummary {
             deadline: at,
             ..new_summary(State::StoppingDeleteFailed, RuntimeState::Deleting, message)
@@ -153,17 +153,18 @@ fn summarize_deleted(workload: &Workload) -> StatusSummary {
         return new_summary(State::StoppingWaitingToStop, RuntimeState::Running, message);
     }
     let stopping = workload.may_be_running(Slot::Current) || workload.may_be_running(Slot::Next);
-    if stopping && workload.stop_deadline.is_some() {
+    if stopping && workload.stop.deadline.is_some() {
         let message = format!("removal: {}", workload.stop_message());
         let summary =
             new_summary(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, message);
-        return StatusSummary { deadline: workload.stop_deadline, ..summary };
+        return StatusSummary { deadline: workload.stop.deadline, ..summary };
     }
     new_summary(State::StoppingRequestedAtRuntime, RuntimeState::Deleting, "being removed")
 }
 
 fn summarize_stopped(workload: &Workload) -> StatusSummary {
-    let known = !workload.needs_inspect(Slot::Current) || workload.observed.details().is_some();
+    let known =
+        !workload.needs_inspect(Slot::Current) || workload.observed.current.details().is_some();
     if workload.may_be_running(Slot::Current) && known {
         if !workload.dependencies.blocking_dependents.is_empty() {
             let message =
@@ -172,10 +173,10 @@ fn summarize_stopped(workload: &Workload) -> StatusSummary {
         }
         let summary =
             new_summary(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, "being stopped");
-        return match workload.stop_deadline {
+        return match workload.stop.deadline {
             Some(_) => StatusSummary {
                 message: workload.stop_message().to_owned(),
-                deadline: workload.stop_deadline,
+                deadline: workload.stop.deadline,
                 ..summary
             },
             None => summary,
@@ -188,7 +189,7 @@ fn summarize_stopped(workload: &Workload) -> StatusSummary {
 }
 
 fn summarize_desired_running(workload: &Workload, context: Context) -> StatusSummary {
-    match &workload.observed {
+    match &workload.observed.current {
         Observation::Present(details) => {
             summarize_container_state(workload, &details.state, context)
         }
@@ -243,14 +244,14 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
             None if workload.must_stop_for_timeout() => {
                 format!("timed out: {}", workload.stop_message())
             }
-            None if workload.shutting_down => {
+            None if workload.restart.shutting_down => {
                 format!("the agent is shutting down: {}", workload.stop_message())
             }
             None => format!("stopping for a restart or update: {}", workload.stop_message()),
         };
         let state = State::StoppingRequestedAtRuntime;
         return StatusSummary {
-            deadline: workload.stop_deadline,
+            deadline: workload.stop.deadline,
             ..new_summary(state, RuntimeState::Stopping, message)
         };
     }
@@ -304,7 +305,7 @@ fn unhealthy_message(workload: &Workload) -> Option<String> {
 fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary {
     // If the engine rejected the container, show that error instead of the wait for dependencies.
     if !workload.dependencies.unmet.is_empty() && workload.record.rejections == 0 {
-        let pulls = workload.pulling && workload.pull_phase != PullPhase::Queued;
+        let pulls = workload.pull.active && workload.pull.phase != PullPhase::Queued;
         let runtime = if pulls { RuntimeState::Pulling } else { idle_runtime_state(workload) };
         let message = dependency::unmet_message(&workload.dependencies.unmet);
         return new_summary(State::PendingWaitingToStart, runtime, message);
@@ -328,7 +329,7 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
             }
         };
     }
-    if let Some(kind) = workload.in_flight.as_ref().map(|flight| flight.kind) {
+    if let Some(kind) = workload.operation.in_flight.as_ref().map(|flight| flight.kind) {
         match kind {
             InFlightKind::Create => {
                 return new_summary(
@@ -354,8 +355,8 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
             start_queue_message(),
         );
     }
-    if workload.pulling {
-        let is_queued = workload.pull_phase == PullPhase::Queued;
+    if workload.pull.active {
+        let is_queued = workload.pull.phase == PullPhase::Queued;
         let runtime = if is_queued { idle_runtime_state(workload) } else { RuntimeState::Pulling };
         return new_summary(State::PendingStarting, runtime, pull_message(workload));
     }
@@ -368,7 +369,7 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
 
 /// Returns the runtime state of a container that is not running and has no operation in progress.
 fn idle_runtime_state(workload: &Workload) -> RuntimeState {
-    match workload.observed.details().map(|r| &r.state) {
+    match workload.observed.current.details().map(|r| &r.state) {
         Some(ContainerState::Created) => RuntimeState::Created,
         Some(ContainerState::Removing) => RuntimeState::Deleting,
         Some(_) => RuntimeState::Exiting,
@@ -487,11 +488,12 @@ fn replacement_reason(workload: &Workload) -> String {
 
 fn pull_message(workload: &Workload) -> String {
     let image = &workload.record.manifest.spec.image;
-    match workload.pull_phase {
+    match workload.pull.phase {
         PullPhase::Queued => format!("waiting for other pulls to finish before pulling {image}"),
         PullPhase::Downloading if workload.record.failure_count > 0 => {
             let before = workload
-                .pull_error_reason
+                .pull
+                .error_reason
                 .map(|reason| format!(" (last failure: {})", reason.as_str()));
             let before = before.unwrap_or_default();
             format!("pulling {image}, attempt {}{before}", workload.record.failure_count + 1)
@@ -507,8 +509,8 @@ fn start_queue_message() -> String {
 
 /// Describes the current step of an update, for the status message.
 fn update_progress(workload: &Workload) -> String {
-    match workload.in_flight.as_ref().map(|flight| flight.kind) {
-        _ if workload.pulling => pull_message(workload),
+    match workload.operation.in_flight.as_ref().map(|flight| flight.kind) {
+        _ if workload.pull.active => pull_message(workload),
         _ if !workload.dependencies.unmet.is_empty() => {
             dependency::unmet_message(&workload.dependencies.unmet)
         }

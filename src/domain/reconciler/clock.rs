@@ -40,7 +40,7 @@ impl Reconciler {
                 && is_affected(workload)
                 && workload.record.backoff_until.take().is_some()
             {
-                workload.dirty = true;
+                workload.persist.dirty = true;
                 due.push(uid.clone());
             }
         }

@@ -68,7 +68,7 @@ impl Reconciler {
                 if result.is_err() {
                     for uid in &uids {
                         if let Some(workload) = self.workloads.get_mut(uid) {
-                            workload.dirty = true;
+                            workload.persist.dirty = true;
                             self.store_state.dirty.insert(uid.clone());
                         }
                     }
@@ -102,7 +102,7 @@ impl Reconciler {
     }
 
     fn in_flight_mut(&mut self, uid: &Uid, operation: OperationId) -> Option<&mut InFlight> {
-        let in_flight = self.workloads.get_mut(uid)?.in_flight.as_mut()?;
+        let in_flight = self.workloads.get_mut(uid)?.operation.in_flight.as_mut()?;
         (in_flight.id == operation).then_some(in_flight)
     }
 
@@ -110,7 +110,7 @@ impl Reconciler {
     pub(super) fn release_overdue_start(&mut self, uid: &Uid) {
         let now = self.now.instant;
         let Some(in_flight) =
-            self.workloads.get_mut(uid).and_then(|workload| workload.in_flight.as_mut())
+            self.workloads.get_mut(uid).and_then(|workload| workload.operation.in_flight.as_mut())
         else {
             return;
         };
@@ -130,7 +130,7 @@ impl Reconciler {
             // The operation did not wait for its commit and may have finished already. Only the
             // record has to be written again.
             if let Some(workload) = self.workloads.get_mut(uid) {
-                workload.dirty = true;
+                workload.persist.dirty = true;
             }
             return;
         }
@@ -139,17 +139,17 @@ impl Reconciler {
         self.release_slow_slot(operation);
         let retry_at = self.now.instant + self.timing.retry;
         if let Some(workload) = self.workloads.get_mut(uid) {
-            let in_flight = workload.in_flight.take();
+            let in_flight = workload.operation.in_flight.take();
             let is_stop = in_flight.is_some_and(|f| matches!(f.kind, InFlightKind::Signal(_)));
-            if is_stop && !workload.stop_is_repeated {
+            if is_stop && !workload.stop.is_repeated {
                 // The stop signal was never sent, so clear the stop request. An exit from now on is
                 // the container's own, and a container that becomes healthy before the retry is not
                 // stopped.
                 workload.record.stop_request = None;
             }
-            workload.stop_deadline = None;
-            workload.dirty = true;
-            workload.retry_at = Some(retry_at);
+            workload.stop.deadline = None;
+            workload.persist.dirty = true;
+            workload.operation.retry_at = Some(retry_at);
         }
         self.mark(uid);
     }
@@ -162,12 +162,12 @@ impl Reconciler {
         let retry_at = self.now.instant + self.timing.retry;
         if let Some(workload) = self.workloads.get_mut(uid) {
             if matches!(
-                workload.in_flight.as_ref().map(|f| f.kind),
+                workload.operation.in_flight.as_ref().map(|f| f.kind),
                 Some(InFlightKind::DeleteRecord(_))
             ) {
-                workload.in_flight = None;
+                workload.operation.in_flight = None;
             }
-            workload.retry_at = Some(retry_at);
+            workload.operation.retry_at = Some(retry_at);
         }
         self.mark(uid);
     }
@@ -195,10 +195,10 @@ impl Reconciler {
     /// flush immediate if the workload requires it.
     pub(super) fn queue_flush_if_dirty(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        if workload.dirty {
+        if workload.persist.dirty {
             self.store_state.dirty.insert(uid.clone());
         }
-        if std::mem::take(&mut workload.flush_now) {
+        if std::mem::take(&mut workload.persist.flush_now) {
             self.store_state.next_flush = None;
             self.store_state.urgent = true;
         }
@@ -229,11 +229,11 @@ impl Reconciler {
         let mut uids = BTreeSet::new();
         for uid in std::mem::take(&mut self.store_state.dirty) {
             let Some(workload) = self.workloads.get_mut(&uid) else { continue };
-            if workload.commit_pending {
+            if workload.persist.commit_pending {
                 self.store_state.dirty.insert(uid);
                 continue;
             }
-            workload.dirty = false;
+            workload.persist.dirty = false;
             writes.push(Write::Update(Arc::new(workload.record.clone())));
             resolved.append(&mut self.collect_resolutions(&uid, &mut writes));
             uids.insert(uid);

@@ -99,9 +99,9 @@ impl Reconciler {
         self.engine.unreachable_since = None;
         // The engine is back, so cancel the retry delays that its outage caused.
         for workload in self.workloads.values_mut() {
-            workload.retry_at = None;
-            workload.unknown_results = 0;
-            workload.last_timeout = LastTimeout::None;
+            workload.operation.retry_at = None;
+            workload.operation.unknown_results = 0;
+            workload.operation.last_timeout = LastTimeout::None;
         }
         self.mark_all();
     }
@@ -135,17 +135,19 @@ impl Reconciler {
         let Some(uid) = known.cloned() else { return };
         let activity_seq = self.activity_seq;
         let Some(workload) = self.workloads.get_mut(&uid) else { return };
-        workload.last_activity_seq = activity_seq;
+        workload.observed.last_activity_seq = activity_seq;
         if event.action == ContainerAction::Started && workload.consume_own_start_event(&event.id) {
             return;
         }
-        if workload.in_flight.is_some() && !workload.events_during_op.contains(&event.id) {
-            workload.events_during_op.push(event.id.clone());
+        if workload.operation.in_flight.is_some()
+            && !workload.observed.events_during_op.contains(&event.id)
+        {
+            workload.observed.events_during_op.push(event.id.clone());
         }
         let is_event_container = |i: &ContainerRecord| i.id.as_ref() == Some(&event.id);
         let matters = match event.action {
             ContainerAction::Died | ContainerAction::Removed => {
-                !workload.running_retired.is_empty()
+                !workload.cleanup.running_retired.is_empty()
             }
             // A retired container that starts running blocks the start of the workload's other
             // containers.
@@ -163,7 +165,7 @@ impl Reconciler {
         } else {
             workload.mark_stale(slot);
         }
-        workload.retry_at = None;
+        workload.operation.retry_at = None;
         self.mark(&uid);
     }
 
@@ -173,14 +175,16 @@ impl Reconciler {
         let deadline = self.deadline_in(limits::START_EVENT_MS);
         let stream_up = self.engine.stream_up;
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        let already_received = std::mem::take(&mut workload.start_event_received);
-        workload.start_expected = (stream_up && !already_received).then(|| (id.clone(), deadline));
+        let already_received = std::mem::take(&mut workload.observed.start_event_received);
+        workload.observed.start_expected =
+            (stream_up && !already_received).then(|| (id.clone(), deadline));
     }
 
     pub(super) fn check_start_event_received(&mut self, uid: &Uid) {
         let now = self.now.instant;
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        let Some((_, deadline)) = workload.start_expected.take_if(|(_, deadline)| *deadline <= now)
+        let Some((_, deadline)) =
+            workload.observed.start_expected.take_if(|(_, deadline)| *deadline <= now)
         else {
             return;
         };

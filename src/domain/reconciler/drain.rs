@@ -90,7 +90,7 @@ impl Reconciler {
         let engine_up = self.engine.up;
         let mut reclassified = BTreeSet::new();
         for (uid, workload) in &mut self.workloads {
-            workload.shutting_down = true;
+            workload.restart.shutting_down = true;
             if workload.reclassify_recent_exits(engine_up, context) {
                 reclassified.insert(uid.clone());
             }

@@ -71,11 +71,11 @@ impl Reconciler {
             Decision::Recreate => self.modify_workload(uid, |workload| {
                 workload.record.current = None;
                 workload.set_observation(Slot::Current, Observation::Unknown);
-                workload.dirty = true;
+                workload.persist.dirty = true;
             }),
             Decision::RestartDone => self.modify_workload(uid, |workload| {
                 workload.record.restarts_completed = workload.record.restarts_requested;
-                workload.dirty = true;
+                workload.persist.dirty = true;
             }),
             Decision::RemoveNetwork => self.remove_network(uid),
             Decision::DeleteRecord => self.delete_record(uid),
@@ -113,12 +113,13 @@ impl Reconciler {
         };
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let limits = op.resource_update().cloned();
-        workload.in_flight = Some(InFlight { id, kind, dispatch, resource_update: limits });
-        workload.last_activity_seq = activity_seq;
+        workload.operation.in_flight =
+            Some(InFlight { id, kind, dispatch, resource_update: limits });
+        workload.observed.last_activity_seq = activity_seq;
         if !matches!(workload.blocked_on, Some(BlockedOn::HostPath(_))) {
             workload.blocked_on = None;
         }
-        if workload.last_timeout != LastTimeout::None {
+        if workload.operation.last_timeout != LastTimeout::None {
             self.slow_operation = Some(id);
         }
         self.start_limiter.begin(id, kind, workload);
@@ -167,7 +168,7 @@ impl Reconciler {
             workload.record.next = Some(workload.new_container_record(name));
             // The name was just generated, so no container can have it yet.
             workload.set_observation(Slot::Next, Observation::Absent);
-            workload.dirty = true;
+            workload.persist.dirty = true;
         }
         let Some(name) = workload.record.next.as_ref().map(|next| next.name.clone()) else {
             return;
@@ -175,14 +176,14 @@ impl Reconciler {
         let ContainerRecord { generation, image_id, resources, .. } =
             workload.new_container_record(name.clone());
         let Some(next) = &mut workload.record.next else { return };
-        workload.dirty |=
+        workload.persist.dirty |=
             workload.record.boot.as_ref() != Some(&boot) || next.generation != generation;
         workload.record.boot = Some(boot);
         (next.generation, next.image_id, next.resources) =
             (generation, image_id.clone(), resources);
         // The container name is being used again, so its journal entry must not be resolved.
-        workload.resolved_names.retain(|resolved_name| *resolved_name != name);
-        let dirty = workload.dirty;
+        workload.names.resolved.retain(|resolved_name| *resolved_name != name);
+        let dirty = workload.persist.dirty;
         let ports_to_check = workload.ports_to_check();
         let mut manifest = workload.next_manifest().clone();
         if workload.dependencies.assigned_cpus.is_some() {
@@ -234,17 +235,17 @@ impl Reconciler {
         };
         if workload.record.boot.as_ref() != Some(&boot) {
             workload.record.boot = Some(boot);
-            workload.dirty = true;
+            workload.persist.dirty = true;
         }
-        workload.start_event_received = false;
-        workload.last_seen_running = Some(id.clone());
+        workload.observed.start_event_received = false;
+        workload.observed.last_seen_running = Some(id.clone());
         // Persist the exit of the container's previous run first, so that a restarted agent does
         // not mistake the new run for the old one.
         let limits = workload.limits_for_start(slot);
         if let Some(limits) = &limits {
             workload.mark_limits_unconfirmed(slot, limits.to.clone());
         }
-        let write_ahead = if workload.dirty && has_run && can_write {
+        let write_ahead = if workload.persist.dirty && has_run && can_write {
             WriteAhead::Record
         } else {
             WriteAhead::Nothing
@@ -273,8 +274,8 @@ impl Reconciler {
         let forced_signal = drain.is_some_and(Drain::is_timed_out).then(|| "SIGKILL".to_owned());
         let signal = forced_signal.or(signal).unwrap_or_else(|| DEFAULT_STOP_SIGNAL.to_owned());
         let grace = drain.map_or(stop_spec.grace, |drain| drain.grace(stop_spec.grace));
-        workload.stop_deadline = Some(now + grace);
-        workload.stop_is_repeated = workload.stop_is_recorded(slot);
+        workload.stop.deadline = Some(now + grace);
+        workload.stop.is_repeated = workload.stop_is_recorded(slot);
         workload.record.stop_request = Some(stop_request);
         workload.record.removal_unblocked = workload.record.desired == Desired::Deleted;
         self.send_operation(
@@ -299,8 +300,8 @@ impl Reconciler {
         let grace = workload.record.manifest.spec.stop.grace;
         let deadline = Some(now + drain.map_or(grace, |drain| drain.grace(grace)));
         match slot {
-            Slot::Previous => workload.previous_deadline = deadline,
-            _ => workload.retired_deadline = deadline,
+            Slot::Previous => workload.stop.previous_deadline = deadline,
+            _ => workload.cleanup.retired_deadline = deadline,
         }
         self.send_operation(
             uid,
@@ -318,10 +319,10 @@ impl Reconciler {
             return;
         };
         match slot {
-            Slot::Previous => workload.previous_deadline = Some(next_kill_at),
+            Slot::Previous => workload.stop.previous_deadline = Some(next_kill_at),
             _ => {
-                workload.stop_deadline = Some(next_kill_at);
-                workload.killed.clone_from(&workload.record.stop_request);
+                workload.stop.deadline = Some(next_kill_at);
+                workload.stop.killed.clone_from(&workload.record.stop_request);
             }
         }
         let op = OperationKind::Signal(id, "SIGKILL".to_owned());
@@ -333,7 +334,7 @@ impl Reconciler {
     fn resize(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let Some(limits) = workload.pending_resize(Slot::Current) else { return };
-        let Some(id) = workload.observed.details().map(|details| details.id.clone()) else {
+        let Some(id) = workload.observed.current.details().map(|details| details.id.clone()) else {
             return;
         };
         workload.mark_limits_unconfirmed(Slot::Current, limits.to.clone());
@@ -343,8 +344,8 @@ impl Reconciler {
 
     fn send_user_signal(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        let Some((task, signal)) = workload.pending_kill.take() else { return };
-        let running = workload.observed.details().filter(|details| details.state.is_live());
+        let Some((task, signal)) = workload.stop.pending_kill.take() else { return };
+        let running = workload.observed.current.details().filter(|details| details.state.is_live());
         match running.map(|details| details.id.clone()) {
             Some(id) => {
                 let op = OperationKind::Signal(id, signal);
@@ -374,11 +375,11 @@ impl Reconciler {
             // The removal cannot be journaled now, so retry it later without blocking the
             // workload's other operations. Marking the record dirty causes a write, which shows
             // when the store has recovered.
-            workload.removal_retry_at = Some(retry_at);
-            workload.dirty = true;
+            workload.cleanup.removal_retry_at = Some(retry_at);
+            workload.persist.dirty = true;
             return;
         }
-        workload.resolved_names.retain(|resolved_name| *resolved_name != container_record.name);
+        workload.names.resolved.retain(|resolved_name| *resolved_name != container_record.name);
         let replaced_by = workload.replaced_by(&container_record).cloned();
         let (name, container) = (container_record.name.clone(), container_record.id.clone());
         let write_ahead = match replaced_by {
@@ -418,9 +419,9 @@ impl Reconciler {
         let operation = self.next_operation_id();
         self.store_state.dirty.remove(uid);
         self.modify_workload(uid, |workload| {
-            workload.dirty = false;
+            workload.persist.dirty = false;
             let kind = InFlightKind::DeleteRecord(commit);
-            workload.in_flight = Some(InFlight {
+            workload.operation.in_flight = Some(InFlight {
                 id: operation,
                 kind,
                 dispatch: Dispatch::Sent,

@@ -131,7 +131,7 @@ impl Reconciler {
             summaries.clear();
             summaries.extend(grouped.of(uid));
             let comparison = compare(workload, &summaries, sent_at, missed_events, context);
-            if workload.needs_relist {
+            if workload.observed.needs_relist {
                 self.engine.next_list_at = Some(self.now.instant);
             }
             if comparison != Comparison::Same {
@@ -176,7 +176,7 @@ impl Reconciler {
     /// duplicates or the workload's only containers.
     fn on_untracked_found(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
-        for candidate in &workload.untracked {
+        for candidate in &workload.observed.untracked {
             self.by_container.insert(candidate.id.clone(), uid.clone());
         }
         if !workload.needs_inspect(Slot::Current) {
@@ -187,7 +187,10 @@ impl Reconciler {
     /// Resolves the workload's untracked containers once its current container has been inspected.
     pub(super) fn resolve_untracked_after_inspect(&mut self, uid: &Uid, slot: Slot) {
         if slot == Slot::Current
-            && self.workloads.get(uid).is_some_and(|workload| !workload.untracked.is_empty())
+            && self
+                .workloads
+                .get(uid)
+                .is_some_and(|workload| !workload.observed.untracked.is_empty())
         {
             self.resolve_untracked(uid);
         }
@@ -198,7 +201,7 @@ impl Reconciler {
     /// than the current container, and the rest are removed.
     fn resolve_untracked(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        let mut untracked = std::mem::take(&mut workload.untracked);
+        let mut untracked = std::mem::take(&mut workload.observed.untracked);
         untracked.retain(|summary| !self.is_orphan_being_removed(&summary.labels.container_name));
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         untracked.sort_by_key(|summary| {
@@ -215,7 +218,7 @@ impl Reconciler {
             && workload.record.desired != Desired::Deleted;
         if let Some(best) = untracked.pop_if(|best| usable && is_better(workload, best)) {
             if is_successor(workload, &best)
-                && workload.observed != Observation::Absent
+                && workload.observed.current != Observation::Absent
                 && !workload.has_no_container()
             {
                 // This is the new container of an update that was never recorded. It still has to
@@ -227,11 +230,11 @@ impl Reconciler {
                 // If the workload's recorded container was stopped by an engine outage, assume that
                 // this one was too.
                 let exit = workload.record.last_exit.as_ref();
-                workload.missed_events |=
+                workload.observed.missed_events |=
                     exit.is_some_and(|exit| exit.interrupted && exit.code.is_none());
                 workload.adopt_as_current(record_from_summary(&best));
             }
-            workload.dirty = true;
+            workload.persist.dirty = true;
         }
         let names: Vec<String> =
             untracked.iter().map(|l| l.labels.container_name.to_string()).collect();
@@ -261,7 +264,7 @@ impl Reconciler {
         let has_no_container = workload.record.current.is_none() && workload.record.next.is_none();
         if !has_no_container
             || workload.record.desired == Desired::Deleted
-            || workload.commit_pending
+            || workload.persist.commit_pending
         {
             return None;
         }
@@ -284,7 +287,7 @@ impl Reconciler {
         workload.record.current = Some(instance);
         workload.set_observation(Slot::Current, Observation::Unknown);
         workload.blocked_on = None;
-        workload.dirty = true;
+        workload.persist.dirty = true;
         self.log(Level::Info, text);
         Some(name)
     }
@@ -303,31 +306,31 @@ fn compare(
         // The workload's containers are on an engine other than the one that was listed.
         return Comparison::Same;
     }
-    if workload.last_activity_seq > sent_at || workload.in_flight.is_some() {
+    if workload.observed.last_activity_seq > sent_at || workload.operation.in_flight.is_some() {
         // The list may predate the workload's latest activity, so inspect its containers instead. A
         // container that is not in the record can only be found by another list, and nothing is
         // started until that list arrives.
         let is_created = |instance: &ContainerRecord| instance.id.is_some();
         let has_untracked = summaries.iter().any(|summary| !is_known(workload, summary));
         let needs_relist = has_untracked || !workload.record.containers().any(is_created);
-        workload.needs_relist = workload.in_flight.is_none() && needs_relist;
-        workload.missed_events |= missed_events;
+        workload.observed.needs_relist = workload.operation.in_flight.is_none() && needs_relist;
+        workload.observed.missed_events |= missed_events;
         for slot in [Slot::Current, Slot::Next, Slot::Previous] {
-            if workload.in_flight.is_none() && workload.container(slot).is_some() {
+            if workload.operation.in_flight.is_none() && workload.container(slot).is_some() {
                 workload.mark_stale(slot);
             }
         }
         return Comparison::Changed;
     }
-    let mut changed = std::mem::take(&mut workload.needs_relist);
+    let mut changed = std::mem::take(&mut workload.observed.needs_relist);
     for slot in [Slot::Current, Slot::Next, Slot::Previous, Slot::Retired] {
         let Some(instance) = workload.container(slot) else { continue };
         let summary = summaries.iter().copied().find(|summary| summary_matches(summary, instance));
         changed |= compare_slot(workload, slot, summary, missed_events, context);
     }
-    workload.untracked =
+    workload.observed.untracked =
         summaries.iter().filter(|summary| !is_known(workload, summary)).copied().cloned().collect();
-    if !workload.untracked.is_empty() {
+    if !workload.observed.untracked.is_empty() {
         Comparison::Untracked
     } else if changed {
         Comparison::Changed
@@ -362,11 +365,14 @@ fn is_better(workload: &Workload, candidate: &ContainerSummary) -> bool {
         let hash = &candidate.labels.spec_hash;
         return revision.spec_hash == *hash || is_desired_spec(workload, hash);
     }
-    if workload.observed == Observation::Absent {
+    if workload.observed.current == Observation::Absent {
         return true;
     }
-    let runs =
-        workload.observed.details().is_some_and(|details| details.state == ContainerState::Running);
+    let runs = workload
+        .observed
+        .current
+        .details()
+        .is_some_and(|details| details.state == ContainerState::Running);
     let candidate_rank = (
         is_desired_spec(workload, &candidate.labels.spec_hash),
         candidate.state == ContainerState::Running,
@@ -413,7 +419,7 @@ fn compare_slot(
         }
         // Missing from the list does not prove that the container is gone, because unreadable
         // entries are omitted. Only an inspect is authoritative.
-        workload.missed_events |= missed_events && slot.may_run();
+        workload.observed.missed_events |= missed_events && slot.may_run();
         workload.mark_stale(slot);
         return true;
     };
@@ -452,7 +458,7 @@ fn compare_slot(
             true
         }
         (_, is_running) => {
-            workload.missed_events |= missed_events && !is_running && slot.may_run();
+            workload.observed.missed_events |= missed_events && !is_running && slot.may_run();
             workload.mark_stale(slot);
             true
         }

@@ -90,7 +90,7 @@ impl Reconciler {
         // Inspect the container once more, because it may have exited normally and only the event
         // was missed.
         workload.mark_stale(slot);
-        workload.last_activity_seq = activity_seq;
+        workload.observed.last_activity_seq = activity_seq;
         let by_container = &self.by_container;
         self.lost_processes.0.retain(|id, _| by_container.contains_key(id));
         self.lost_processes.0.insert(id.clone(), started_at_ns);

@@ -448,7 +448,7 @@ impl Reconciler {
         if let Some(successor) = self.by_key.get(&key).cloned() {
             self.mark(&successor);
         }
-        if workload.probe_target.is_some() {
+        if workload.probe.target.is_some() {
             self.effects.push(Effect::Probe(uid.clone(), None));
         }
         self.publish_removed(&workload);

@@ -62,10 +62,11 @@ impl Reconciler {
             self.pending_commit.is_none() && self.drain.is_none() && self.accepts_changes();
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let Some(at) = workload.auto_remove_at() else { return };
-        let must_wait = workload.retry_at.is_some_and(|at| at > now) || workload.commit_pending;
+        let must_wait = workload.operation.retry_at.is_some_and(|at| at > now)
+            || workload.persist.commit_pending;
         if at <= now && !must_wait {
             // Set a retry time first, so that a failed commit is not retried immediately.
-            workload.retry_at = Some(if can_commit { later } else { soon });
+            workload.operation.retry_at = Some(if can_commit { later } else { soon });
             if can_commit {
                 let text =
                     format!("removing finished one-off run {}", workload.record.manifest.key);

@@ -105,7 +105,7 @@ impl Reconciler {
     /// other workloads.
     fn clean_up_while_waiting(&mut self, uid: &Uid) {
         let Some(workload) =
-            self.workloads.get(uid).filter(|workload| workload.in_flight.is_none())
+            self.workloads.get(uid).filter(|workload| workload.operation.in_flight.is_none())
         else {
             return;
         };
@@ -174,6 +174,6 @@ impl Reconciler {
     /// Returns true if the workload must wait because its engine calls have been timing out. All
     /// such workloads share a single operation slot.
     fn must_wait_for_slow_slot(&self, workload: &Workload) -> bool {
-        workload.last_timeout != LastTimeout::None && self.slow_operation.is_some()
+        workload.operation.last_timeout != LastTimeout::None && self.slow_operation.is_some()
     }
 }

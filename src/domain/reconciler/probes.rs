@@ -14,8 +14,8 @@ impl Reconciler {
         let context = self.context();
         let Some(workload) = self.workloads.get(uid) else { return };
         let target = workload.desired_probe_target(context);
-        if workload.probe_target != target {
-            self.with_workload(uid, |workload, _| workload.probe_target.clone_from(&target));
+        if workload.probe.target != target {
+            self.with_workload(uid, |workload, _| workload.probe.target.clone_from(&target));
             self.effects.push(Effect::Probe(uid.clone(), target));
         }
     }
@@ -25,7 +25,7 @@ impl Reconciler {
         let is_unchanged =
             workload.health() == Some(&result.health) && !workload.awaits_probe_result();
         let id = result.container.clone();
-        workload.probe_result = Some(result);
+        workload.probe.result = Some(result);
         if !is_unchanged {
             self.handle_container_event(&ContainerEvent {
                 id,

@@ -188,15 +188,15 @@ impl Reconciler {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let (image, stall_timeout) = (
             workload.image_to_pull(),
-            stall_timeout_after(self.timing.pull_stall, workload.pull_stalls),
+            stall_timeout_after(self.timing.pull_stall, workload.pull.stalls),
         );
         self.leave_pull(uid);
         self.pulls.join(uid, &image, stall_timeout);
         let phase = self.pulls.of(uid).map(|pull| pull.phase);
         self.with_workload(uid, |workload, _| {
-            workload.pulling = true;
-            workload.pull_error = None;
-            workload.pull_phase = phase.unwrap_or_default();
+            workload.pull.active = true;
+            workload.pull.error = None;
+            workload.pull.phase = phase.unwrap_or_default();
         });
         self.start_queued_pulls();
         self.start_tasks(uid);
@@ -210,7 +210,7 @@ impl Reconciler {
         if is_same && workload.needs_pull() {
             return;
         }
-        self.with_workload(uid, |workload, _| workload.pulling = false);
+        self.with_workload(uid, |workload, _| workload.pull.active = false);
         self.leave_pull(uid);
     }
 
@@ -231,7 +231,7 @@ impl Reconciler {
     pub(super) fn cancel_all_pulls(&mut self) {
         let waiting: Vec<Uid> = self.pulls.by_workload.keys().cloned().collect();
         for uid in waiting {
-            self.with_workload(&uid, |workload, _| workload.pulling = false);
+            self.with_workload(&uid, |workload, _| workload.pull.active = false);
             self.leave_pull(&uid);
         }
         let tasks = self.pulls.by_task.keys().copied().collect();
@@ -256,7 +256,7 @@ impl Reconciler {
         pull.phase = phase;
         pull.last_progress_at = self.now.instant;
         for uid in pull.waiting.clone() {
-            self.with_workload(&uid, |workload, _| workload.pull_phase = phase);
+            self.with_workload(&uid, |workload, _| workload.pull.phase = phase);
             self.mark(&uid);
         }
         self.publish_pull_progress(id);
@@ -295,35 +295,35 @@ impl Reconciler {
         for uid in pull.waiting {
             self.mark(&uid);
             self.with_workload(&uid, |workload, context| {
-                if !workload.pulling {
+                if !workload.pull.active {
                     return;
                 }
-                workload.pull_error_reason =
+                workload.pull.error_reason =
                     result.as_ref().err().and_then(|error| error.kind.pull_error_reason());
-                match workload.pull_error_reason {
+                match workload.pull.error_reason {
                     Some(PullErrorReason::Stalled) => {
-                        workload.pull_stalls = workload.pull_stalls.saturating_add(1)
+                        workload.pull.stalls = workload.pull.stalls.saturating_add(1)
                     }
                     // Keep the stall count after other errors, because a connection that breaks may
                     // also be slow.
                     Some(_) => {}
-                    None => workload.pull_stalls = 0,
+                    None => workload.pull.stalls = 0,
                 }
                 match result {
                     Ok(()) if pull.image != workload.record.manifest.spec.image_ref() => {
-                        workload.pulling = false;
-                        workload.pulled_old_image = Some(pull.image.clone());
+                        workload.pull.active = false;
+                        workload.pull.pulled_old_image = Some(pull.image.clone());
                     }
                     Ok(()) => {
-                        workload.pulling = false;
-                        workload.pulled_generation = workload.record.generation;
-                        workload.pulled_rebuild = workload.record.rebuilds_requested;
+                        workload.pull.active = false;
+                        workload.pull.pulled_generation = workload.record.generation;
+                        workload.pull.pulled_rebuild = workload.record.rebuilds_requested;
                     }
                     Err(error) if error.kind == EngineErrorKind::Unreachable => {
-                        workload.pulling = false;
+                        workload.pull.active = false;
                         workload.on_unknown_result(context);
                     }
-                    Err(error) => workload.pull_error = Some((pull.image.clone(), error.clone())),
+                    Err(error) => workload.pull.error = Some((pull.image.clone(), error.clone())),
                 }
             });
         }
@@ -336,12 +336,12 @@ impl Reconciler {
     pub(super) fn apply_pull_error(&mut self, uid: &Uid) {
         self.with_workload(uid, |workload, context| {
             let Some((image, error)) =
-                workload.pull_error.take_if(|_| workload.in_flight.is_none())
+                workload.pull.error.take_if(|_| workload.operation.in_flight.is_none())
             else {
                 return;
             };
             let is_wanted = image == workload.image_to_pull() && workload.needs_pull();
-            let failed = std::mem::take(&mut workload.pulling) && is_wanted;
+            let failed = std::mem::take(&mut workload.pull.active) && is_wanted;
             if failed && !workload.fall_back_to_local_image(&error) {
                 workload.release_reserved_name();
                 workload.on_attempt_failed(Slot::Next, &error, context);

@@ -139,7 +139,8 @@ impl Reconciler {
     /// Discards the user-requested signals that have not been sent yet, and fails their tasks with
     /// `reason`.
     pub(super) fn drop_signals(&mut self, reason: &str) {
-        let taken = self.workloads.values_mut().filter_map(|workload| workload.pending_kill.take());
+        let taken =
+            self.workloads.values_mut().filter_map(|workload| workload.stop.pending_kill.take());
         let tasks: Vec<TaskId> = taken.map(|(task, _)| task).collect();
         for task in tasks {
             self.end_task(task, TaskState::Failed, format!("the signal was not sent: {reason}"));

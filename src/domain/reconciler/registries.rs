@@ -137,7 +137,7 @@ impl Reconciler {
                 && is_affected
             {
                 failed.retry = Retry::At(at.clone());
-                workload.dirty = true;
+                workload.persist.dirty = true;
                 due.push(uid.clone());
             }
         }

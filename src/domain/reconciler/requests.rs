@@ -295,8 +295,8 @@ impl Reconciler {
             let signal = signal.clone();
             let task = self.open_action_task(&action, &uid, "");
             if let Some(workload) = self.workloads.get_mut(&uid) {
-                workload.pending_kill = Some((task, signal));
-                workload.retry_at = None;
+                workload.stop.pending_kill = Some((task, signal));
+                workload.operation.retry_at = None;
             }
             self.mark(&uid);
             self.respond(request_id, Response::Accepted(task));
@@ -329,7 +329,7 @@ impl Reconciler {
         if removes && workload.record.source == Source::Directory {
             return Err(Rejection::Conflict(self.source_conflict_message(&workload.record)));
         }
-        if matches!(action, WorkloadAction::Kill(_)) && workload.pending_kill.is_some() {
+        if matches!(action, WorkloadAction::Kill(_)) && workload.stop.pending_kill.is_some() {
             return Err(Rejection::Busy(format!("{key}: another signal is already pending")));
         }
         self.check_signal_not_quiesced(action)
@@ -366,7 +366,7 @@ impl Reconciler {
                 } else {
                     restarts_asked
                 };
-                (manifest.key.to_string(), workload.failures, *count)
+                (manifest.key.to_string(), workload.restart.failures, *count)
             }
             None => (String::new(), 0, 0),
         };
@@ -393,7 +393,7 @@ impl Reconciler {
             }
             let Some(uid) = change.uid() else { continue };
             let Some(workload) = self.workloads.get_mut(uid) else { continue };
-            workload.commit_pending = true;
+            workload.persist.commit_pending = true;
             let position = *positions.entry(uid).or_insert(records.len());
             if position == records.len() {
                 records.push((false, workload.record.clone()));
@@ -421,7 +421,7 @@ impl Reconciler {
         };
         for uid in pending.changes.iter().filter_map(PendingChange::uid) {
             if let Some(workload) = self.workloads.get_mut(uid) {
-                workload.commit_pending = false;
+                workload.persist.commit_pending = false;
             }
             self.mark(uid);
         }
@@ -508,12 +508,12 @@ impl Reconciler {
         change_record(&mut workload.record, change);
         match change {
             PendingChange::Action(_, WorkloadAction::Rebuild) => {
-                workload.stopped_until_rebuilt = !workload.may_be_running(Slot::Current);
+                workload.rollout.stopped_until_rebuilt = !workload.may_be_running(Slot::Current);
             }
             // The user wants the workload running now, so do not wait for the rebuild's image pull,
             // which may take hours.
             PendingChange::Action(_, WorkloadAction::Start | WorkloadAction::Restart) => {
-                workload.stopped_until_rebuilt = false
+                workload.rollout.stopped_until_rebuilt = false
             }
             _ => {}
         }
@@ -525,10 +525,10 @@ impl Reconciler {
         workload.desired_hash = spec_hash(&workload.record.manifest);
         workload.update_observed_generation();
         workload.blocked_on = None;
-        workload.retry_at = None;
-        workload.preflight_generation = None;
-        workload.unknown_results = 0;
-        workload.recent_exits.clear();
+        workload.operation.retry_at = None;
+        workload.rollout.preflight_generation = None;
+        workload.operation.unknown_results = 0;
+        workload.restart.recent_exits.clear();
         self.engine_identity.on_spec_changed(uid);
         self.index_dependencies(uid);
         self.mark(uid);

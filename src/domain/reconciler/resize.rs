@@ -66,7 +66,7 @@ impl Reconciler {
             self.with_workload(uid, |workload, _| {
                 workload.invalidate_limits();
                 // Rewrite the record too, because the stored row may be what differs.
-                workload.dirty = true;
+                workload.persist.dirty = true;
             });
             self.mark(uid);
         }
@@ -87,7 +87,7 @@ impl Reconciler {
         if workload.record.pre_resize_manifest.is_some()
             && runs_desired_spec
             && workload.update_in_backoff()
-            && !workload.commit_pending
+            && !workload.persist.commit_pending
         {
             self.rejected_resizes.insert(uid.clone());
         }

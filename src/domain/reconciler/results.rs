@@ -29,13 +29,14 @@ impl Reconciler {
         self.start_limiter.end(operation);
         let activity_seq = self.activity_seq;
         let Some(workload) = self.workloads.get_mut(&uid) else { return };
-        if workload.in_flight.as_ref().is_none_or(|in_flight| in_flight.id != operation) {
+        if workload.operation.in_flight.as_ref().is_none_or(|in_flight| in_flight.id != operation) {
             return;
         }
-        let Some(in_flight) = workload.in_flight.take() else { return };
-        workload.last_activity_seq = activity_seq;
+        let Some(in_flight) = workload.operation.in_flight.take() else { return };
+        workload.observed.last_activity_seq = activity_seq;
         let timed_out = matches!(&result, Err(fault) if fault.kind == EngineErrorKind::Timeout);
-        workload.last_timeout = workload.last_timeout.after(in_flight.kind, timed_out);
+        workload.operation.last_timeout =
+            workload.operation.last_timeout.after(in_flight.kind, timed_out);
         self.release_slow_slot(operation);
         self.mark(&uid);
         match result {
@@ -55,11 +56,12 @@ impl Reconciler {
     pub(super) fn abandon_overdue_output_read(&mut self, uid: &Uid) {
         let now = self.now.instant;
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        let Some(&InFlight { id: operation, kind, .. }) = workload.in_flight.as_ref() else {
+        let Some(&InFlight { id: operation, kind, .. }) = workload.operation.in_flight.as_ref()
+        else {
             return;
         };
         if matches!(kind, InFlightKind::ReadOutput(until) if until <= now) {
-            workload.in_flight = None;
+            workload.operation.in_flight = None;
             workload.store_failure_output("");
             self.operations.remove(&operation);
             self.release_slow_slot(operation);
@@ -76,7 +78,7 @@ impl Reconciler {
         let slow: Vec<Uid> = self
             .workloads
             .iter()
-            .filter(|(_, workload)| workload.last_timeout != LastTimeout::None)
+            .filter(|(_, workload)| workload.operation.last_timeout != LastTimeout::None)
             .map(|(uid, _)| uid.clone())
             .collect();
         for uid in slow {
@@ -106,7 +108,7 @@ impl Reconciler {
             }
             (InFlightKind::Preflight(generation), OperationResult::PreflightOk) => {
                 self.with_workload(uid, |workload, _| {
-                    workload.preflight_generation = Some(generation)
+                    workload.rollout.preflight_generation = Some(generation)
                 });
             }
             (InFlightKind::Create, OperationResult::Created(id)) => self.on_created(uid, id),
@@ -134,7 +136,7 @@ impl Reconciler {
             }
             (InFlightKind::RemoveNetwork, OperationResult::NetworkRemoved) => {
                 self.on_workload_network_removal_done(uid);
-                self.with_workload(uid, |workload, _| workload.network_removed = true);
+                self.with_workload(uid, |workload, _| workload.cleanup.network_removed = true);
             }
             (kind, outcome) => {
                 let text =
@@ -177,8 +179,8 @@ impl Reconciler {
             let is_obsolete = self.is_obsolete_failure(uid, Slot::Next, &error);
             return self.with_workload(uid, |workload, context| {
                 if let Some(next) = workload.record.next.take() {
-                    workload.resolved_names.push(next.name);
-                    workload.dirty = true;
+                    workload.names.resolved.push(next.name);
+                    workload.persist.dirty = true;
                 }
                 if !is_obsolete {
                     workload.on_attempt_failed(Slot::Next, &error, context);
@@ -191,7 +193,7 @@ impl Reconciler {
         self.with_workload(uid, |workload, context| {
             // If events were missed, the inspected container may have exited because the engine
             // went down.
-            workload.missed_events |= missed_events;
+            workload.observed.missed_events |= missed_events;
             workload.observe(slot, details, context);
             workload.promote_if_created();
         });
@@ -204,9 +206,9 @@ impl Reconciler {
             next.id = Some(id.clone());
             let name = next.name.clone();
             workload.on_created(Slot::Next, name);
-            workload.name_conflict = false;
+            workload.names.conflict = false;
             workload.blocked_on = None;
-            workload.dirty = true;
+            workload.persist.dirty = true;
             workload.set_observation(Slot::Next, Observation::Present(Box::new(just_created(id))));
             workload.promote_first();
         });
@@ -290,7 +292,7 @@ impl Reconciler {
                     return self.on_unknown_result(uid, None);
                 }
                 self.log(Level::Warn, format!("failed to remove an unused network: {error}"));
-                self.with_workload(uid, |workload, _| workload.network_removed = true);
+                self.with_workload(uid, |workload, _| workload.cleanup.network_removed = true);
             }
             InFlightKind::DeleteRecord(_) => {}
         }
@@ -356,12 +358,12 @@ impl Reconciler {
 
     fn on_name_conflict(&mut self, uid: &Uid, error: &EngineError) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        if !std::mem::replace(&mut workload.name_conflict, true) {
+        if !std::mem::replace(&mut workload.names.conflict, true) {
             return workload.mark_stale(Slot::Next);
         }
         // The container name conflicted twice, yet no container of this workload has it. Give up
         // the name, so that the next attempt generates a new one.
-        workload.name_conflict = false;
+        workload.names.conflict = false;
         workload.mark_create_unconfirmed();
         workload.set_observation(Slot::Next, Observation::Unknown);
         self.with_workload(uid, |workload, context| {
@@ -378,18 +380,18 @@ impl Reconciler {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let is_old_revision = *workload.next_hash() != workload.desired_hash;
         let spec = &workload.next_manifest().spec;
-        let pulled_old_image = workload.pulled_old_image.as_ref() == Some(&spec.image_ref());
+        let pulled_old_image = workload.pull.pulled_old_image.as_ref() == Some(&spec.image_ref());
         let pulled = if is_old_revision {
             pulled_old_image
         } else {
-            workload.pulled_generation == workload.record.generation
+            workload.pull.pulled_generation == workload.record.generation
         };
         let text = match (spec.pull, pulled) {
             (PullPolicy::Never, _) => {
                 "the image is not present and the pull policy is never; load the image first"
             }
             // The image of the revision that will replace this one is being pulled.
-            (_, false) if workload.pulling => {
+            (_, false) if workload.pull.active => {
                 "the image is not present, and a different image is being pulled"
             }
             (_, true) => "the image was pulled, but the engine cannot find it",
@@ -400,8 +402,8 @@ impl Reconciler {
         };
         let error =
             EngineError::new(EngineErrorKind::Transient, "find image", spec.image.clone(), text);
-        workload.pulled_generation = 0;
-        workload.pulled_old_image = None;
+        workload.pull.pulled_generation = 0;
+        workload.pull.pulled_old_image = None;
         self.with_workload(uid, |workload, context| {
             workload.release_reserved_name();
             workload.on_attempt_failed(Slot::Next, &error, context);
@@ -426,7 +428,7 @@ impl Reconciler {
             workload.release_reserved_name();
             workload.blocked_on =
                 Some(BlockedOn::HostPath(format!("{}: {}", error.object, error.message)));
-            workload.retry_at = Some(retry_at);
+            workload.operation.retry_at = Some(retry_at);
         });
     }
 
@@ -443,7 +445,7 @@ impl Reconciler {
             matches!(error.kind, EngineErrorKind::HostPath | EngineErrorKind::ContainerNotFound);
         if !will_recheck && !error.kind.is_result_unknown() {
             self.with_workload(uid, |workload, _| {
-                workload.failed_to_start =
+                workload.restart.failed_to_start =
                     workload.container(slot).and_then(|container| container.id.clone());
             });
         }

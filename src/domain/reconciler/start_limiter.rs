@@ -89,7 +89,7 @@ fn prepares_start(workload: &Workload, kind: InFlightKind) -> bool {
     };
     may_precede_start
         && workload.record.desired == Desired::Running
-        && workload.last_timeout == LastTimeout::None
+        && workload.operation.last_timeout == LastTimeout::None
 }
 
 /// The container starts in flight, and the workloads waiting for a start slot.
@@ -177,7 +177,7 @@ impl Reconciler {
         let Some(workload) = self.workloads.get_mut(uid) else { return false };
         let admitted = self.start_limiter.try_admit(QueueKey::of(workload));
         workload.dependencies.awaits_start_slot = !admitted;
-        if !admitted && workload.dirty {
+        if !admitted && workload.persist.dirty {
             self.store_state.next_flush = None;
             self.store_state.urgent = true;
         }

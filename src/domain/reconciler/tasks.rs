@@ -130,7 +130,7 @@ impl Reconciler {
     /// Finishes the workload's open tasks as superseded by a later request, and discards any signal
     /// that has not been sent.
     pub(super) fn supersede_tasks(&mut self, uid: &Uid, superseded_by: &str) {
-        self.with_workload(uid, |workload, _| workload.pending_kill = None);
+        self.with_workload(uid, |workload, _| workload.stop.pending_kill = None);
         for earlier in self.tasks.of(uid) {
             self.end_task(earlier, TaskState::Superseded, format!("a later {superseded_by}"));
         }
@@ -205,7 +205,7 @@ fn task_outcome(
     match open.task.action {
         "stop" if status.state == State::StoppedOk => done,
         "restart" if workload.record.restarts_completed < open.target_count => None,
-        "rebuild" if workload.rebuild_failed >= open.target_count => {
+        "rebuild" if workload.rollout.rebuild_failed >= open.target_count => {
             Some((TaskState::Failed, status.last_error.clone()))
         }
         "rebuild" if workload.record.rebuilds_completed < open.target_count => None,
@@ -219,7 +219,7 @@ fn task_outcome(
             }
             // An attempt failed after the task was opened, so fail the task. Retries continue in
             // the background.
-            _ if workload.failures > open.failures => {
+            _ if workload.restart.failures > open.failures => {
                 Some((TaskState::Failed, status.error_message.clone()))
             }
             _ => None,

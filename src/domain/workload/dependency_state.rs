@@ -150,8 +150,11 @@ impl Workload {
     /// Returns true if a container of the workload may be running or is being started. Containers
     /// on a lost engine do not count, because they cannot be observed or stopped.
     pub fn is_alive(&self) -> bool {
-        let is_starting =
-            self.in_flight.as_ref().is_some_and(|f| matches!(f.kind, InFlightKind::Start(_)));
+        let is_starting = self
+            .operation
+            .in_flight
+            .as_ref()
+            .is_some_and(|f| matches!(f.kind, InFlightKind::Start(_)));
         let may_be_running = self.may_be_running(Slot::Current) || self.may_be_running(Slot::Next);
         is_starting || may_be_running && !self.is_engine_lost()
     }
@@ -164,7 +167,7 @@ impl Workload {
             self.needs_update() && !self.previous_matches_desired() && self.blocked_on.is_none();
         let is_ready = match self.recreate_on_restart {
             true => self.preflight_passed(),
-            false => self.next_observed.details().is_some(),
+            false => self.observed.next.details().is_some(),
         };
         should_run && needs_next && !is_ready
     }
@@ -173,10 +176,11 @@ impl Workload {
     /// it for long.
     pub fn is_being_replaced(&self) -> bool {
         let is_due = self.needs_update() || self.record.current.is_none();
-        let survived_sigkill = self.killed.is_some() && self.killed == self.record.stop_request;
+        let survived_sigkill =
+            self.stop.killed.is_some() && self.stop.killed == self.record.stop_request;
         let is_failing =
-            self.record.failure_count > 0 || self.unknown_results > 0 || survived_sigkill;
-        let is_waiting = self.pulling || self.blocked_on.is_some() || self.is_engine_lost();
+            self.record.failure_count > 0 || self.operation.unknown_results > 0 || survived_sigkill;
+        let is_waiting = self.pull.active || self.blocked_on.is_some() || self.is_engine_lost();
         self.record.desired == Desired::Running && is_due && !is_failing && !is_waiting
     }
 }

@@ -46,27 +46,27 @@ impl Workload {
     pub fn mark_engine_lost(&mut self, context: Context) {
         let since = BootScopedInstant { boot: context.boot.clone(), instant: context.now.instant };
         self.record.engine_lost_since = Some(since);
-        self.dirty = true;
+        self.persist.dirty = true;
         for slot in [Slot::Current, Slot::Next, Slot::Previous, Slot::Retired] {
             self.set_observation(slot, Observation::Unknown);
         }
-        self.untracked.clear();
-        self.stop_deadline = None;
-        self.retired_deadline = None;
-        self.previous_deadline = None;
-        self.retry_at = None;
+        self.observed.untracked.clear();
+        self.stop.deadline = None;
+        self.cleanup.retired_deadline = None;
+        self.stop.previous_deadline = None;
+        self.operation.retry_at = None;
         self.blocked_on = None;
-        self.start_expected = None;
+        self.observed.start_expected = None;
     }
 
     /// Ends the wait for a lost engine. A container that exited in the meantime counts as
     /// interrupted along with its engine, not as crashed.
     pub fn clear_engine_lost(&mut self) {
         self.record.engine_lost_since = None;
-        self.dirty = true;
-        self.missed_events = true;
-        self.pulled_generation = 0;
-        self.retry_at = None;
+        self.persist.dirty = true;
+        self.observed.missed_events = true;
+        self.pull.pulled_generation = 0;
+        self.operation.retry_at = None;
     }
 
     /// Returns the status of a workload that is waiting for a lost engine: state, runtime state,

@@ -22,8 +22,8 @@ pub enum ExternalRemoval {
 impl Workload {
     /// Updates the workload after an inspect found that the container in `slot` does not exist.
     pub fn observe_absent(&mut self, slot: Slot, context: Context) {
-        self.unknown_results = 0;
-        self.retry_at = None;
+        self.operation.unknown_results = 0;
+        self.operation.retry_at = None;
         match slot {
             // The name was reserved, but its container was never created or is gone, so the name
             // can be released.
@@ -46,12 +46,12 @@ impl Workload {
                     self.set_observation(slot, Observation::Absent);
                     self.retire_for_restart();
                     self.record.stop_request = None;
-                    self.stop_deadline = None;
+                    self.stop.deadline = None;
                 } else {
                     self.record.current = None;
                     self.record.stop_request = None;
-                    self.stop_deadline = None;
-                    self.dirty = true;
+                    self.stop.deadline = None;
+                    self.persist.dirty = true;
                 }
                 self.set_observation(slot, Observation::Absent);
             }
@@ -71,7 +71,7 @@ impl Workload {
             return;
         }
         let now = context.now.instant;
-        self.external_removal = match (state, self.external_removal) {
+        self.observed.external_removal = match (state, self.observed.external_removal) {
             (ContainerState::Removing, ExternalRemoval::None) => ExternalRemoval::Since(now),
             (ContainerState::Removing, ExternalRemoval::Since(at))
                 if now.since(at) >= Millis(limits::EXTERNAL_REMOVAL_TIMEOUT_MS) =>
@@ -82,8 +82,8 @@ impl Workload {
             _ => ExternalRemoval::None,
         };
         // A container that never ran has no exit to handle.
-        let ran = self.observed.details().is_some_and(|details| details.started_at_ns != 0);
-        if ran && self.external_removal == ExternalRemoval::Stuck {
+        let ran = self.observed.current.details().is_some_and(|details| details.started_at_ns != 0);
+        if ran && self.observed.external_removal == ExternalRemoval::Stuck {
             self.classify_exit(context);
         }
     }

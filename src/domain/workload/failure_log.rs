@@ -27,8 +27,11 @@ impl LoggedState {
 impl Workload {
     /// Returns log lines for any failure or crash-loop change of the workload since the last call.
     pub fn take_log_lines(&mut self, context: Context) -> Vec<(Level, String)> {
-        let now = LoggedState { failures: self.failures, crash_looping: self.record.crash_looping };
-        let before = std::mem::replace(&mut self.logged, now);
+        let now = LoggedState {
+            failures: self.restart.failures,
+            crash_looping: self.record.crash_looping,
+        };
+        let before = std::mem::replace(&mut self.restart.logged, now);
         let mut lines = Vec::new();
         if before.failures != now.failures {
             lines.push((Level::Warn, self.failure_log_line(context)));

@@ -150,6 +150,36 @@ pub struct Workload {
     pub record: WorkloadRecord,
     /// The spec hash of the workload's current manifest.
     pub desired_hash: SpecHash,
+    /// The workload's relation to its dependencies and dependents.
+    pub dependencies: DependencyState,
+    /// True if the workload has pending work that is deferred because reconciliation is paused.
+    pub awaits_resume: bool,
+    /// The external condition that keeps the workload from starting, if any.
+    pub blocked_on: Option<BlockedOn>,
+    /// True if the engine cannot start an exited container again, so each restart creates a new
+    /// one.
+    pub recreate_on_restart: bool,
+    /// True if the agent runs the health checks because the engine does not.
+    pub agent_runs_probes: bool,
+    /// When the reconciler next revisits the workload if no event arrives.
+    pub requeue_at: Option<BootInstant>,
+    /// The workload's last published status.
+    pub status: Option<Arc<WorkloadStatus>>,
+    pub persist: PersistState,
+    pub observed: ObservedState,
+    pub operation: OperationState,
+    pub restart: RestartState,
+    pub stop: StopState,
+    pub cleanup: CleanupState,
+    pub pull: PullState,
+    pub rollout: RolloutState,
+    pub names: NameTracking,
+    pub probe: ProbeState,
+}
+
+/// Whether the record differs from the store, and how urgently it must be written.
+#[derive(Debug, Default)]
+pub struct PersistState {
     /// True if `record` has changes that are not written to the store yet.
     pub dirty: bool,
     /// True if the record says that the workload has finished and must be written immediately.
@@ -158,19 +188,22 @@ pub struct Workload {
     /// True while a change to the workload's desired state is being committed. No engine operation
     /// or record write starts until then.
     pub commit_pending: bool,
+}
+
+/// What the engine last reported about the workload's containers, and how current that is.
+#[derive(Debug, Default)]
+pub struct ObservedState {
     /// The last observed state of `record.current`.
-    pub observed: Observation,
+    pub current: Observation,
     /// The last observed state of `record.next`.
-    pub next_observed: Observation,
+    pub next: Observation,
     /// The last observed state of the first container in `record.retired`.
-    pub retired_observed: Observation,
+    pub retired: Observation,
     /// The last observed state of `record.previous`.
-    pub previous_observed: Observation,
+    pub previous: Observation,
     /// For each `Slot`, whether an event arrived since the container was last inspected. A stale
     /// observation is still shown in the status, but no decision is based on it.
     pub stale: [bool; 4],
-    /// The engine operation in progress. A workload has at most one.
-    pub in_flight: Option<InFlight>,
     /// Containers in the last container list that have this workload's labels but are not in its
     /// record.
     pub untracked: Vec<ContainerSummary>,
@@ -186,28 +219,80 @@ pub struct Workload {
     /// True if the event stream was lost, so an exit discovered now happened while no events were
     /// received.
     pub missed_events: bool,
+    /// The container that this agent process last started or observed running, so that the cause of
+    /// its exit is known.
+    pub last_seen_running: Option<ContainerId>,
+    /// A container that the agent started, and the deadline by which its start event must appear on
+    /// the event stream.
+    pub start_expected: Option<(ContainerId, BootInstant)>,
+    /// True if the event for the start that is in flight has already arrived.
+    pub start_event_received: bool,
+    /// Whether the current container is being removed outside the agent.
+    pub external_removal: ExternalRemoval,
+}
+
+/// The engine operation in flight, and the retry state after operations with unknown results.
+#[derive(Debug, Default)]
+pub struct OperationState {
+    /// The engine operation in progress. A workload has at most one.
+    pub in_flight: Option<InFlight>,
+    /// No engine call is made before this time. Set after a call whose result is unknown, or when
+    /// an inspect must be repeated.
+    pub retry_at: Option<BootInstant>,
+    /// Number of consecutive engine calls whose result is unknown.
+    pub unknown_results: u32,
+    /// Which kind of engine call last timed out. Workloads whose calls time out share a single
+    /// worker.
+    pub last_timeout: LastTimeout,
+}
+
+/// In-memory state for classifying container exits and counting failures.
+#[derive(Debug, Default)]
+pub struct RestartState {
     /// True once the agent has been told to shut down. Every container exit discovered from then on
     /// counts as part of the shutdown.
     pub shutting_down: bool,
     /// The state before each exit of the last few seconds, kept to undo the exit's effects if a
     /// shutdown follows.
     pub recent_exits: Vec<ExitUndo>,
+    /// The backoff state from before the current run was marked stable, kept in case that run had
+    /// already exited.
+    pub stable_undo: Option<StableUndo>,
+    /// Number of failures recorded since the agent started. Tasks compare it with its earlier value
+    /// to detect new failures.
+    pub failures: u64,
+    /// The failures and crash-loop state that have already been logged.
+    pub logged: LoggedState,
+    /// The container whose start failed, if any.
+    pub failed_to_start: Option<ContainerId>,
+}
+
+/// Stop signals that were sent or requested, and the deadlines after which SIGKILL follows.
+#[derive(Debug, Default)]
+pub struct StopState {
     /// When SIGKILL follows the stop signal that was sent to the container.
-    pub stop_deadline: Option<BootInstant>,
+    pub deadline: Option<BootInstant>,
     /// True if the latest stop was already in the record when it was planned, so its signal may
     /// have been sent before.
-    pub stop_is_repeated: bool,
+    pub is_repeated: bool,
     /// The container run that was sent SIGKILL because it did not exit after its stop signal.
     pub killed: Option<StopRequest>,
     /// Set while the record has a stop request for a container that should now keep running. An
     /// exit before this time is attributed to that request.
-    pub unconfirmed_stop_until: Option<BootInstant>,
-    /// When the first container awaiting removal is force-removed after its stop signal, or when a
-    /// failed removal is retried.
-    pub retired_deadline: Option<BootInstant>,
+    pub unconfirmed_until: Option<BootInstant>,
     /// When SIGKILL follows the stop signal sent to the previous container, which was started
     /// outside the agent.
     pub previous_deadline: Option<BootInstant>,
+    /// A signal that a user requested and that has not been sent yet, with its task.
+    pub pending_kill: Option<(TaskId, String)>,
+}
+
+/// Progress in removing the workload's retired containers and its network.
+#[derive(Debug, Default)]
+pub struct CleanupState {
+    /// When the first container awaiting removal is force-removed after its stop signal, or when a
+    /// failed removal is retried.
+    pub retired_deadline: Option<BootInstant>,
     /// No container is removed before this time, because the store failed to write the journal
     /// entry for the removal.
     pub removal_retry_at: Option<BootInstant>,
@@ -218,20 +303,34 @@ pub struct Workload {
     /// Number of consecutive failed container removals. Once it reaches the number of retired
     /// containers, each has been tried.
     pub failed_removals: usize,
-    /// No engine call is made before this time. Set after a call whose result is unknown, or when
-    /// an inspect must be repeated.
-    pub retry_at: Option<BootInstant>,
-    /// Whether the current container is being removed outside the agent.
-    pub external_removal: ExternalRemoval,
-    /// Number of consecutive engine calls whose result is unknown.
-    pub unknown_results: u32,
-    /// Which kind of engine call last timed out. Workloads whose calls time out share a single
-    /// worker.
-    pub last_timeout: LastTimeout,
+    /// True once the application's network has been removed during this workload's removal.
+    pub network_removed: bool,
+}
+
+/// The progress and the last result of pulling the workload's image.
+#[derive(Debug, Default)]
+pub struct PullState {
+    /// True while the workload is waiting for its image to be pulled.
+    pub active: bool,
+    /// The stage of the image pull that the workload is waiting for.
+    pub phase: PullPhase,
     /// The generation for which the image has already been pulled.
     pub pulled_generation: u64,
     /// The number of the rebuild for which an image pull has already been attempted.
     pub pulled_rebuild: u64,
+    /// A failed pull and its image. The failure is handled once no operation is in flight.
+    pub error: Option<(Image, EngineError)>,
+    /// Why the workload's last image pull failed, if the reason is known.
+    pub error_reason: Option<PullErrorReason>,
+    /// Number of image pulls that stalled since the last successful one.
+    pub stalls: u32,
+    /// The image that was last pulled for a revision older than the desired one.
+    pub pulled_old_image: Option<Image>,
+}
+
+/// In-memory state of the current update or rebuild.
+#[derive(Debug, Default)]
+pub struct RolloutState {
     /// The number of the last rebuild that failed since the agent started.
     pub rebuild_failed: u64,
     /// The number of the last rebuild whose image pull failed, and the error message.
@@ -239,72 +338,33 @@ pub struct Workload {
     /// True if the container was not running when a rebuild was requested. It then stays stopped
     /// while the image is pulled.
     pub stopped_until_rebuilt: bool,
-    /// The failures and crash-loop state that have already been logged.
-    pub logged: LoggedState,
-    /// True while the workload is waiting for its image to be pulled.
-    pub pulling: bool,
-    /// The stage of the image pull that the workload is waiting for.
-    pub pull_phase: PullPhase,
-    /// A failed pull and its image. The failure is handled once no operation is in flight.
-    pub pull_error: Option<(Image, EngineError)>,
-    /// Why the workload's last image pull failed, if the reason is known.
-    pub pull_error_reason: Option<PullErrorReason>,
-    /// Number of image pulls that stalled since the last successful one.
-    pub pull_stalls: u32,
-    /// The workload's relation to its dependencies and dependents.
-    pub dependencies: DependencyState,
-    /// True if the workload has pending work that is deferred because reconciliation is paused.
-    pub awaits_resume: bool,
-    /// The external condition that keeps the workload from starting, if any.
-    pub blocked_on: Option<BlockedOn>,
-    /// A container that the agent started, and the deadline by which its start event must appear on
-    /// the event stream.
-    pub start_expected: Option<(ContainerId, BootInstant)>,
-    /// True if the event for the start that is in flight has already arrived.
-    pub start_event_received: bool,
+    /// The generation for which the update's preflight check has passed.
+    pub preflight_generation: Option<u64>,
+}
+
+/// Container names that the journal tracks because a create may still complete under them.
+#[derive(Debug, Default)]
+pub struct NameTracking {
     /// True if the engine reported that the reserved container name is already in use.
-    pub name_conflict: bool,
+    pub conflict: bool,
     /// Container names under which the engine may still create a container, because the result of a
     /// create is unknown or the agent crashed during it.
     pub unconfirmed_creates: Vec<ContainerName>,
     /// Container names whose journal entries are resolved with the next write of the workload's
     /// record.
-    pub resolved_names: Vec<ContainerName>,
+    pub resolved: Vec<ContainerName>,
     /// Container names that have no container now, but for which a late create may still complete.
     /// The journal checks each of them once more.
-    pub recheck_names: Vec<ContainerName>,
-    /// The container that this agent process last started or observed running, so that the cause of
-    /// its exit is known.
-    pub last_seen_running: Option<ContainerId>,
-    /// True if the engine cannot start an exited container again, so each restart creates a new
-    /// one.
-    pub recreate_on_restart: bool,
-    /// True if the agent runs the health checks because the engine does not.
-    pub agent_runs_probes: bool,
+    pub recheck: Vec<ContainerName>,
+}
+
+/// The health probe that the agent runs for the workload, on engines that do not run probes.
+#[derive(Debug, Default)]
+pub struct ProbeState {
     /// The container run that the agent's health prober was told to probe.
-    pub probe_target: Option<ProbeTarget>,
+    pub target: Option<ProbeTarget>,
     /// The latest result from the agent's health prober.
-    pub probe_result: Option<ProbeResult>,
-    /// The backoff state from before the current run was marked stable, kept in case that run had
-    /// already exited.
-    pub stable_undo: Option<StableUndo>,
-    /// The generation for which the update's preflight check has passed.
-    pub preflight_generation: Option<u64>,
-    /// The container whose start failed, if any.
-    pub failed_to_start: Option<ContainerId>,
-    /// The image that was last pulled for a revision older than the desired one.
-    pub pulled_old_image: Option<Image>,
-    /// A signal that a user requested and that has not been sent yet, with its task.
-    pub pending_kill: Option<(TaskId, String)>,
-    /// True once the application's network has been removed during this workload's removal.
-    pub network_removed: bool,
-    /// Number of failures recorded since the agent started. Tasks compare it with its earlier value
-    /// to detect new failures.
-    pub failures: u64,
-    /// When the reconciler next revisits the workload if no event arrives.
-    pub requeue_at: Option<BootInstant>,
-    /// The workload's last published status.
-    pub status: Option<Arc<WorkloadStatus>>,
+    pub result: Option<ProbeResult>,
 }
 
 impl Workload {
@@ -313,71 +373,27 @@ impl Workload {
     pub fn new(mut record: WorkloadRecord) -> Self {
         Self {
             desired_hash: record.drop_unrecoverable_revisions(),
-            logged: LoggedState::new(record.crash_looping),
+            restart: RestartState {
+                logged: LoggedState::new(record.crash_looping),
+                ..RestartState::default()
+            },
             record,
-            dirty: false,
-            flush_now: false,
-            commit_pending: false,
-            untracked: Vec::new(),
-            events_during_op: Vec::new(),
-            observed: Observation::Unknown,
-            next_observed: Observation::Unknown,
-            retired_observed: Observation::Unknown,
-            previous_observed: Observation::Unknown,
-            stale: [false; 4],
-            in_flight: None,
-            last_activity_seq: 0,
-            needs_relist: false,
-            missed_events: false,
-            shutting_down: false,
-            recent_exits: Vec::new(),
-            stop_deadline: None,
-            stop_is_repeated: false,
-            killed: None,
-            unconfirmed_stop_until: None,
-            retired_deadline: None,
-            previous_deadline: None,
-            removal_retry_at: None,
-            removal_error: String::new(),
-            running_retired: Vec::new(),
-            failed_removals: 0,
-            retry_at: None,
-            external_removal: ExternalRemoval::None,
-            unknown_results: 0,
-            last_timeout: LastTimeout::None,
-            pulled_generation: 0,
-            pulled_rebuild: 0,
-            rebuild_failed: 0,
-            rebuild_pull_error: None,
-            stopped_until_rebuilt: false,
-            pulling: false,
-            pull_phase: PullPhase::default(),
-            pull_error: None,
-            pull_error_reason: None,
-            pull_stalls: 0,
             dependencies: DependencyState::default(),
             awaits_resume: false,
             blocked_on: None,
-            start_expected: None,
-            start_event_received: false,
-            name_conflict: false,
-            unconfirmed_creates: Vec::new(),
-            resolved_names: Vec::new(),
-            recheck_names: Vec::new(),
-            last_seen_running: None,
             recreate_on_restart: false,
             agent_runs_probes: false,
-            probe_target: None,
-            probe_result: None,
-            stable_undo: None,
-            preflight_generation: None,
-            failed_to_start: None,
-            pulled_old_image: None,
-            pending_kill: None,
-            network_removed: false,
-            failures: 0,
             requeue_at: None,
             status: None,
+            persist: PersistState::default(),
+            observed: ObservedState::default(),
+            operation: OperationState::default(),
+            stop: StopState::default(),
+            cleanup: CleanupState::default(),
+            pull: PullState::default(),
+            rollout: RolloutState::default(),
+            names: NameTracking::default(),
+            probe: ProbeState::default(),
         }
     }
 
@@ -398,10 +414,10 @@ impl Workload {
     /// Returns the last observed state of the container in `slot`.
     pub fn observation(&self, slot: Slot) -> &Observation {
         match slot {
-            Slot::Current => &self.observed,
-            Slot::Next => &self.next_observed,
-            Slot::Retired => &self.retired_observed,
-            Slot::Previous => &self.previous_observed,
+            Slot::Current => &self.observed.current,
+            Slot::Next => &self.observed.next,
+            Slot::Retired => &self.observed.retired,
+            Slot::Previous => &self.observed.previous,
         }
     }
 
@@ -409,24 +425,24 @@ impl Workload {
     /// made.
     pub fn needs_inspect(&self, slot: Slot) -> bool {
         let is_outdated =
-            self.stale[slot as usize] || *self.observation(slot) == Observation::Unknown;
+            self.observed.stale[slot as usize] || *self.observation(slot) == Observation::Unknown;
         is_outdated && self.container(slot).is_some()
     }
 
     /// Marks the observed state of the container in `slot` as outdated, so that it is inspected
     /// again.
     pub fn mark_stale(&mut self, slot: Slot) {
-        self.stale[slot as usize] = true;
+        self.observed.stale[slot as usize] = true;
     }
 
     /// Replaces the observed state of the container in `slot` and clears its stale flag.
     pub fn set_observation(&mut self, slot: Slot, observation: Observation) {
-        self.stale[slot as usize] = false;
+        self.observed.stale[slot as usize] = false;
         match slot {
-            Slot::Current => self.observed = observation,
-            Slot::Next => self.next_observed = observation,
-            Slot::Retired => self.retired_observed = observation,
-            Slot::Previous => self.previous_observed = observation,
+            Slot::Current => self.observed.current = observation,
+            Slot::Next => self.observed.next = observation,
+            Slot::Retired => self.observed.retired = observation,
+            Slot::Previous => self.observed.previous = observation,
         }
     }
 
@@ -450,7 +466,7 @@ impl Workload {
     /// Drops the first container from the removal queue after it was removed. Does nothing while an
     /// operation is in flight, because that operation's result reports the removal.
     pub fn pop_retired_if_idle(&mut self) {
-        if self.in_flight.is_none() {
+        if self.operation.in_flight.is_none() {
             self.pop_retired();
         }
     }
@@ -478,7 +494,7 @@ impl Workload {
     pub fn is_superseded(&self, slot: Slot) -> bool {
         let is_outdated = match slot {
             // The current container is still wanted while the update's image is being pulled.
-            Slot::Current => self.needs_update() && !self.pulling,
+            Slot::Current => self.needs_update() && !self.pull.active,
             Slot::Next if self.next_precedes_rebuild() => true,
             // The current container already matches the desired state, so no new one is needed.
             Slot::Next if !self.has_no_container() && !self.needs_update() => true,
@@ -492,7 +508,7 @@ impl Workload {
     /// Returns true if the workload still needs the image that is being pulled for it.
     pub fn needs_pull(&self) -> bool {
         let record = &self.record;
-        self.pulling
+        self.pull.active
             && record.desired == Desired::Running
             && record.manifest.spec.pull != PullPolicy::Never
             && (self.has_no_container() || self.needs_update())
@@ -516,22 +532,22 @@ impl Workload {
     /// Updates the workload with the result of inspecting the container in `slot`.
     pub fn observe(&mut self, slot: Slot, mut details: ContainerDetails, context: Context) {
         self.add_probe_result(slot, &mut details);
-        self.unknown_results = 0;
-        self.retry_at = None;
+        self.operation.unknown_results = 0;
+        self.operation.retry_at = None;
         if let Some(container) = self.container_mut(slot)
             && container.id.as_ref() != Some(&details.id)
         {
             container.id = Some(details.id.clone());
             let name = container.name.clone();
-            self.dirty = true;
+            self.persist.dirty = true;
             // The missing part of a partially created container may still appear, even after the
             // first part is removed, so its create stays unconfirmed.
-            if !(details.is_partially_created() && self.unconfirmed_creates.contains(&name)) {
+            if !(details.is_partially_created() && self.names.unconfirmed_creates.contains(&name)) {
                 self.on_created(slot, name);
             }
         } else if slot == Slot::Next && !details.is_partially_created() {
             // The create was repeated under the same name, so its journal entry can be resolved.
-            self.resolved_names.extend(self.record.next.as_ref().map(|next| next.name.clone()));
+            self.names.resolved.extend(self.record.next.as_ref().map(|next| next.name.clone()));
         }
         if slot == Slot::Retired && !details.state.is_live() {
             self.mark_retired_not_running();
@@ -544,14 +560,14 @@ impl Workload {
             self.record_run(slot, &details, context);
         }
         if slot == Slot::Previous && !state.is_live() {
-            self.previous_deadline = None;
+            self.stop.previous_deadline = None;
         }
         if state == ContainerState::Running && slot.may_run() {
             self.mark_running(context);
-            self.last_seen_running = Some(details.id.clone());
+            self.observed.last_seen_running = Some(details.id.clone());
         }
         if matches!(state, ContainerState::Removing | ContainerState::Stopping) {
-            self.retry_at =
+            self.operation.retry_at =
                 Some(context.now.instant + Millis(limits::TRANSITIONAL_STATE_POLL_INTERVAL_MS));
         }
         let was_seen_running = self.was_seen_running(&details);
@@ -571,7 +587,7 @@ impl Workload {
             (Slot::Next, ContainerState::Exited)
                 if ran && (self.was_interrupted(context) || !was_seen_running) =>
             {
-                self.missed_events = false;
+                self.observed.missed_events = false;
             }
             (Slot::Next, ContainerState::Exited) if ran && !self.is_superseded(slot) => {
                 self.on_next_exited(context);
@@ -629,7 +645,7 @@ impl Workload {
         }
         if container.run.as_ref() != Some(&run) {
             container.run = Some(run);
-            self.dirty = true;
+            self.persist.dirty = true;
         }
         if is_new {
             if slot == Slot::Current && self.record.next_start == NextStart::Restart {
@@ -646,7 +662,7 @@ impl Workload {
     /// Makes the new container the current one if it already exists on the engine and the workload
     /// has no other container.
     pub fn promote_if_created(&mut self) {
-        if matches!(self.next_observed, Observation::Present(_)) {
+        if matches!(self.observed.next, Observation::Present(_)) {
             self.promote_first();
         }
     }

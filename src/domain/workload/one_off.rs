@@ -36,14 +36,17 @@ impl Workload {
             && let Some(one_off) = &mut self.record.one_off
         {
             one_off.timed_out = true;
-            self.dirty = true;
+            self.persist.dirty = true;
         }
     }
 
     /// Returns true if a one-off run has timed out and its container is still running.
     pub(crate) fn must_stop_for_timeout(&self) -> bool {
-        let is_running =
-            self.observed.details().is_some_and(|details| details.state == ContainerState::Running);
+        let is_running = self
+            .observed
+            .current
+            .details()
+            .is_some_and(|details| details.state == ContainerState::Running);
         is_running && self.record.one_off.is_some_and(|one_off| one_off.timed_out)
     }
 
@@ -87,8 +90,8 @@ impl Workload {
         });
         self.record.failure_count = 0;
         self.record.rejections = 0;
-        self.flush_now = true;
-        self.dirty = true;
+        self.persist.flush_now = true;
+        self.persist.dirty = true;
         true
     }
 

@@ -39,7 +39,7 @@ impl Workload {
     pub fn mark_limits_unconfirmed(&mut self, slot: Slot, sent: Resources) {
         if let Some(container) = self.container_mut(slot) {
             (container.resources.resized, container.resources.unconfirmed) = (true, Some(sent));
-            self.dirty = true;
+            self.persist.dirty = true;
         }
     }
 
@@ -114,7 +114,7 @@ impl Workload {
     /// Returns true if the current container is running with different resource limits than it
     /// should have.
     pub(crate) fn needs_resize(&self) -> bool {
-        let state = self.observed.details().map(|details| &details.state);
+        let state = self.observed.current.details().map(|details| &details.state);
         let is_running = matches!(state, Some(ContainerState::Running | ContainerState::Paused));
         is_running && self.pending_resize(Slot::Current).is_some()
     }
@@ -134,7 +134,7 @@ impl Workload {
             self.record.failed_update = None;
             self.record.error_message.clear();
         }
-        self.dirty = true;
+        self.persist.dirty = true;
         self.update_observed_generation();
     }
 
@@ -153,7 +153,7 @@ impl Workload {
             // The desired limits have changed since this update was sent.
             return;
         }
-        self.dirty = true;
+        self.persist.dirty = true;
         let desired = &self.record.manifest.spec.resources;
         let without_cpuset =
             |of: &Resources| Resources { cpuset: None, cpu_bind: false, ..of.clone() };
@@ -207,12 +207,12 @@ impl Workload {
             self.record.pre_resize_manifest.take_if(|_| !resize_pending);
         }
         let record = &mut self.record;
-        let running = self.observed.details().is_some_and(|r| r.started_at_ns != 0);
+        let running = self.observed.current.details().is_some_and(|r| r.started_at_ns != 0);
         let matches = record.current.as_ref().is_some_and(|c| c.spec_hash == self.desired_hash);
         if running && matches && !resize_pending && record.observed_generation != record.generation
         {
             record.observed_generation = record.generation;
-            self.dirty = true;
+            self.persist.dirty = true;
         }
     }
 }

@@ -15,14 +15,14 @@ impl Workload {
         if self.record.retired.is_empty() {
             self.set_observation(Slot::Retired, observation);
         }
-        if !self.removal_error.is_empty() {
+        if !self.cleanup.removal_error.is_empty() {
             // An earlier removal failed. Cancel the backoff so that the newly retired container is
             // tried right away.
-            self.retired_deadline = None;
+            self.cleanup.retired_deadline = None;
         }
-        self.failed_removals = 0;
+        self.cleanup.failed_removals = 0;
         self.record.retired.push(container);
-        self.dirty = true;
+        self.persist.dirty = true;
     }
 
     /// Records that removing the first retired container failed. The other retired containers are
@@ -31,20 +31,20 @@ impl Workload {
         let may_be_running = self.may_be_running(Slot::Retired);
         self.mark_retired_not_running();
         if let Some(first) = self.record.retired.first().filter(|_| may_be_running) {
-            self.running_retired.push(first.name.clone());
+            self.cleanup.running_retired.push(first.name.clone());
         }
-        self.removal_error = error;
-        self.failed_removals = self.failed_removals.saturating_add(1);
+        self.cleanup.removal_error = error;
+        self.cleanup.failed_removals = self.cleanup.failed_removals.saturating_add(1);
         let has_others = self.record.retired.len() > 1;
         if has_others {
             self.record.retired.rotate_left(1);
             self.set_observation(Slot::Retired, Observation::Unknown);
-            self.dirty = true;
+            self.persist.dirty = true;
         } else {
             self.mark_stale(Slot::Retired);
         }
-        let rounds = self.failed_removals / self.record.retired.len().max(1);
-        self.retired_deadline = (rounds > 0).then(|| now + backoff::removal_delay(rounds));
+        let rounds = self.cleanup.failed_removals / self.record.retired.len().max(1);
+        self.cleanup.retired_deadline = (rounds > 0).then(|| now + backoff::removal_delay(rounds));
     }
 
     /// Returns the name of the container that replaced `old` in an update or rebuild, if both have
@@ -59,32 +59,34 @@ impl Workload {
     /// Returns true if any container awaiting removal may be running, because it was observed
     /// running or has not been inspected yet.
     pub fn retired_may_be_running(&self) -> bool {
-        let inspected = self.failed_removals.max(1);
+        let inspected = self.cleanup.failed_removals.max(1);
         let has_uninspected = self.record.retired.len() > inspected;
-        self.may_be_running(Slot::Retired) || has_uninspected || !self.running_retired.is_empty()
+        self.may_be_running(Slot::Retired)
+            || has_uninspected
+            || !self.cleanup.running_retired.is_empty()
     }
 
     /// Records that the first container awaiting removal is not running.
     pub fn mark_retired_not_running(&mut self) {
         if let Some(first) = self.record.retired.first() {
-            self.running_retired.retain(|name| *name != first.name);
+            self.cleanup.running_retired.retain(|name| *name != first.name);
         }
     }
 
     /// Cancels the removal backoff, because an event arrived for a container that could not be
     /// removed.
     pub fn retry_removals(&mut self) {
-        self.retired_deadline = None;
-        self.failed_removals = 0;
+        self.cleanup.retired_deadline = None;
+        self.cleanup.failed_removals = 0;
         self.mark_stale(Slot::Retired);
     }
 
     /// Records that the container called `name` was created and that its ID is in the workload's
     /// record.
     pub fn on_created(&mut self, slot: Slot, name: ContainerName) {
-        self.unconfirmed_creates.retain(|unconfirmed| *unconfirmed != name);
+        self.names.unconfirmed_creates.retain(|unconfirmed| *unconfirmed != name);
         if slot != Slot::Retired {
-            self.resolved_names.push(name);
+            self.names.resolved.push(name);
         }
     }
 
@@ -92,9 +94,9 @@ impl Workload {
     /// under the reserved name.
     pub fn mark_create_unconfirmed(&mut self) {
         if let Some(next) = &self.record.next
-            && !self.unconfirmed_creates.contains(&next.name)
+            && !self.names.unconfirmed_creates.contains(&next.name)
         {
-            self.unconfirmed_creates.push(next.name.clone());
+            self.names.unconfirmed_creates.push(next.name.clone());
         }
     }
 
@@ -103,12 +105,14 @@ impl Workload {
     /// refers to two containers.
     pub fn release_reserved_name(&mut self) {
         let Some(next) = &self.record.next else { return };
-        let may_be_created = next.id.is_none() && self.unconfirmed_creates.contains(&next.name);
-        let absent = self.next_observed == Observation::Absent && !self.stale[Slot::Next as usize];
+        let may_be_created =
+            next.id.is_none() && self.names.unconfirmed_creates.contains(&next.name);
+        let absent =
+            self.observed.next == Observation::Absent && !self.observed.stale[Slot::Next as usize];
         if absent && !may_be_created {
-            self.resolved_names.push(next.name.clone());
+            self.names.resolved.push(next.name.clone());
             self.record.next = None;
-            self.dirty = true;
+            self.persist.dirty = true;
         }
     }
 
@@ -125,7 +129,7 @@ impl Workload {
         };
         let may_exist = |one: &ContainerRecord| slot == Slot::Next || one.id.is_some();
         if let Some(container) = taken.filter(may_exist) {
-            let stale = self.stale[slot as usize];
+            let stale = self.observed.stale[slot as usize];
             let observation =
                 if stale { Observation::Unknown } else { self.observation(slot).clone() };
             self.set_observation(slot, Observation::Unknown);
@@ -138,16 +142,16 @@ impl Workload {
         self.mark_retired_not_running();
         if !self.record.retired.is_empty() {
             let gone = self.record.retired.remove(0);
-            let may_be_created = self.unconfirmed_creates.contains(&gone.name);
-            self.unconfirmed_creates.retain(|name| *name != gone.name);
+            let may_be_created = self.names.unconfirmed_creates.contains(&gone.name);
+            self.names.unconfirmed_creates.retain(|name| *name != gone.name);
             let names =
-                if may_be_created { &mut self.recheck_names } else { &mut self.resolved_names };
+                if may_be_created { &mut self.names.recheck } else { &mut self.names.resolved };
             names.push(gone.name);
-            self.dirty = true;
+            self.persist.dirty = true;
         }
         self.set_observation(Slot::Retired, Observation::Unknown);
-        self.retired_deadline = None;
-        self.removal_error.clear();
-        self.failed_removals = 0;
+        self.cleanup.retired_deadline = None;
+        self.cleanup.removal_error.clear();
+        self.cleanup.failed_removals = 0;
     }
 }

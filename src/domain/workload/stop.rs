@@ -9,7 +9,11 @@ impl Workload {
     /// Returns the deadlines of all stops in progress: for the current, the first retired and the
     /// previous container.
     pub fn stop_deadlines_mut(&mut self) -> [&mut Option<BootInstant>; 3] {
-        [&mut self.stop_deadline, &mut self.retired_deadline, &mut self.previous_deadline]
+        [
+            &mut self.stop.deadline,
+            &mut self.cleanup.retired_deadline,
+            &mut self.stop.previous_deadline,
+        ]
     }
 
     /// Returns true if the record has a stop request for exactly the container run that was last
@@ -23,7 +27,7 @@ impl Workload {
 
     /// Returns true if a stop signal was sent to the current container and it has not exited yet.
     pub fn is_being_stopped(&self) -> bool {
-        let recorded = self.stop_deadline.is_some() && self.stop_is_recorded(Slot::Current);
+        let recorded = self.stop.deadline.is_some() && self.stop_is_recorded(Slot::Current);
         recorded && self.may_be_running(Slot::Current)
     }
 
@@ -31,7 +35,7 @@ impl Workload {
     /// and what happens at the deadline.
     pub fn stop_message(&self) -> &'static str {
         // A process that is blocked on a missing disk or network server survives even SIGKILL.
-        if self.killed.is_some() && self.killed == self.record.stop_request {
+        if self.stop.killed.is_some() && self.stop.killed == self.record.stop_request {
             "still running after SIGKILL, sending it again"
         } else {
             "stop signal sent, SIGKILL follows"
@@ -46,17 +50,17 @@ impl Workload {
         let still_running =
             self.stop_is_recorded(Slot::Current) && self.may_be_running(Slot::Current);
         let should_run = self.record.desired == Desired::Running;
-        if !still_running || !should_run || self.stop_deadline.is_some() {
-            self.unconfirmed_stop_until = None;
+        if !still_running || !should_run || self.stop.deadline.is_some() {
+            self.stop.unconfirmed_until = None;
             return;
         }
         let wait = self.record.manifest.spec.stop.grace;
         let until = context.now.instant + wait + Millis(limits::KILL_RETRY_MS);
-        let until = *self.unconfirmed_stop_until.get_or_insert(until);
+        let until = *self.stop.unconfirmed_until.get_or_insert(until);
         if until <= context.now.instant {
-            self.unconfirmed_stop_until = None;
+            self.stop.unconfirmed_until = None;
             self.record.stop_request = None;
-            self.dirty = true;
+            self.persist.dirty = true;
         }
     }
 }

@@ -132,7 +132,7 @@ impl Reconciler {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         workload.dependencies.wait_expires_at =
             workload.dependencies.wait_expires_at.filter(|at| *at > now);
-        if workload.in_flight.is_some() {
+        if workload.operation.in_flight.is_some() {
             return;
         }
         workload.dependencies.old_revision_active = false;
@@ -226,17 +226,17 @@ impl Reconciler {
     /// if it has work to do but is blocked by dependencies or dependents.
     pub(super) fn record_dependency_waits(&mut self, uid: &Uid, is_waiting: bool) {
         let Some(workload) = self.workloads.get(uid) else { return };
-        let is_state_known = workload.in_flight.is_none() && self.engine_is_ready();
+        let is_state_known = workload.operation.in_flight.is_none() && self.engine_is_ready();
         let is_stopped_for_update = !workload.dependencies.stopped_for.is_empty()
             && !workload.is_alive()
             && self.will_start(workload);
-        if !is_waiting && !workload.pulling && !is_state_known && !is_stopped_for_update {
+        if !is_waiting && !workload.pull.active && !is_state_known && !is_stopped_for_update {
             // Keep the recorded waits until the in-flight operation has finished and the engine is
             // ready.
             return;
         }
         let wants_start = workload.record.desired == Desired::Running
-            && (is_waiting || workload.pulling || is_stopped_for_update);
+            && (is_waiting || workload.pull.active || is_stopped_for_update);
         let waits_for = match wants_start {
             true if workload.dependencies.stopped_for.is_empty() => {
                 self.unmet_dependencies(workload).collect()

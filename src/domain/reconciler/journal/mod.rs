@@ -155,7 +155,7 @@ impl Reconciler {
     pub(super) fn collect_resolutions(&mut self, uid: &Uid, writes: &mut Vec<Write>) -> Vec<Seq> {
         let mut seqs = self.journal.pending_resolutions.remove(uid).unwrap_or_default();
         if let Some(workload) = self.workloads.get_mut(uid) {
-            for instance in std::mem::take(&mut workload.resolved_names) {
+            for instance in std::mem::take(&mut workload.names.resolved) {
                 seqs.extend(self.journal.by_container_name.remove(&instance));
             }
         }
@@ -172,7 +172,7 @@ impl Reconciler {
         intent: Option<Intent>,
     ) -> Option<CommitId> {
         let workload = self.workloads.get_mut(uid)?;
-        workload.dirty = false;
+        workload.persist.dirty = false;
         let mut writes = vec![Write::Update(Arc::new(workload.record.clone()))];
         self.store_state.dirty.remove(uid);
         let resolved = self.collect_resolutions(uid, &mut writes);
@@ -198,17 +198,18 @@ impl Reconciler {
         self.schedule_late_create_checks(uid);
         let can_write = self.is_store_writable();
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        workload.resolved_names.retain(|name| self.journal.has_entry_for(name));
+        workload.names.resolved.retain(|name| self.journal.has_entry_for(name));
         // The commit that deletes the workload's record is about to resolve its entries too.
         let is_being_deleted =
-            workload.record.desired == Desired::Deleted && workload.in_flight.is_some();
-        if workload.commit_pending || is_being_deleted || workload.resolved_names.is_empty() {
+            workload.record.desired == Desired::Deleted && workload.operation.in_flight.is_some();
+        if workload.persist.commit_pending || is_being_deleted || workload.names.resolved.is_empty()
+        {
             return;
         }
         if !can_write {
             // The next flush of the workload's record resolves the entries, once the store
             // recovers.
-            workload.dirty = true;
+            workload.persist.dirty = true;
             return;
         }
         self.persist_record(uid, CommitKind::Bookkeeping, None);
@@ -250,7 +251,7 @@ impl Reconciler {
         let uid = self.journal.entries.get(&seq).and_then(|entry| entry.intent.uid()).cloned();
         let Some(uid) = uid else { return };
         if let Some(workload) = self.workloads.get_mut(&uid) {
-            workload.dirty = true;
+            workload.persist.dirty = true;
             self.store_state.dirty.insert(uid.clone());
         }
         self.journal.pending_resolutions.entry(uid).or_default().push(seq);

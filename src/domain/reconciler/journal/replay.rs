@@ -142,12 +142,12 @@ impl Reconciler {
             Intent::Create { .. } => {
                 let next = workload.record.next.as_ref().filter(|next| next.name == *instance);
                 if next.is_some_and(|next| next.id.is_none()) {
-                    workload.unconfirmed_creates.push(instance.clone());
+                    workload.names.unconfirmed_creates.push(instance.clone());
                     workload.retire_slot(Slot::Next);
                 } else if workload.owns(instance) {
-                    workload.resolved_names.push(instance.clone());
+                    workload.names.resolved.push(instance.clone());
                 } else {
-                    workload.unconfirmed_creates.push(instance.clone());
+                    workload.names.unconfirmed_creates.push(instance.clone());
                     workload.retire_by_name(instance);
                 }
             }
@@ -156,11 +156,11 @@ impl Reconciler {
             {
                 // The old container is still the current one, so remove the new container, whatever
                 // its state.
-                workload.resolved_names.push(old.clone());
+                workload.names.resolved.push(old.clone());
                 workload.retire_by_name(new);
             }
             Intent::Remove { .. } | Intent::Replace { .. } if workload.owns(instance) => {
-                workload.resolved_names.push(instance.clone());
+                workload.names.resolved.push(instance.clone());
             }
             Intent::Remove { .. } | Intent::Replace { .. } => {
                 workload.retire_by_name(instance);
@@ -259,7 +259,7 @@ impl Reconciler {
     /// may still produce, after the first inspect found nothing.
     pub(super) fn schedule_late_create_checks(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        for name in std::mem::take(&mut workload.recheck_names) {
+        for name in std::mem::take(&mut workload.names.recheck) {
             self.schedule_late_create_check(name);
         }
     }

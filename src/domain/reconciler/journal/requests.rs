@@ -57,10 +57,10 @@ impl Reconciler {
         };
         self.journal.orphan_cleanup.retry_now(instance, self.now.instant);
         if let Some(workload) = self.workloads.get_mut(uid) {
-            workload.retry_at = None;
-            if !workload.removal_error.is_empty() {
-                workload.retired_deadline = None;
-                workload.failed_removals = 0;
+            workload.operation.retry_at = None;
+            if !workload.cleanup.removal_error.is_empty() {
+                workload.cleanup.retired_deadline = None;
+                workload.cleanup.failed_removals = 0;
                 workload.mark_stale(Slot::Retired);
             }
             self.mark(uid);
@@ -109,10 +109,10 @@ impl Reconciler {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         // If an operation is in flight for the workload, its result decides what happens to the
         // container.
-        if workload.in_flight.is_none()
+        if workload.operation.in_flight.is_none()
             && workload.container(Slot::Retired).is_some_and(|i| i.name == *instance)
         {
-            workload.unconfirmed_creates.retain(|name| name != instance);
+            workload.names.unconfirmed_creates.retain(|name| name != instance);
             workload.pop_retired();
         }
         self.mark(uid);

@@ -76,8 +76,11 @@ impl Workload {
     /// Returns the health of the running container, whether its check comes from the manifest or
     /// from the image.
     pub fn health(&self) -> Option<&HealthResult> {
-        let running =
-            self.observed.details().filter(|details| details.state == ContainerState::Running);
+        let running = self
+            .observed
+            .current
+            .details()
+            .filter(|details| details.state == ContainerState::Running);
         running.and_then(|details| details.health.as_ref())
     }
 
@@ -128,7 +131,7 @@ impl Workload {
 
     /// Returns this agent process's latest probe result for the given container run.
     fn probe_result_for(&self, id: &ContainerId, started_at_ns: u64) -> Option<&ProbeResult> {
-        let result = self.probe_result.as_ref();
+        let result = self.probe.result.as_ref();
         result.filter(|j| (&j.container, j.started_at_ns) == (id, started_at_ns))
     }
 
@@ -223,7 +226,7 @@ impl Workload {
     /// Returns true if the current container is being stopped because it is unhealthy, and not
     /// because of an update.
     pub fn stop_is_for_health(&self) -> bool {
-        let replaced = self.needs_update() && !self.pulling;
+        let replaced = self.needs_update() && !self.pull.active;
         self.must_stop_for_health() && !replaced
     }
 

@@ -17,7 +17,7 @@ impl Workload {
             exit.interrupted |= maybe_shutdown && !is_same_boot;
             maybe_shutdown
         });
-        self.dirty |= maybe_shutdown;
+        self.persist.dirty |= maybe_shutdown;
         if is_same_boot {
             return;
         }
@@ -49,7 +49,7 @@ impl Workload {
                 // Record that the job also counts as done for this boot, so that a later manifest
                 // change does not rerun it.
                 record.boot = Some(context.boot.clone());
-                self.dirty = true;
+                self.persist.dirty = true;
             }
         }
     }

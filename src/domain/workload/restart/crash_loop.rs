@@ -45,7 +45,7 @@ impl Workload {
     pub(crate) fn expire_crash_loop(&mut self, context: Context) {
         if self.crash_loop_ends_at(context).is_some_and(|at| at <= context.now.instant) {
             self.record.clear_crash_loop();
-            self.dirty = true;
+            self.persist.dirty = true;
         }
     }
 }

@@ -17,7 +17,7 @@ impl Workload {
     /// Handles the observed exit of the current container, unless the exit of that run was already
     /// handled.
     pub(crate) fn classify_exit(&mut self, context: Context) {
-        let Some(details) = self.observed.details() else { return };
+        let Some(details) = self.observed.current.details() else { return };
         let is_same_run =
             |c: &ContainerId, at: u64| *c == details.id && at == details.started_at_ns;
         let last_exit = self.record.last_exit.as_ref();
@@ -40,10 +40,10 @@ impl Workload {
             unhealthy,
             ..exit_from_details(details, !unhealthy && (was_requested || interrupted))
         };
-        self.missed_events = false;
+        self.observed.missed_events = false;
         if was_requested {
             self.record.stop_request = None;
-            self.stop_deadline = None;
+            self.stop.deadline = None;
             self.record.restarts_completed = self.record.restarts_requested;
         }
         self.record_exit(exit, context);
@@ -52,18 +52,18 @@ impl Workload {
     /// Records that the container is running. Its next exit therefore cannot stem from an earlier
     /// gap in the event stream or from a previous boot, regardless of who started it.
     pub(crate) fn mark_running(&mut self, context: Context) {
-        self.missed_events = false;
+        self.observed.missed_events = false;
         if self.record.boot.as_ref() != Some(context.boot) {
             self.record.boot = Some(context.boot.clone());
-            self.dirty = true;
+            self.persist.dirty = true;
         }
     }
 
     /// Returns true if an exit discovered now counts as an interruption and not as a crash: the
     /// device rebooted, the event stream was lost, or the agent is shutting down.
     pub(crate) fn was_interrupted(&self, context: Context) -> bool {
-        self.shutting_down
-            || self.missed_events
+        self.restart.shutting_down
+            || self.observed.missed_events
             || self.record.boot.as_ref().is_some_and(|boot| boot != context.boot)
     }
 
@@ -102,16 +102,16 @@ impl Workload {
                 maybe_shutdown: false,
             };
             self.record.stop_request = None;
-            self.stop_deadline = None;
+            self.stop.deadline = None;
             self.record_exit(exit, context);
         }
-        self.missed_events = false;
+        self.observed.missed_events = false;
     }
 
     /// Handles a container that vanished before it ever ran. This counts as a failed attempt with
     /// backoff, because a container that is recreated immediately might vanish just as fast.
     fn on_vanished_before_start(&mut self, context: Context) {
-        if self.observed == Observation::Absent
+        if self.observed.current == Observation::Absent
             || self.retries_exhausted()
             || self.is_finished_one_off()
         {
@@ -149,7 +149,7 @@ impl Workload {
                 self.record.next_start = NextStart::Restart;
                 self.back_off_after_run(context);
             } else {
-                self.flush_now = true;
+                self.persist.flush_now = true;
                 // The workload will not be restarted, so reset the counts of earlier failed
                 // attempts.
                 self.record.failure_count = 0;
@@ -160,7 +160,7 @@ impl Workload {
             }
         }
         self.record.last_exit = Some(exit);
-        self.dirty = true;
+        self.persist.dirty = true;
     }
 
     /// Returns true if the current container was created from the desired revision. Exit code 0
@@ -206,16 +206,16 @@ impl Workload {
         self.record.backoff_exponent = self.record.backoff_exponent.saturating_add(1);
         let instant = context.now.instant + delay;
         self.record.backoff_until = Some(BootScopedInstant { boot: context.boot.clone(), instant });
-        self.dirty = true;
+        self.persist.dirty = true;
     }
 
     /// Records a failure in the workload's `errorMessage` and `lastError`.
     pub fn record_error(&mut self, text: String, context: Context) {
-        self.failures += 1;
+        self.restart.failures += 1;
         self.record.error_message.clone_from(&text);
         self.record.last_error = text;
         self.record.last_error_at_ms = context.now.wall_ms;
-        self.dirty = true;
+        self.persist.dirty = true;
     }
 
     // --- failed attempts ---
@@ -249,9 +249,10 @@ impl Workload {
     /// Records an engine call whose result is unknown, and schedules an inspect after a delay that
     /// grows with each such call.
     pub fn on_unknown_result(&mut self, context: Context) {
-        self.unknown_results = self.unknown_results.saturating_add(1);
-        let factor = u64::from(self.unknown_results.min(6));
-        self.retry_at = Some(context.now.instant + Millis(context.timing.retry.0 * factor));
+        self.operation.unknown_results = self.operation.unknown_results.saturating_add(1);
+        let factor = u64::from(self.operation.unknown_results.min(6));
+        self.operation.retry_at =
+            Some(context.now.instant + Millis(context.timing.retry.0 * factor));
     }
 }
 

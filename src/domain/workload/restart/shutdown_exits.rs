@@ -41,8 +41,8 @@ impl Workload {
             restart_history: record.restart_history.clone(),
             crash_looping: record.crash_looping,
         };
-        self.recent_exits.retain(|before| is_recent(before.at, context));
-        self.recent_exits.push(before);
+        self.restart.recent_exits.retain(|before| is_recent(before.at, context));
+        self.restart.recent_exits.push(before);
     }
 
     /// Treats exits just before a shutdown as interruptions: they are not counted, and the workload
@@ -51,7 +51,7 @@ impl Workload {
     /// A job that already succeeded must not run twice just because the agent restarts. So if
     /// `engine_is_up`, its success stands unless the next agent finds that the device rebooted.
     pub(crate) fn reclassify_recent_exits(&mut self, engine_is_up: bool, context: Context) -> bool {
-        let mut recent = std::mem::take(&mut self.recent_exits).into_iter();
+        let mut recent = std::mem::take(&mut self.restart.recent_exits).into_iter();
         let Some(before) = recent.find(|before| is_recent(before.at, context)) else {
             return false;
         };
@@ -63,7 +63,7 @@ impl Workload {
             && engine_is_up
         {
             exit.maybe_shutdown = true;
-            self.dirty = true;
+            self.persist.dirty = true;
             return true;
         }
         record.restart_count = before.restart_count;
@@ -79,7 +79,7 @@ impl Workload {
         if let Some(exit) = &mut record.last_exit {
             exit.interrupted = true;
         }
-        self.dirty = true;
+        self.persist.dirty = true;
         true
     }
 }

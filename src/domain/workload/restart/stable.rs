@@ -21,7 +21,8 @@ impl Workload {
     /// Returns the current container's run, if the container is running and was first observed in
     /// this boot.
     pub(crate) fn active_run(&self, context: Context) -> Option<&Run> {
-        let running = self.observed.details().is_some_and(|r| r.state == ContainerState::Running);
+        let running =
+            self.observed.current.details().is_some_and(|r| r.state == ContainerState::Running);
         let run = self.record.current.as_ref()?.run.as_ref()?;
         (running && run.since.boot == *context.boot).then_some(run)
     }
@@ -62,7 +63,7 @@ impl Workload {
     /// backoff, and a backward jump gives at most the observed length.
     fn run_end(&self, run: &Run, now: Now) -> BootInstant {
         let observed =
-            self.observed.details().filter(|seen| seen.started_at_ns == run.started_at_ns);
+            self.observed.current.details().filter(|seen| seen.started_at_ns == run.started_at_ns);
         match observed.map_or(0, |seen| seen.ended_at_ns) {
             0 => now.instant,
             ended_at_ns => {
@@ -88,7 +89,7 @@ impl Workload {
     /// Restores the backoff and the stable flag if the current run was marked stable but had in
     /// fact already exited.
     pub(crate) fn undo_mark_stable(&mut self) {
-        let Some(undo) = self.stable_undo.take() else { return };
+        let Some(undo) = self.restart.stable_undo.take() else { return };
         let current = self.record.current.as_mut();
         let run =
             |container: &&mut ContainerRecord| container.run.as_ref().map(|run| run.started_at_ns);
@@ -119,7 +120,7 @@ impl Workload {
         self.expire_crash_loop(context);
         self.expire_unconfirmed_stop(context);
         self.check_timeout(context);
-        if !self.is_stable(context) || self.stale[Slot::Current as usize] {
+        if !self.is_stable(context) || self.observed.stale[Slot::Current as usize] {
             return;
         }
         if self.is_verifying_rollout() {
@@ -129,7 +130,7 @@ impl Workload {
         self.mark_stable();
         self.record.backoff_exponent = 0;
         self.record.error_message = self.persistent_error().to_owned();
-        self.dirty = true;
+        self.persist.dirty = true;
     }
 
     /// Saves the backoff state before the run is marked stable, because the container may have
@@ -143,8 +144,9 @@ impl Workload {
         };
         let (started_at_ns, backoff_exponent, was_stable) =
             (run.started_at_ns, self.record.backoff_exponent, container.stable);
-        if self.stable_undo.is_none_or(|known| known.started_at_ns != started_at_ns) {
-            self.stable_undo = Some(StableUndo { started_at_ns, backoff_exponent, was_stable });
+        if self.restart.stable_undo.is_none_or(|known| known.started_at_ns != started_at_ns) {
+            self.restart.stable_undo =
+                Some(StableUndo { started_at_ns, backoff_exponent, was_stable });
         }
     }
 }

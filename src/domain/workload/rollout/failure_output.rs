@@ -58,7 +58,7 @@ impl Workload {
             && matches!(failed.output, FailureOutput::Pending(_))
         {
             failed.output = FailureOutput::Captured(text.into());
-            self.dirty = true;
+            self.persist.dirty = true;
         }
     }
 }

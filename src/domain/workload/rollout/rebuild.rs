@@ -32,13 +32,14 @@ impl Workload {
             rebuilds_requested: rebuilds_asked,
             ..
         } = &self.record;
-        let rebuild = self.rebuild_pending() && self.pulled_rebuild != *rebuilds_asked;
+        let rebuild = self.rebuild_pending() && self.pull.pulled_rebuild != *rebuilds_asked;
         match manifest.spec.pull {
             PullPolicy::Never => false,
             PullPolicy::Missing => rebuild,
             PullPolicy::Always => {
                 rebuild
-                    || (self.pulled_generation != *generation && observed_generation != generation)
+                    || (self.pull.pulled_generation != *generation
+                        && observed_generation != generation)
             }
         }
     }
@@ -49,11 +50,11 @@ impl Workload {
     pub(crate) fn fall_back_to_local_image(&mut self, error: &EngineError) -> bool {
         let rebuild = self.record.rebuilds_requested;
         let use_local_image = self.rebuild_pending()
-            && self.pulled_rebuild != rebuild
+            && self.pull.pulled_rebuild != rebuild
             && self.record.manifest.spec.pull == PullPolicy::Missing;
         if use_local_image {
-            self.pulled_rebuild = rebuild;
-            self.rebuild_pull_error = Some((rebuild, error.to_string()));
+            self.pull.pulled_rebuild = rebuild;
+            self.rollout.rebuild_pull_error = Some((rebuild, error.to_string()));
         }
         use_local_image
     }
@@ -61,7 +62,8 @@ impl Workload {
     /// Returns a note for the user if the given rebuild used the local image because the pull
     /// failed, and an empty string otherwise.
     pub(crate) fn rebuild_message(&self, rebuild: u64) -> String {
-        let pull_error = self.rebuild_pull_error.as_ref().filter(|(number, _)| *number == rebuild);
+        let pull_error =
+            self.rollout.rebuild_pull_error.as_ref().filter(|(number, _)| *number == rebuild);
         pull_error.map_or_else(String::new, |(_, reason)| {
             format!("rebuilt from the local image because the pull failed: {reason}")
         })
@@ -77,8 +79,8 @@ impl Workload {
     pub(crate) fn fail_rebuild(&mut self) {
         if self.rebuild_pending() && !self.next_precedes_rebuild() {
             self.record.rebuilds_completed = self.record.rebuilds_requested;
-            self.rebuild_failed = self.record.rebuilds_requested;
-            self.dirty = true;
+            self.rollout.rebuild_failed = self.record.rebuilds_requested;
+            self.persist.dirty = true;
         }
     }
 
@@ -86,7 +88,7 @@ impl Workload {
     /// was requested.
     pub(crate) fn fail_rebuild_if_latest(&mut self, rebuild: u64) {
         if rebuild > 0 && rebuild == self.record.rebuilds_requested {
-            self.rebuild_failed = rebuild;
+            self.rollout.rebuild_failed = rebuild;
         }
     }
 }

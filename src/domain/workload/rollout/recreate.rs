@@ -36,7 +36,7 @@ impl Workload {
     /// Returns true if the next container recreates the existing revision, and is not an update to
     /// a new one.
     pub fn recreates_same_revision(&self) -> bool {
-        self.revision_to_recreate().is_some() && (self.pulling || !self.needs_update())
+        self.revision_to_recreate().is_some() && (self.pull.active || !self.needs_update())
     }
 
     /// Returns the spec hash of the next container to be created.
@@ -101,7 +101,9 @@ impl Workload {
     /// engine cannot start it a second time.
     pub(crate) fn must_recreate_after_failed_start(&self) -> bool {
         let current = self.container(Slot::Current).and_then(|current| current.id.as_ref());
-        self.recreate_on_restart && current.is_some() && current == self.failed_to_start.as_ref()
+        self.recreate_on_restart
+            && current.is_some()
+            && current == self.restart.failed_to_start.as_ref()
     }
 
     /// Returns the revision of `container`, which is its record without the ID, or `None` if its
@@ -128,7 +130,7 @@ impl Workload {
 
     /// Returns true if the preflight check for the update to the current generation has passed.
     pub fn preflight_passed(&self) -> bool {
-        self.preflight_generation == Some(self.record.generation)
+        self.rollout.preflight_generation == Some(self.record.generation)
     }
 
     // --- state changes ---
@@ -144,7 +146,7 @@ impl Workload {
     pub fn retire_for_restart(&mut self) {
         let Some(current) = &self.record.current else { return };
         let revision = self.revision_of(current).filter(|_| self.recreate_on_restart);
-        let is_absent = self.observed == Observation::Absent;
+        let is_absent = self.observed.current == Observation::Absent;
         self.retire_slot(Slot::Current);
         if is_absent && let Some(gone) = self.record.retired.last_mut() {
             // The container's ID no longer exists, so look up any remains of it by name.
@@ -152,7 +154,7 @@ impl Workload {
         }
         self.record.current = revision;
         self.set_observation(Slot::Current, Observation::Absent);
-        self.dirty = true;
+        self.persist.dirty = true;
     }
 
     /// Queues the exited current container for removal so that the desired revision can be created.
@@ -169,15 +171,15 @@ impl Workload {
         }
         self.retire_slot(Slot::Current);
         self.record.stop_request = None;
-        self.stop_deadline = None;
+        self.stop.deadline = None;
         self.record.restarts_completed = self.record.restarts_requested;
         // The old revision's backoff does not apply to the new revision.
         self.record.backoff_until = None;
         self.record.backoff_exponent = 0;
         self.record.rejections = 0;
         self.record.failure_count = 0;
-        self.preflight_generation = None;
-        self.dirty = true;
+        self.rollout.preflight_generation = None;
+        self.persist.dirty = true;
     }
 
     /// Makes `found` the workload's current container. It has the workload's labels but was not in

@@ -77,7 +77,7 @@ impl Workload {
     pub fn has_rollback_candidate(&self) -> bool {
         let Some(current) = &self.record.current else { return false };
         let last_exit = self.record.last_exit.as_ref();
-        let Some(details) = self.observed.details() else {
+        let Some(details) = self.observed.current.details() else {
             let worked = current.stable || last_exit.is_some_and(|exit| exit.interrupted);
             return self.is_verifying_rollout() || worked && self.can_be_recreated();
         };
@@ -109,7 +109,7 @@ impl Workload {
         if !self.needs_update() {
             return Vec::new();
         }
-        let details = self.observed.details().filter(|details| details.state.is_live());
+        let details = self.observed.current.details().filter(|details| details.state.is_live());
         let in_use: Vec<_> =
             details.iter().flat_map(|r| &r.ports).filter_map(|p| host_port(p)).collect();
         let desired = self.record.manifest.spec.ports.iter();
@@ -128,10 +128,10 @@ impl Workload {
         // write lost its retirement.
         let keep_for_rollback = !self.is_verifying_rollout() && !self.never_ran();
         let Some(next) = self.record.next.take() else { return };
-        let observation = std::mem::take(&mut self.next_observed);
-        let old_observation = std::mem::replace(&mut self.observed, observation);
-        self.stale[Slot::Current as usize] = false;
-        self.stale[Slot::Next as usize] = false;
+        let observation = std::mem::take(&mut self.observed.next);
+        let old_observation = std::mem::replace(&mut self.observed.current, observation);
+        self.observed.stale[Slot::Current as usize] = false;
+        self.observed.stale[Slot::Next as usize] = false;
         let last_exit = self.record.last_exit.take();
         self.complete_rebuild(next.rebuild);
         if let Some(old) = self.record.current.replace(next) {
@@ -148,8 +148,8 @@ impl Workload {
         }
         self.record.stop_request = None;
         self.record.restarts_completed = self.record.restarts_requested;
-        self.stop_deadline = None;
-        self.dirty = true;
+        self.stop.deadline = None;
+        self.persist.dirty = true;
     }
 
     /// Marks the current container as stable and retires the rollback target, which completes an
@@ -168,22 +168,22 @@ impl Workload {
             let observation = self.take_previous_observation();
             self.retire(previous.container, observation);
         }
-        self.dirty = true;
+        self.persist.dirty = true;
     }
 
     /// Forgets the rollback target because its container no longer exists.
     pub(crate) fn clear_rollback_target(&mut self) {
         self.record.previous = None;
         self.take_previous_observation();
-        self.dirty = true;
+        self.persist.dirty = true;
     }
 
     fn take_previous_observation(&mut self) -> Observation {
-        let stale = self.stale[Slot::Previous as usize];
+        let stale = self.observed.stale[Slot::Previous as usize];
         let observation =
-            if stale { Observation::Unknown } else { std::mem::take(&mut self.previous_observed) };
+            if stale { Observation::Unknown } else { std::mem::take(&mut self.observed.previous) };
         self.set_observation(Slot::Previous, Observation::Unknown);
-        self.previous_deadline = None;
+        self.stop.previous_deadline = None;
         observation
     }
 
@@ -211,14 +211,14 @@ impl Workload {
         self.record.current = Some(previous.container);
         self.set_observation(Slot::Current, observation);
         self.record.stop_request = None;
-        self.stop_deadline = None;
+        self.stop.deadline = None;
         self.record.next_start = Default::default();
         self.record.backoff_until = None;
         self.record.backoff_exponent = 0;
         self.record.rejections = 0;
         self.record.failure_count = 0;
         self.blocked_on = None;
-        self.dirty = true;
+        self.persist.dirty = true;
     }
 
     /// Handles an update or rebuild that failed before its container was promoted. The new
@@ -266,6 +266,7 @@ impl Workload {
         }
         let exit = self
             .observed
+            .current
             .details()
             .map(|details| update_failure_message(&exit_from_details(details, false), context));
         let reason = exit.unwrap_or_else(|| "the container vanished".to_owned());
@@ -284,10 +285,10 @@ impl Workload {
         self.record_error(reason.clone(), context);
         self.record.backoff_until = None;
         self.blocked_on = None;
-        self.pulling = false;
+        self.pull.active = false;
         // Pull again on the retry, because the registry may have a different image by then.
-        self.pulled_generation = 0;
-        self.preflight_generation = None;
+        self.pull.pulled_generation = 0;
+        self.rollout.preflight_generation = None;
         let attempts = self.failed_update().map_or(0, |failed| failed.attempts).saturating_add(1);
         self.record.failed_update = None;
         if !self.needs_update() || self.rebuild_pending() {
@@ -320,8 +321,8 @@ impl Workload {
             failed.retry = Retry::Now;
             // Rejections of the old revision should not count against the new one.
             self.record.rejections = 0;
-            self.pulled_generation = 0;
-            self.dirty = true;
+            self.pull.pulled_generation = 0;
+            self.persist.dirty = true;
         }
     }
 
@@ -346,7 +347,7 @@ impl Workload {
         {
             let instant = context.now.instant + Millis(limits::UPDATE_RETRY_DELAYS_MS[0]);
             *at = BootScopedInstant { boot: context.boot.clone(), instant };
-            self.dirty = true;
+            self.persist.dirty = true;
         }
     }
 
@@ -356,7 +357,7 @@ impl Workload {
     /// previous agent may have died together with the engine, which would explain the container's
     /// exit.
     pub(crate) fn was_seen_running(&self, details: &ContainerDetails) -> bool {
-        self.last_seen_running.as_ref() == Some(&details.id)
+        self.observed.last_seen_running.as_ref() == Some(&details.id)
     }
 
     /// Returns true if a container that is being verified exited while no agent was watching. Such
@@ -368,7 +369,7 @@ impl Workload {
 
     /// Fails the update because the new container exited before it was observed running.
     pub(crate) fn on_next_exited(&mut self, context: Context) {
-        let Some(details) = self.next_observed.details() else { return };
+        let Some(details) = self.observed.next.details() else { return };
         let reason = update_failure_message(&exit_from_details(details, false), context);
         self.save_exit_undo(context);
         self.fail_update(reason, false, context);
