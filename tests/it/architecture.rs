@@ -119,7 +119,9 @@ fn imports(module: &str, text: &str) -> BTreeSet<String> {
         let path = if first == "super" { format!("{base}::{rest}") } else { path.clone() };
         path.trim_start_matches("crate").trim_start_matches("::").to_owned()
     };
-    paths(&code).into_iter().map(resolve).collect()
+    // A bare `config::x` goes through an imported name, and that import is listed already.
+    let is_imported_name = |path: &String| LAYERS.iter().any(|(name, _)| is_within(path, name));
+    paths(&code).into_iter().filter(|path| !is_imported_name(path)).map(resolve).collect()
 }
 
 /// Returns every path with two or more segments. `a::{b, c}` yields `a::b` and `a::c`.

@@ -159,7 +159,7 @@ fn invalid_requests_get_expected_status_and_message() {
         ("POST", "/v1/ms/web/stop?signal=9", 400, "unknown query parameter 'signal'"),
         ("GET", "/v1/ms?sort=name", 400, "unknown query parameter 'sort'; allowed: source,"),
         ("GET", "/v1/ms?source=me", 400, "must be one of managed, local"),
-        ("GET", "/v1/ms?application=A", 400, "lower-case"),
+        ("GET", "/v1/ms?application=A", 400, "lowercase"),
         ("GET", "/v1/ms?state=happy", 400, "must be one of Pending"),
         ("GET", "/v1/ms/web/logs?tail=all", 400, "must be a whole number"),
         ("GET", "/v1/ms/web/logs?since=1h", 400, "must be a whole number"),

@@ -196,7 +196,7 @@ fn cascade_skips_finished_jobs_and_lists_affected_workloads() {
     let tasks: Vec<_> = world.tasks.values().map(|task| (task.id, &*task.message)).collect();
     assert_eq!(
         tasks,
-        [(task, "with it default/b")],
+        [(task, "including dependents default/b")],
         "expected a single task for the cascade request"
     );
 }
