@@ -3,6 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::limits;
+use crate::util::text::join_limited;
+
 /// A DNS label as in RFC 1123: 1 to 63 characters from `a-z`, `0-9` and `-`, not starting or ending
 /// with `-`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -235,6 +238,20 @@ pub struct RequestId(pub u64);
 /// The ID of a task, unique within one agent process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct TaskId(pub u64);
+
+/// The file in the manifests directory that defines a workload or registry.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Origin {
+    /// The file's name within the manifests directory.
+    pub file: Arc<str>,
+    /// The source of the mount that held the manifests directory. Empty if unknown.
+    pub mount: Arc<str>,
+}
+
+/// Joins names with commas. A long list is cut short and ends with "and N more".
+pub fn format_names(keys: &[String]) -> String {
+    join_limited(keys, limits::MAX_MANIFEST_NAMES_LISTED)
+}
 
 #[cfg(test)]
 mod tests {

@@ -7,6 +7,8 @@
 //! test. Neither are periods that are only tested with a simulated clock. Both are in `limits`.
 
 use super::time::Millis;
+use crate::domain::ids::BootId;
+use crate::domain::time::Now;
 use crate::limits;
 
 /// How long the agent waits before it polls, writes or acts.
@@ -60,4 +62,15 @@ impl Timing {
     pub const fn transition_write(&self) -> Millis {
         Millis(self.row_write.0 + self.row_write.0 / 5)
     }
+}
+
+/// The inputs that every state transition may read: both clocks, the boot ID and the periods.
+#[derive(Clone, Copy, Debug)]
+pub struct Context<'a> {
+    /// The boot clock and wall clock, read before the current batch of events.
+    pub now: Now,
+    /// ID of the current boot.
+    pub boot: &'a BootId,
+    /// The configurable intervals and timeouts of the reconciler.
+    pub timing: &'a Timing,
 }

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use rows::workload;
 use rusqlite::{Connection, ErrorCode, TransactionBehavior};
 
-use crate::domain::engine::migration::EngineMigration;
 use crate::domain::ids::{EngineId, EngineKind, StoreId, Uid};
 use crate::domain::protocol::commit::Commit;
 use crate::domain::record::WorkloadRecord;
 use crate::domain::record::journal_entry::{Entry, Seq};
 use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::record::migration::EngineMigration;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::spec::registry::Registries;
 use crate::domain::spec::workload::WorkloadManifest;

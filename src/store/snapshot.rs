@@ -11,10 +11,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::domain::ids::{Source, Uid};
+use crate::domain::ids::{Origin, Source, Uid};
 use crate::domain::protocol::commit::{Commit, Write};
 use crate::domain::record::one_off::OneOffRun;
-use crate::domain::record::{Desired, Origin, WorkloadRecord};
+use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::spec::registry::Registries;
 use crate::limits::{MAX_STORE_SNAPSHOT_BYTES, SEQ_BLOCK};
 use crate::os::atomic_file;

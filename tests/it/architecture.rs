@@ -241,7 +241,6 @@ fn cli_has_no_import_cycle() {
 }
 
 #[test]
-#[ignore = "not yet"]
 fn groups_of_domain_have_no_import_cycle() {
     assert_none(&import_cycles("domain", 1));
 }

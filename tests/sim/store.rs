@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bargee::domain::engine::migration::EngineMigration;
 use bargee::domain::ids::{ContainerName, EngineId, EngineKind, Uid};
 use bargee::domain::protocol::commit::{Commit, Write};
 use bargee::domain::record::WorkloadRecord;
 use bargee::domain::record::journal_entry::{Entry, Intent, Seq};
 use bargee::domain::record::managed_images::ManagedImages;
+use bargee::domain::record::migration::EngineMigration;
 use bargee::domain::record::quiesce::Quiesce;
 use bargee::domain::spec::registry::Registries;
 

@@ -16,8 +16,8 @@ use crate::domain::record::managed_images::prunable;
 use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::inventory::{
     ResourceUser, StoredImage, StoredVolume, users_of_image, users_of_volume, volume_name,
-    workload_usage,
 };
+use crate::domain::status::inventory::workload_usage;
 use crate::limits;
 use crate::os::disk;
 

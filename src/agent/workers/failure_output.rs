@@ -10,8 +10,8 @@ use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::health;
 use crate::domain::runtime::health::HealthResult;
+use crate::domain::runtime::redact::last_lines;
 use crate::domain::spec::workload::Spec;
-use crate::domain::workload::rollout::failure_output::last_lines;
 use crate::engine::{Engine, LogOptions};
 use crate::limits::{FAILED_OUTPUT_BYTES, FAILED_OUTPUT_LINES, LOG_CHUNK_BYTES, SECRET_BYTES};
 

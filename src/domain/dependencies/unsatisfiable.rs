@@ -108,8 +108,8 @@ pub(crate) mod tests {
     use crate::domain::spec::health_check::{Check, Test};
     use crate::domain::spec::workload::{Spec, WorkloadManifest};
     use crate::domain::time::{BootInstant, Now};
-    use crate::domain::timing::Timing;
-    use crate::domain::workload::{Context, Workload};
+    use crate::domain::timing::{Context, Timing};
+    use crate::domain::workload::Workload;
 
     /// Returns the status of a newly accepted workload named `shop/db`.
     pub fn new_status() -> WorkloadStatus {

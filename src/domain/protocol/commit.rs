@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::domain::engine::migration::EngineMigration;
 use crate::domain::ids::{CommitId, EngineId, EngineKind, Uid};
 use crate::domain::record::WorkloadRecord;
 use crate::domain::record::journal_entry::{Entry, Seq};
 use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::record::migration::EngineMigration;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::spec::registry::Registries;
 

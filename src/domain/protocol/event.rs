@@ -14,6 +14,7 @@ use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::container::ContainerSummary;
 use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::probe::ProbeResult;
+use crate::domain::status::transition::TransitionReason;
 use crate::domain::status::workload::PullProgress;
 use crate::domain::time::Millis;
 
@@ -74,6 +75,21 @@ pub enum Event {
     /// The config now names a different manifests directory. It is treated like a directory found
     /// at agent startup.
     DirectoryMoved(ManifestDirPath),
+}
+
+impl Event {
+    /// Returns the transition reason that follows from this event alone. `has_pending_request` is
+    /// true if a change of desired state is waiting for its commit.
+    pub(crate) fn transition_reason(&self, has_pending_request: bool) -> TransitionReason {
+        match self {
+            Self::Deadline => TransitionReason::Timer,
+            Self::Stopping | Self::Drain(_) => TransitionReason::AgentStop,
+            Self::Request(..) => TransitionReason::Request,
+            Self::Committed(..) if has_pending_request => TransitionReason::Request,
+            Self::ProbeResult(..) => TransitionReason::Health,
+            _ => TransitionReason::Engine,
+        }
+    }
 }
 
 /// A progress report from a migration to another container engine.

@@ -1,44 +1,11 @@
 //! Plans a drain, in which the agent stops all workloads before it exits. Workloads stop in reverse
 //! start order, in parallel where the order allows, and nothing is created or started.
 
-use std::cmp::Reverse;
-
-use super::plan::{Decision, plan_inspect, plan_retired, plan_stop, stop_previous};
+use crate::domain::reconcile::plan::{
+    Decision, plan_inspect, plan_retired, plan_stop, stop_previous,
+};
 use crate::domain::time::BootInstant;
 use crate::domain::workload::{InFlightKind, Slot, Workload};
-
-/// A workload's position in the stop order of a drain. Workloads with the same rank are stopped in
-/// parallel.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct DrainRank {
-    start_order: Reverse<(u8, u32)>,
-    /// Number of dependency edges between this workload and a dependent with the same
-    /// `start_order`. Dependents stop first.
-    dependency_depth: u32,
-}
-
-impl DrainRank {
-    /// Returns a workload's rank without regard to dependencies: the workload that starts last
-    /// stops first. This is the only definition of that order.
-    fn from_start_order(workload: &Workload) -> Self {
-        let start_order = Reverse((
-            workload.record.source.reconcile_order(),
-            workload.record.manifest.spec.schedule,
-        ));
-        Self { start_order, dependency_depth: 0 }
-    }
-
-    /// Returns the workload's rank in the current drain, in which no workload stops before its
-    /// dependents.
-    pub fn in_drain(workload: &Workload) -> Self {
-        workload.dependencies.drain_rank.unwrap_or_else(|| Self::from_start_order(workload))
-    }
-
-    /// Returns the rank that is stopped directly after this one.
-    pub fn after(self) -> Self {
-        Self { dependency_depth: self.dependency_depth + 1, ..self }
-    }
-}
 
 /// Decides the next step for a workload during a drain. Its containers are only stopped once
 /// `may_stop` is true.

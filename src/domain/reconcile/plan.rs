@@ -8,9 +8,9 @@ use super::drain;
 use crate::domain::record::Desired;
 use crate::domain::runtime::container::{ContainerDetails, ContainerState, Observation};
 use crate::domain::time::BootInstant;
+use crate::domain::timing::Context;
 use crate::domain::workload::external_removal::ExternalRemoval;
-use crate::domain::workload::rollout::recreate;
-use crate::domain::workload::{BlockedOn, Context, Dispatch, InFlightKind, Slot, Workload};
+use crate::domain::workload::{BlockedOn, Dispatch, InFlightKind, Slot, Workload};
 
 /// The node-level state that planning for one workload depends on.
 #[derive(Clone, Copy, Debug)]
@@ -408,7 +408,7 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
         if !workload.pull.active {
             let now = inputs.context.now.instant;
             return if workload.recreate_on_restart {
-                recreate::plan_update(workload, now)
+                plan_recreate(workload, now)
             } else {
                 plan_update(workload, now)
             };
@@ -619,4 +619,35 @@ pub fn requeue_at(workload: &Workload, context: Context) -> Option<BootInstant> 
     .flatten()
     .filter(|&at| at > now)
     .min()
+}
+
+/// Decides the next step of an update on an engine that cannot restart containers: pull the image,
+/// run the preflight check, stop the old container, and only then create the new one. The old
+/// revision is kept until the new container is stable.
+fn plan_recreate(workload: &Workload, now: BootInstant) -> Decision {
+    let next_exists = workload.record.next.as_ref().is_some_and(|next| next.id.is_some());
+    if next_exists {
+        // The agent never creates a second container on this kind of engine, so this one came from
+        // elsewhere and must go.
+        return plan_stop(workload, Slot::Next, now).unwrap_or(Decision::Retire(Slot::Next));
+    }
+    if workload.rebuild_pending() && workload.must_pull_before_create() {
+        // Pull first, so that an exited container is left untouched if the rebuild fails.
+        return Decision::Pull;
+    }
+    if !workload.may_be_running(Slot::Current) && !workload.has_rollback_candidate() {
+        // The old container exited without ever becoming stable. There is nothing to roll back to,
+        // so treat the update as a first deployment.
+        return Decision::Retire(Slot::Current);
+    }
+    if workload.previous_matches_desired() {
+        return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RollBack);
+    }
+    if workload.must_pull_before_create() {
+        return Decision::Pull;
+    }
+    if !workload.preflight_passed() {
+        return Decision::Preflight;
+    }
+    plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RetireForUpdate)
 }

@@ -13,8 +13,9 @@ use crate::domain::spec::workload::WorkloadManifest;
 use crate::domain::status::state::{RuntimeState, State};
 use crate::domain::status::workload::{PullProgress, WorkloadStatus};
 use crate::domain::time::{BootInstant, Now};
+use crate::domain::timing::Context;
 use crate::domain::workload::restart::{crash_loop, policy};
-use crate::domain::workload::{BlockedOn, Context, InFlightKind, PullPhase, Slot, Workload};
+use crate::domain::workload::{BlockedOn, InFlightKind, PullPhase, Slot, Workload};
 use crate::limits;
 
 /// A workload's state, runtime state and status message, plus the deadline that the message refers

@@ -5,7 +5,7 @@ use super::Reconciler;
 use crate::domain::ids::Uid;
 use crate::domain::reconcile::plan;
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::Context;
+use crate::domain::timing::Context;
 
 impl Reconciler {
     /// Returns when the reconciler needs an `Event::Deadline` if no other event arrives first.

@@ -10,7 +10,7 @@ use super::identity::ENGINE_REPLACED_CONDITION;
 use super::migration::{MIGRATION_PENDING_CONDITION, OLD_ENGINE_CLEANUP_CONDITION};
 use super::requests::{PendingChange, Reply, classify_change};
 use crate::domain::dependencies::cycle;
-use crate::domain::ids::{RequestId, Source, Uid, WorkloadKey};
+use crate::domain::ids::{RequestId, Source, Uid, WorkloadKey, format_names};
 use crate::domain::protocol::effect::Level;
 use crate::domain::protocol::request::WorkloadAction;
 use crate::domain::protocol::response::{self, Rejection, Response};
@@ -19,7 +19,7 @@ use crate::domain::protocol::scan::{
 };
 use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::sources::directory::diff::{
-    self, DirectoryChange, ExistingWorkload, SuspendReason, format_names,
+    self, DirectoryChange, ExistingWorkload, SuspendReason,
 };
 use crate::domain::status::node::ManifestDirStatus;
 use crate::domain::time::BootInstant;

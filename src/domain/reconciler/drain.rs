@@ -11,9 +11,11 @@ use super::Reconciler;
 use crate::domain::ids::Uid;
 use crate::domain::protocol::effect::{Effect, Level};
 use crate::domain::protocol::response::{Rejection, Response};
-use crate::domain::reconcile::drain::{DrainRank, is_stopped};
+use crate::domain::reconcile::drain::is_stopped;
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::{Context, Workload};
+use crate::domain::timing::Context;
+use crate::domain::workload::Workload;
+use crate::domain::workload::dependency_state::DrainRank;
 use crate::limits;
 
 /// The progress of a drain, which stops all workloads before the agent exits.

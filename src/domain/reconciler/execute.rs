@@ -22,10 +22,9 @@ use crate::domain::runtime::redact::secret_names;
 use crate::domain::spec::hash::{is_comparable, spec_hash};
 use crate::domain::spec::workload::{Network, WorkloadManifest};
 use crate::domain::status::task::TaskState;
+use crate::domain::timing::Context;
 use crate::domain::workload::timeouts::LastTimeout;
-use crate::domain::workload::{
-    BlockedOn, Context, Dispatch, InFlight, InFlightKind, Slot, Workload,
-};
+use crate::domain::workload::{BlockedOn, Dispatch, InFlight, InFlightKind, Slot, Workload};
 use crate::limits;
 
 /// The stop signal used when neither the manifest nor the image specifies one. Matches the engines'

@@ -19,7 +19,8 @@ use crate::domain::runtime::container::{
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::runtime::health::{Health, HealthResult};
 use crate::domain::spec::hash::is_comparable;
-use crate::domain::workload::{Context, Slot, Workload};
+use crate::domain::timing::Context;
+use crate::domain::workload::{Slot, Workload};
 
 /// A container list grouped by the workload of this store that each container belongs to. Borrows
 /// instead of copying, because the grouping is built for all workloads once a minute.

@@ -8,14 +8,14 @@ use super::Reconciler;
 use super::commits::CommitKind;
 use super::full_compare::summary_matches;
 use super::requests::PendingChange;
-use crate::domain::ids::{EngineId, EngineKind, Uid};
+use crate::domain::ids::{EngineId, EngineKind, Uid, format_names};
 use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::effect::Level;
 use crate::domain::record::Desired;
 use crate::domain::runtime::container::ContainerSummary;
-use crate::domain::sources::directory::diff::format_names;
 use crate::domain::time::BootInstant;
-use crate::domain::workload::{Context, Workload};
+use crate::domain::timing::Context;
+use crate::domain::workload::Workload;
 use crate::limits;
 
 /// The node condition that the engine was replaced and no longer has the workloads' containers.

@@ -7,12 +7,11 @@ use std::collections::BTreeSet;
 use super::Reconciler;
 use super::commits::CommitKind;
 use super::requests::PendingChange;
-use crate::domain::engine::migration::EngineMigration;
-use crate::domain::ids::EngineKind;
+use crate::domain::ids::{EngineKind, format_names};
 use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::event::MigrationProgress;
 use crate::domain::record::managed_images::ManagedImages;
-use crate::domain::sources::directory::diff::format_names;
+use crate::domain::record::migration::EngineMigration;
 
 /// The node condition that a migration to another engine is pending.
 pub(super) const MIGRATION_PENDING_CONDITION: &str = "engineChange";

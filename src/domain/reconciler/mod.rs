@@ -9,7 +9,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::engine::migration::EngineMigration;
 use super::id_map::IdMap;
 use super::ids::{
     BootId, CommitId, ContainerId, DnsLabel, EngineId, EngineKind, ListId, NameGenerator,
@@ -22,6 +21,7 @@ use super::protocol::request::Request;
 use super::protocol::scan::ManifestDirPath;
 use super::record::journal_entry::{Entry, Seq};
 use super::record::managed_images::ManagedImages;
+use super::record::migration::EngineMigration;
 use super::record::quiesce::Quiesce;
 use super::record::{Desired, WorkloadRecord};
 use super::runtime::error::EngineErrorKind;
@@ -29,8 +29,8 @@ use super::spec::registry::Registries;
 use super::status::node::NodeStatus;
 use super::status::transition::TransitionReason;
 use super::time::{BootInstant, Now};
-use super::timing::Timing;
-use super::workload::{Context, Workload};
+use super::timing::{Context, Timing};
+use super::workload::Workload;
 
 use capacity::Capacity;
 pub use pass_stats::PassStats;
@@ -331,8 +331,7 @@ impl Reconciler {
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Effect> {
         self.update_clock(now);
         self.activity_seq += 1;
-        self.transition_reason =
-            TransitionReason::from_event(&event, self.pending_commit.is_some());
+        self.transition_reason = event.transition_reason(self.pending_commit.is_some());
         match event {
             Event::Deadline => {}
             Event::Stopping => self.on_stopping(),

@@ -6,8 +6,9 @@ use crate::domain::ids::{DnsLabel, Uid, WorkloadKey};
 use crate::domain::protocol::effect::{Effect, Level};
 use crate::domain::reconcile::plan::{self, Decision, PlanContext};
 use crate::domain::record::Desired;
+use crate::domain::timing::Context;
+use crate::domain::workload::Workload;
 use crate::domain::workload::timeouts::LastTimeout;
-use crate::domain::workload::{Context, Workload};
 use crate::limits;
 
 impl Reconciler {

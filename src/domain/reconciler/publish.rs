@@ -11,7 +11,8 @@ use crate::domain::status::node::NodeStatus;
 use crate::domain::status::state::State;
 use crate::domain::status::transition::{Transition, TransitionReason};
 use crate::domain::status::workload::WorkloadStatus;
-use crate::domain::workload::{Context, Workload};
+use crate::domain::timing::Context;
+use crate::domain::workload::Workload;
 use crate::limits::TRANSITION_INFO_BYTES;
 use crate::util::text::truncate;
 

@@ -12,12 +12,12 @@ use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::effect::Level;
 use crate::domain::protocol::request::WorkloadAction;
 use crate::domain::protocol::response::{Rejection, Response};
-use crate::domain::reconcile::drain::DrainRank;
 use crate::domain::reconcile::plan::Mode;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::status::task::TaskState;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::workload::Workload;
+use crate::domain::workload::dependency_state::DrainRank;
 
 impl Reconciler {
     /// Returns whether the agent is reconciling, quiesced or draining. For a drain, also says

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use super::Reconciler;
 use super::commits::CommitKind;
-use crate::domain::ids::{CommitId, DnsLabel, RequestId, Source, TaskId, Uid, WorkloadKey};
+use crate::domain::ids::{CommitId, DnsLabel, Origin, RequestId, Source, TaskId, Uid, WorkloadKey};
 use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::effect::{Effect, Level};
 use crate::domain::protocol::request::{Apply, Request, WorkloadAction};
 use crate::domain::protocol::response::{Applied, Change, Rejection, Response};
 use crate::domain::record::container::NextStart;
-use crate::domain::record::{Desired, Origin, WorkloadRecord};
+use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::registry::Registries;
 use crate::domain::spec::workload::WorkloadManifest;

@@ -10,8 +10,9 @@ use crate::domain::runtime::container::{ContainerDetails, ContainerState, Observ
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::workload::PullPolicy;
 use crate::domain::status::task::TaskState;
+use crate::domain::timing::Context;
 use crate::domain::workload::timeouts::LastTimeout;
-use crate::domain::workload::{BlockedOn, Context, InFlight, InFlightKind, Slot, Workload};
+use crate::domain::workload::{BlockedOn, InFlight, InFlightKind, Slot, Workload};
 use crate::limits;
 
 impl Reconciler {

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use crate::domain::ids::{ContainerId, ContainerName, SpecHash};
 use crate::domain::record::BootScopedInstant;
 use crate::domain::record::resources::AppliedResources;
+use crate::domain::runtime::container::{ContainerDetails, ContainerState};
+use crate::domain::runtime::health::Health;
 use crate::domain::spec::workload::WorkloadManifest;
-use crate::domain::workload::health::RunHealth;
+use crate::domain::time::{BootInstant, Millis};
 
 /// One container of a workload, either created or about to be. Its name is reserved before it is
 /// created.
@@ -128,4 +130,42 @@ pub struct Exit {
     /// may have caused it. The exit counts as an interruption if the next agent finds that the
     /// device rebooted.
     pub maybe_shutdown: bool,
+}
+
+/// The health of one run of a container. Times are on the boot clock of the boot in which the run
+/// was first observed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RunHealth {
+    /// The latest health status.
+    pub health: Health,
+    /// When this health status was first observed.
+    pub since: BootInstant,
+    /// True if the run had already been healthy for the stabilization period before `since`.
+    pub was_stable: bool,
+}
+
+impl RunHealth {
+    /// Returns the run's health after an inspect, given what was `known` of the same run. The
+    /// health of a container that is not running is ignored, because engines either keep its last
+    /// value or report it as unhealthy.
+    pub fn after_inspect(
+        known: Option<&Self>,
+        details: &ContainerDetails,
+        now: BootInstant,
+        stable: Millis,
+    ) -> Option<Self> {
+        let result = details.health.as_ref().filter(|_| details.state == ContainerState::Running);
+        let Some(result) = result else { return known.cloned() };
+        if let Some(same) = known.filter(|known| known.health == result.health) {
+            return Some(same.clone());
+        }
+        let stable_reached = known.is_some_and(|known| known.is_stable(now, stable));
+        Some(Self { health: result.health, since: now, was_stable: stable_reached })
+    }
+
+    /// Returns true if the run has been healthy for `stable` without a break, now or earlier.
+    pub(crate) fn is_stable(&self, now: BootInstant, stable: Millis) -> bool {
+        let lasted = now.since(self.since) >= stable;
+        self.was_stable || self.health == Health::Healthy && lasted
+    }
 }

@@ -4,6 +4,7 @@
 pub mod container;
 pub mod journal_entry;
 pub mod managed_images;
+pub mod migration;
 pub mod one_off;
 pub mod quiesce;
 pub mod resources;
@@ -11,7 +12,7 @@ pub mod restart_history;
 
 use std::sync::Arc;
 
-use crate::domain::ids::{BootId, Source, Uid};
+use crate::domain::ids::{BootId, ContainerId, Origin, Source, Uid};
 use crate::domain::record::container::{
     ContainerRecord, Exit, NextStart, RollbackTarget, StopRequest,
 };
@@ -19,7 +20,6 @@ use crate::domain::record::one_off::OneOffRun;
 use crate::domain::record::restart_history::RestartHistory;
 use crate::domain::spec::workload::WorkloadManifest;
 use crate::domain::time::BootInstant;
-use crate::domain::workload::rollout::failure_output::FailureOutput;
 
 /// The desired state of a workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -188,15 +188,6 @@ impl WorkloadRecord {
     }
 }
 
-/// The file in the manifests directory that defines a workload or registry.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Origin {
-    /// The file's name within the manifests directory.
-    pub file: Arc<str>,
-    /// The source of the mount that held the manifests directory. Empty if unknown.
-    pub mount: Arc<str>,
-}
-
 /// A boot-clock time together with its boot ID. Such times are only comparable within the same
 /// boot.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -231,4 +222,29 @@ pub enum Retry {
     At(BootScopedInstant),
     /// A retry of the update is in progress.
     Now,
+}
+
+/// The last lines of output from a container whose update failed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum FailureOutput {
+    /// The output still has to be read from this container before it is removed.
+    Pending(ContainerId),
+    /// The output that was read. Empty if the container wrote nothing or its log was unreadable.
+    Captured(Arc<str>),
+}
+
+impl FailureOutput {
+    /// Returns the initial output state for a failed update: pending if the update had a container,
+    /// and empty otherwise.
+    pub fn for_container(container: Option<ContainerId>) -> Self {
+        container.map_or_else(|| Self::Captured(Arc::default()), Self::Pending)
+    }
+
+    /// Returns the captured output, or an empty string if it has not been read yet.
+    pub fn text(&self) -> Arc<str> {
+        match self {
+            Self::Pending(_) => Arc::default(),
+            Self::Captured(text) => text.clone(),
+        }
+    }
 }

@@ -3,7 +3,7 @@
 
 use crate::domain::ids::BootId;
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::Context;
+use crate::domain::timing::Context;
 
 /// The start and end of a pause of reconciliation. It is persisted, but ends when the device
 /// reboots.

@@ -59,8 +59,7 @@ pub fn split_output(line: &str) -> (&str, &str) {
 /// the middle of a secret, that partial secret is redacted too.
 pub fn redact_secrets(message: &str, secrets: &[&str]) -> String {
     let (code, output) = split_output(message);
-    let mut redacted =
-        crate::domain::workload::rollout::failure_output::last_lines(output.as_bytes(), secrets);
+    let mut redacted = crate::domain::runtime::redact::last_lines(output.as_bytes(), secrets);
     let parts = crate::domain::runtime::redact::secret_fragments(secrets);
     let is_secret_prefix = |end: &str| parts.iter().any(|part| part.starts_with(end));
     let cut =

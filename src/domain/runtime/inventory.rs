@@ -5,8 +5,6 @@
 use std::collections::BTreeSet;
 
 use crate::domain::ids::DnsLabel;
-use crate::domain::spec::workload::MountSource;
-use crate::domain::status::workload::WorkloadStatus;
 
 /// An image on the device.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -62,33 +60,6 @@ pub fn volume_name(text: &str) -> String {
         Some((application, volume)) => format!("{VOLUME_PREFIX}{application}.{volume}"),
         None => text.to_owned(),
     }
-}
-
-/// Returns the images and volumes that a workload needs, for its desired manifest and for any
-/// revision it may roll back to. `image_id` resolves an image reference to its ID, or to an empty
-/// string if the image is missing; its errors are passed on.
-pub fn workload_usage<E>(
-    status: &WorkloadStatus,
-    mut image_id: impl FnMut(&str) -> Result<String, E>,
-) -> Result<Vec<ResourceUser>, E> {
-    let name = status.manifest.key.to_string();
-    let prefix = volume_prefix(&status.manifest.key.application);
-    let mut all_users = Vec::new();
-    for manifest in status.rollback_manifests.iter().chain([&status.manifest]) {
-        let volumes = manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
-            MountSource::Volume(volume) => Some(format!("{prefix}{volume}")),
-            MountSource::Host { .. } => None,
-        });
-        let image = image_id(&manifest.spec.image)?;
-        all_users.push(ResourceUser { name: name.clone(), image, volumes: volumes.collect() });
-    }
-    let kept = status.kept_images.iter().cloned();
-    all_users.extend(kept.map(|image| ResourceUser {
-        name: name.clone(),
-        image,
-        volumes: Vec::new(),
-    }));
-    Ok(all_users)
 }
 
 /// Returns the names of the containers and workloads that use the image with this ID.

@@ -6,8 +6,10 @@
 
 use std::fmt;
 
+use crate::domain::runtime::redact;
 use crate::domain::spec::workload::Spec;
 use crate::limits;
+use crate::util::text::tail;
 
 /// Label value that marks every variable as secret, used when the list of names is too long for a
 /// label.
@@ -65,6 +67,18 @@ pub fn secret_fragments<'a>(secrets: &[&'a str]) -> Vec<&'a str> {
     parts
 }
 
+/// Returns the last lines of `output`, bounded in lines and bytes, with all `secrets` redacted.
+pub fn last_lines(output: &[u8], secrets: &[&str]) -> String {
+    let mut text = String::from_utf8_lossy(output).into_owned();
+    for secret in redact::secret_fragments(secrets) {
+        text = text.replace(secret, "***");
+    }
+    let text = text.trim_end();
+    let lines = text.rmatch_indices('\n').nth(limits::FAILED_OUTPUT_LINES - 1);
+    let text = &text[lines.map_or(0, |(at, _)| at + 1)..];
+    tail(text, limits::FAILED_OUTPUT_BYTES).to_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -95,5 +109,30 @@ mod tests {
     fn all_values_are_secret_when_names_do_not_fit_in_label() {
         let many = with_files((0..limits::SECRET_NAMES_BYTES).map(|n| format!("N{n}")));
         assert_eq!(environment_for(&many).secrets(None), ["plain", "x=y", "z"]);
+    }
+
+    fn kept(output: &str, secrets: &[&str]) -> String {
+        last_lines(output.as_bytes(), secrets)
+    }
+
+    #[test]
+    fn output_is_limited_in_lines_and_bytes() {
+        assert_eq!(kept("", &[]), "");
+        assert_eq!(kept("one\n\ntwo\n\n", &[]), "one\n\ntwo");
+        let all: Vec<String> = (1..=30).map(|line| line.to_string()).collect();
+        assert_eq!(kept(&all.join("\n"), &[]), all[10..].join("\n"));
+        assert_eq!(kept(&all[..20].join("\n"), &[]), all[..20].join("\n"));
+        let long = format!("begin{}end", "ä".repeat(limits::FAILED_OUTPUT_BYTES));
+        let end = kept(&long, &[]);
+        assert!(end.len() <= limits::FAILED_OUTPUT_BYTES, "{}", end.len());
+        assert!(end.len() > limits::FAILED_OUTPUT_BYTES - 4 && end.ends_with("ääend"), "{end}");
+        assert_eq!(last_lines(b"\xffend", &[]), "\u{fffd}end");
+    }
+
+    #[test]
+    fn secrets_are_redacted() {
+        let output = "login hunter2 as hunter\nKEY\nabc\ndef\nEND\n";
+        let kept = kept(output, &["hunter", "hunter2", "abc\n\ndef\n", ""]);
+        assert_eq!(kept, "login *** as ***\nKEY\n***\n***\nEND");
     }
 }

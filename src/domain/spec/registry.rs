@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::domain::ids::{DnsLabel, Source};
-use crate::domain::record::Origin;
+use crate::domain::ids::{DnsLabel, Origin, Source};
 
 /// All configured registries, by name.
 pub type Registries = BTreeMap<DnsLabel, Registry>;

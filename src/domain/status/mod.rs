@@ -1,6 +1,7 @@
 //! Published state: the immutable snapshots of workloads, tasks and the node that the API serves.
 
 pub(crate) mod dependency;
+pub mod inventory;
 pub mod node;
 pub mod state;
 pub mod task;

@@ -3,7 +3,6 @@
 use super::state::State;
 use super::workload::WorkloadStatus;
 use crate::domain::ids::{BootId, ContainerId, Uid};
-use crate::domain::protocol::event::Event;
 use crate::domain::runtime::health::Health;
 use crate::domain::time::BootInstant;
 
@@ -51,19 +50,6 @@ impl TransitionReason {
     /// Parses a name produced by [`TransitionReason::as_str`].
     pub fn parse(text: &str) -> Option<Self> {
         NAMES.iter().find(|(_, word)| *word == text).map(|(cause, _)| *cause)
-    }
-
-    /// Returns the reason that can be derived from `event` alone. `has_pending_request` is true if
-    /// a change of desired state is waiting for its commit.
-    pub(crate) fn from_event(event: &Event, has_pending_request: bool) -> Self {
-        match event {
-            Event::Deadline => Self::Timer,
-            Event::Stopping | Event::Drain(_) => Self::AgentStop,
-            Event::Request(..) => Self::Request,
-            Event::Committed(..) if has_pending_request => Self::Request,
-            Event::ProbeResult(..) => Self::Health,
-            _ => Self::Engine,
-        }
     }
 
     /// Returns a more specific reason by comparing the workload's status before and after the

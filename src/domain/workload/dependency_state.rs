@@ -3,11 +3,12 @@
 //! None of this state is persisted. After an agent restart, a workload that is not running waits
 //! for its dependencies like a new one.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::domain::ids::{SpecHash, Uid, WorkloadKey};
-use crate::domain::reconcile::drain::DrainRank;
+
 use crate::domain::record::Desired;
 use crate::domain::spec::dependency::{Condition, UnmetDependency};
 use crate::domain::status::state::State;
@@ -182,5 +183,38 @@ impl Workload {
             self.record.failure_count > 0 || self.operation.unknown_results > 0 || survived_sigkill;
         let is_waiting = self.pull.active || self.blocked_on.is_some() || self.is_engine_lost();
         self.record.desired == Desired::Running && is_due && !is_failing && !is_waiting
+    }
+}
+
+/// A workload's position in the stop order of a drain. Workloads with the same rank are stopped in
+/// parallel.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct DrainRank {
+    start_order: Reverse<(u8, u32)>,
+    /// Number of dependency edges between this workload and a dependent with the same
+    /// `start_order`. Dependents stop first.
+    dependency_depth: u32,
+}
+
+impl DrainRank {
+    /// Returns a workload's rank without regard to dependencies: the workload that starts last
+    /// stops first. This is the only definition of that order.
+    fn from_start_order(workload: &Workload) -> Self {
+        let start_order = Reverse((
+            workload.record.source.reconcile_order(),
+            workload.record.manifest.spec.schedule,
+        ));
+        Self { start_order, dependency_depth: 0 }
+    }
+
+    /// Returns the workload's rank in the current drain, in which no workload stops before its
+    /// dependents.
+    pub fn in_drain(workload: &Workload) -> Self {
+        workload.dependencies.drain_rank.unwrap_or_else(|| Self::from_start_order(workload))
+    }
+
+    /// Returns the rank that is stopped directly after this one.
+    pub fn after(self) -> Self {
+        Self { dependency_depth: self.dependency_depth + 1, ..self }
     }
 }

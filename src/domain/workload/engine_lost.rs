@@ -3,12 +3,13 @@
 //! to return, or the user confirms that it will not.
 
 use super::restart::policy;
-use super::{Context, Slot, Workload};
+use super::{Slot, Workload};
 use crate::domain::record::{BootScopedInstant, Desired};
 use crate::domain::runtime::container::Observation;
 use crate::domain::spec::workload::MountSource;
 use crate::domain::status::state::{RuntimeState, State};
 use crate::domain::time::{BootInstant, Millis};
+use crate::domain::timing::Context;
 use crate::limits;
 
 impl Workload {

@@ -1,10 +1,11 @@
 //! Handles containers that are removed outside the agent: those that are already gone, and those
 //! whose removal hangs.
 
-use super::{Context, Slot, Workload};
+use super::{Slot, Workload};
 use crate::domain::record::Desired;
 use crate::domain::runtime::container::{ContainerState, Observation};
 use crate::domain::time::{BootInstant, Millis};
+use crate::domain::timing::Context;
 use crate::limits;
 
 /// Whether a workload's current container is being removed outside the agent.

@@ -1,11 +1,12 @@
 //! Logs a workload's failures and crash loops, each one once. The status only keeps the last
 //! failure, so the log is the only record for anyone who investigates days later.
 
+use super::Workload;
 use super::restart::crash_loop;
-use super::{Context, Workload};
 use crate::domain::protocol::effect::Level;
 use crate::domain::record::Retry;
 use crate::domain::spec::workload::CrashLoopPolicy;
+use crate::domain::timing::Context;
 
 /// The part of a workload's failure state that has already been logged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

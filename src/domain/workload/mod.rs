@@ -20,37 +20,27 @@ pub(crate) mod timeouts;
 
 use std::sync::Arc;
 
-use super::ids::{BootId, CommitId, ContainerId, ContainerName, OperationId, SpecHash, TaskId};
-use super::record::container::{ContainerRecord, NextStart, Run, StopRequest};
-use super::record::resources::ResourceUpdate;
-use super::record::{BootScopedInstant, Desired, WorkloadRecord};
-use super::runtime::container::{ContainerDetails, ContainerState, ContainerSummary, Observation};
-use super::runtime::error::{EngineError, PullErrorReason};
-use super::runtime::probe::{ProbeResult, ProbeTarget};
-use super::spec::hash::is_comparable;
-use super::spec::workload::{Image, PullPolicy};
-use super::status::workload::WorkloadStatus;
-use super::time::{BootInstant, Millis, Now};
-use super::timing::Timing;
+use crate::domain::ids::{CommitId, ContainerId, ContainerName, OperationId, SpecHash, TaskId};
+use crate::domain::record::container::{ContainerRecord, NextStart, Run, RunHealth, StopRequest};
+use crate::domain::record::resources::ResourceUpdate;
+use crate::domain::record::{BootScopedInstant, Desired, WorkloadRecord};
+use crate::domain::runtime::container::{
+    ContainerDetails, ContainerState, ContainerSummary, Observation,
+};
+use crate::domain::runtime::error::{EngineError, PullErrorReason};
+use crate::domain::runtime::probe::{ProbeResult, ProbeTarget};
+use crate::domain::spec::hash::is_comparable;
+use crate::domain::spec::workload::{Image, PullPolicy};
+use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::timing::Context;
+use crate::domain::workload::dependency_state::DependencyState;
+use crate::domain::workload::external_removal::ExternalRemoval;
+use crate::domain::workload::failure_log::LoggedState;
+use crate::domain::workload::restart::shutdown_exits::ExitUndo;
+use crate::domain::workload::restart::stable::StableUndo;
+use crate::domain::workload::timeouts::LastTimeout;
 use crate::limits;
-use dependency_state::DependencyState;
-use external_removal::ExternalRemoval;
-use failure_log::LoggedState;
-use health::RunHealth;
-use restart::shutdown_exits::ExitUndo;
-use restart::stable::StableUndo;
-use timeouts::LastTimeout;
-
-/// The inputs that every state transition may read: both clocks, the boot ID and the periods.
-#[derive(Clone, Copy, Debug)]
-pub struct Context<'a> {
-    /// The boot clock and wall clock, read before the current batch of events.
-    pub now: Now,
-    /// ID of the current boot.
-    pub boot: &'a BootId,
-    /// The configurable intervals and timeouts of the reconciler.
-    pub timing: &'a Timing,
-}
 
 /// Identifies one of a workload's containers by its role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

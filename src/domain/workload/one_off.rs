@@ -9,7 +9,8 @@ use crate::domain::runtime::container::ContainerState;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::status::state::State;
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::{Context, Slot, Workload};
+use crate::domain::timing::Context;
+use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
 /// Exit code of a job that exceeded its timeout, the same as `timeout(1)` uses.

@@ -3,14 +3,14 @@
 
 use crate::domain::record::container::ContainerRecord;
 use crate::domain::record::resources::{AppliedResources, ResourceUpdate};
-use crate::domain::record::{BootScopedInstant, FailedUpdate, Retry};
+use crate::domain::record::{BootScopedInstant, FailedUpdate, FailureOutput, Retry};
 use crate::domain::runtime::container::ContainerState;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::workload::Resources;
 use crate::domain::time::BootInstant;
+use crate::domain::timing::Context;
 use crate::domain::workload::restart::backoff;
-use crate::domain::workload::rollout::failure_output::FailureOutput;
-use crate::domain::workload::{Context, Slot, Workload};
+use crate::domain::workload::{Slot, Workload};
 
 impl Workload {
     /// Returns the resource limits that `container` should have. It keeps its own limits if it

@@ -1,8 +1,9 @@
 //! Tracks stop signals that were sent, and containers that do not exit in response.
 
-use super::{Context, Slot, Workload};
+use super::{Slot, Workload};
 use crate::domain::record::Desired;
 use crate::domain::time::{BootInstant, Millis};
+use crate::domain::timing::Context;
 use crate::limits;
 
 impl Workload {

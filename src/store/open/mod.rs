@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use rusqlite::{Connection, TransactionBehavior};
 
-use crate::domain::engine::migration::EngineMigration;
 use crate::domain::ids::{EngineId, EngineKind};
 use crate::domain::record::WorkloadRecord;
 use crate::domain::record::journal_entry::{Entry, Seq};
 use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::record::migration::EngineMigration;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::spec::registry::Registries;
 use crate::util::text::join_limited;

@@ -8,14 +8,14 @@ use serde_json::value::RawValue;
 
 use crate::domain::ids::{BootId, ContainerId, ContainerName, SpecHash, Uid};
 use crate::domain::record::container::{
-    ContainerRecord, Exit, NextStart, RollbackTarget, Run, StopRequest,
+    ContainerRecord, Exit, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
 };
 use crate::domain::record::restart_history::RestartHistory;
-use crate::domain::record::{BootScopedInstant, FailedUpdate, Retry, WorkloadRecord};
+use crate::domain::record::{
+    BootScopedInstant, FailedUpdate, FailureOutput, Retry, WorkloadRecord,
+};
 use crate::domain::runtime::health::Health;
 use crate::domain::time::BootInstant;
-use crate::domain::workload::health::RunHealth;
-use crate::domain::workload::rollout::failure_output::FailureOutput;
 
 use super::common::{self, OneOffRunRow, OriginRow, SecretDigests, as_raw_json, secret_digests};
 use super::resources::AppliedResourcesRow;

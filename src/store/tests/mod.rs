@@ -11,24 +11,23 @@ use super::error::StoreError;
 use super::snapshot::Entry;
 use super::{OpenedStore, Settings, Store};
 use crate::domain::ids::{
-    BootId, CommitId, ContainerId, ContainerName, DnsLabel, Source, SpecHash, Uid, WorkloadKey,
+    BootId, CommitId, ContainerId, ContainerName, DnsLabel, Origin, Source, SpecHash, Uid,
+    WorkloadKey,
 };
 use crate::domain::protocol::commit::{Commit, Write};
 use crate::domain::record::container::{
-    ContainerRecord, Exit, NextStart, RollbackTarget, Run, StopRequest,
+    ContainerRecord, Exit, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
 };
 use crate::domain::record::journal_entry::{Entry as JournalEntry, Intent, Seq};
 use crate::domain::record::one_off::OneOffRun;
 use crate::domain::record::resources::AppliedResources;
 use crate::domain::record::restart_history::RestartHistory;
 use crate::domain::record::{
-    BootScopedInstant, Desired, FailedUpdate, Origin, Retry, WorkloadRecord,
+    BootScopedInstant, Desired, FailedUpdate, FailureOutput, Retry, WorkloadRecord,
 };
 use crate::domain::runtime::health::Health;
 use crate::domain::spec::workload::{EnvFile, Resources, Spec, WorkloadManifest};
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::health::RunHealth;
-use crate::domain::workload::rollout::failure_output::FailureOutput;
 
 mod bit_flips;
 mod commit;

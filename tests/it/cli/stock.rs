@@ -9,9 +9,10 @@ use bargee::domain::protocol::request::Request;
 use bargee::domain::protocol::response::Rejection;
 use bargee::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
 use bargee::domain::runtime::inventory::{
-    StoredImage, StoredVolume, users_of_image, users_of_volume, workload_usage,
+    StoredImage, StoredVolume, users_of_image, users_of_volume,
 };
 use bargee::domain::spec::workload::{Mount, MountSource};
+use bargee::domain::status::inventory::workload_usage;
 use bargee::domain::status::task::{Task, TaskState};
 use bargee::domain::status::workload::PullProgress;
 use serde_json::json;

@@ -4,13 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::dependencies::cycle;
-use crate::domain::ids::{RequestId, Source, Uid, WorkloadKey};
+use crate::domain::ids::{RequestId, Source, Uid, WorkloadKey, format_names};
 use crate::domain::protocol::request::WorkloadAction;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::reconciler::Reconciler;
 use crate::domain::reconciler::requests::{PendingChange, Reply};
 use crate::domain::record::Desired;
-use crate::domain::sources::directory::diff::format_names;
 use crate::domain::spec::workload::WorkloadManifest;
 use crate::domain::workload::Workload;
 

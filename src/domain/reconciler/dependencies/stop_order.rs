@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use crate::domain::ids::Uid;
-use crate::domain::reconcile::drain::DrainRank;
 use crate::domain::reconciler::Reconciler;
+use crate::domain::workload::dependency_state::DrainRank;
 
 impl Reconciler {
     /// Assigns each workload its rank in the drain's stop order.

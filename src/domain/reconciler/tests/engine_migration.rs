@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::world::Engine;
 use super::*;
 use crate::domain::engine::migration::{
-    EngineMigration, MigrationDecision, MigrationInputs, MissingImage, plan_migration,
+    MigrationDecision, MigrationInputs, MissingImage, plan_migration,
 };
 use crate::domain::ids::EngineKind;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::event::MigrationProgress;
 use crate::domain::protocol::response::Rejection;
+use crate::domain::record::migration::EngineMigration;
 use crate::domain::spec::workload::Image;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::timing::Timing;

@@ -1,10 +1,10 @@
 //! Tests pulls that users request, and the record of which images bargee has pulled.
 
 use super::*;
-use crate::domain::engine::migration::EngineMigration;
 use crate::domain::ids::{EngineId, TaskId};
 use crate::domain::protocol::event::MigrationProgress;
 use crate::domain::protocol::response::Rejection;
+use crate::domain::record::migration::EngineMigration;
 use crate::domain::runtime::error::PullErrorReason;
 use crate::domain::spec::workload::Image;
 use crate::domain::status::workload::PullProgress;

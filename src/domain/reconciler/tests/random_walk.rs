@@ -7,9 +7,9 @@
 
 use super::directory::{FILE_SYSTEM, invalid_file, valid_file};
 use super::*;
-use crate::domain::ids::{EngineId, Source};
+use crate::domain::ids::{EngineId, Origin, Source};
 use crate::domain::protocol::scan::{FileState, ScanResult};
-use crate::domain::record::{Desired, Origin};
+use crate::domain::record::Desired;
 use crate::domain::runtime::health::Health;
 use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
 use crate::domain::spec::workload::{CrashLoopPolicy, RestartSpec};

@@ -9,15 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use crate::domain::ids::{Source, Uid, WorkloadKey};
+use crate::domain::ids::{Origin, Source, Uid, WorkloadKey};
 use crate::domain::protocol::scan::{
     DirectoryListing, FileContents, FileState, ScanResult, UniqueName,
 };
-use crate::domain::record::Origin;
 use crate::domain::spec::registry::{Registries, Registry};
 use crate::domain::spec::workload::{ValidationError, WorkloadManifest};
 use crate::limits;
-use crate::util::text::join_limited;
 
 #[cfg(test)]
 mod tests;
@@ -396,11 +394,6 @@ impl fmt::Display for SuspendReason {
             Self::Emptied => f.write_str("is empty, but contained files at the last scan"),
         }
     }
-}
-
-/// Joins names with commas. A long list is cut short and ends with "and N more".
-pub fn format_names(keys: &[String]) -> String {
-    join_limited(keys, limits::MAX_MANIFEST_NAMES_LISTED)
 }
 
 /// Summarizes rejected manifest files in one line, with the first error of each.

@@ -174,12 +174,9 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::domain::ids::ContainerId;
-    use crate::domain::ids::{DnsLabel, WorkloadKey};
-    use crate::domain::spec::health_check::Check;
-    use crate::domain::spec::health_check::{HealthCheck, Test};
-    use crate::domain::spec::workload::Spec;
-    use crate::domain::spec::workload::WorkloadManifest;
+    use crate::domain::ids::{ContainerId, DnsLabel, WorkloadKey};
+    use crate::domain::spec::health_check::{Check, HealthCheck, Test};
+    use crate::domain::spec::workload::{Spec, WorkloadManifest};
     use std::sync::Arc;
 
     const INTERVAL: u64 = 1_000;

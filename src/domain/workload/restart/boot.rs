@@ -3,7 +3,8 @@
 use super::policy;
 use crate::domain::record::container::NextStart;
 use crate::domain::spec::workload::Rerun;
-use crate::domain::workload::{Context, Workload};
+use crate::domain::timing::Context;
+use crate::domain::workload::Workload;
 
 impl Workload {
     /// Prepares a record that was just loaded from the store. After a reboot, a workload whose

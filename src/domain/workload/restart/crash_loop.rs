@@ -5,7 +5,8 @@ use crate::domain::record::WorkloadRecord;
 use crate::domain::record::restart_history::RestartHistory;
 use crate::domain::spec::workload::CrashLoopPolicy;
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::{BlockedOn, Context, Workload};
+use crate::domain::timing::Context;
+use crate::domain::workload::{BlockedOn, Workload};
 use crate::limits;
 
 impl Workload {

@@ -10,7 +10,8 @@ use crate::domain::runtime::container::{ContainerDetails, ContainerState, Observ
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::hash::is_comparable;
 use crate::domain::time::Millis;
-use crate::domain::workload::{Context, Slot, Workload};
+use crate::domain::timing::Context;
+use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
 impl Workload {

@@ -8,7 +8,8 @@ use crate::domain::record::FailedUpdate;
 use crate::domain::record::container::NextStart;
 use crate::domain::record::restart_history::RestartHistory;
 use crate::domain::time::BootInstant;
-use crate::domain::workload::{Context, Workload};
+use crate::domain::timing::Context;
+use crate::domain::workload::Workload;
 
 /// A workload's restart and error state before a container exit, kept so that the exit's effects
 /// can be undone.

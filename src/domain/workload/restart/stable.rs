@@ -5,7 +5,8 @@
 use crate::domain::record::container::{ContainerRecord, Run};
 use crate::domain::runtime::container::ContainerState;
 use crate::domain::time::{BootInstant, Millis, Now};
-use crate::domain::workload::{Context, Slot, Workload};
+use crate::domain::timing::Context;
+use crate::domain::workload::{Slot, Workload};
 
 /// The backoff state from before a run was marked stable. It is restored if the run turns out to
 /// have exited before then.

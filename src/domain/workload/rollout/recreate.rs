@@ -8,7 +8,6 @@
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerName, SpecHash};
-use crate::domain::reconcile::plan::{Decision, plan_stop};
 use crate::domain::record::WorkloadRecord;
 use crate::domain::record::container::{ContainerRecord, RollbackTarget};
 use crate::domain::record::resources::AppliedResources;
@@ -16,7 +15,6 @@ use crate::domain::runtime::capabilities::Capabilities;
 use crate::domain::runtime::container::Observation;
 use crate::domain::spec::hash::{is_comparable, spec_hash};
 use crate::domain::spec::workload::{Image, Resources, WorkloadManifest};
-use crate::domain::time::BootInstant;
 use crate::domain::workload::{Slot, Workload};
 
 impl Workload {
@@ -278,35 +276,4 @@ impl WorkloadRecord {
             }
         }
     }
-}
-
-/// Decides the next step of an update on an engine that cannot restart containers: pull the image,
-/// run the preflight check, stop the old container, and only then create the new one. The old
-/// revision is kept until the new container is stable.
-pub(crate) fn plan_update(workload: &Workload, now: BootInstant) -> Decision {
-    let next_exists = workload.record.next.as_ref().is_some_and(|next| next.id.is_some());
-    if next_exists {
-        // The agent never creates a second container on this kind of engine, so this one came from
-        // elsewhere and must go.
-        return plan_stop(workload, Slot::Next, now).unwrap_or(Decision::Retire(Slot::Next));
-    }
-    if workload.rebuild_pending() && workload.must_pull_before_create() {
-        // Pull first, so that an exited container is left untouched if the rebuild fails.
-        return Decision::Pull;
-    }
-    if !workload.may_be_running(Slot::Current) && !workload.has_rollback_candidate() {
-        // The old container exited without ever becoming stable. There is nothing to roll back to,
-        // so treat the update as a first deployment.
-        return Decision::Retire(Slot::Current);
-    }
-    if workload.previous_matches_desired() {
-        return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RollBack);
-    }
-    if workload.must_pull_before_create() {
-        return Decision::Pull;
-    }
-    if !workload.preflight_passed() {
-        return Decision::Preflight;
-    }
-    plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RetireForUpdate)
 }

@@ -5,16 +5,16 @@
 //! the new container crashes, fails to start or turns unhealthy before then, the old one is
 //! restored and the update is retried later.
 
-use super::failure_output::FailureOutput;
 use crate::domain::ids::ContainerId;
 use crate::domain::record::container::{Exit, RollbackTarget};
-use crate::domain::record::{BootScopedInstant, Desired, FailedUpdate, Retry};
+use crate::domain::record::{BootScopedInstant, Desired, FailedUpdate, FailureOutput, Retry};
 use crate::domain::runtime::container::{ContainerDetails, Observation};
 use crate::domain::spec::workload::{Port, PullPolicy, RestartPolicy};
 use crate::domain::time::{BootInstant, Millis};
+use crate::domain::timing::Context;
 use crate::domain::workload::restart::exit::exit_from_details;
 use crate::domain::workload::restart::{backoff, policy};
-use crate::domain::workload::{Context, Slot, Workload};
+use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
 impl Workload {

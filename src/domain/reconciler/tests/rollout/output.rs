@@ -1,7 +1,7 @@
 //! Tests that the last output of a failed revision is saved before its container is removed.
 
 use super::*;
-use crate::domain::workload::rollout::failure_output::FailureOutput;
+use crate::domain::record::FailureOutput;
 use crate::limits;
 
 fn failed_output(world: &World) -> (&str, bool) {

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::domain::engine::migration::EngineMigration;
 use crate::domain::ids::{ContainerName, EngineId, EngineKind, Uid};
 use crate::domain::protocol::commit::{Commit, Write};
 use crate::domain::record::WorkloadRecord;
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
 use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::record::migration::EngineMigration;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::spec::registry::Registries;
 
