@@ -9,7 +9,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use parking_lot::{Condvar, Mutex, RwLock};
 
-use crate::api::metrics::Counters;
+use crate::api::backend::counters::Counters;
 use crate::domain::ids::{EngineKind, TaskId, Uid};
 use crate::domain::protocol::effect::Effect;
 use crate::domain::record::journal_entry::{Entry, Seq};

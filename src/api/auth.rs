@@ -8,11 +8,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
-use super::handlers::inventory::InventoryRequest;
-use super::http::connection::Connection;
-use super::http::head::RequestHead;
-use super::http::response::{ApiError, Code};
-use super::route::{self, Action};
+use crate::api::backend::role::Role;
+use crate::api::error::{ApiError, Code};
+use crate::api::http::connection::Connection;
+use crate::api::http::head::RequestHead;
+use crate::api::route::{self, Action, InventoryRequest};
 
 /// The listening socket on which an API connection arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,28 +21,6 @@ pub enum Listener {
     Unix,
     /// The optional TCP port, where clients authenticate with a bearer token.
     Tcp,
-}
-
-/// The access level of an API client. Each role includes the permissions of the roles before it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Role {
-    /// May only use the routes that the configuration makes public.
-    Anonymous,
-    /// May read status, but not the manifests or the output of workloads.
-    ReadOnly,
-    /// May use every route, which is equivalent to root access on the device.
-    Admin,
-}
-
-impl Role {
-    /// Returns the role's name, as sent in a header to the internal tiny_http server.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Anonymous => "none",
-            Self::ReadOnly => "read",
-            Self::Admin => "full",
-        }
-    }
 }
 
 /// The SHA-256 hash of a bearer token. The API keeps only this hash, not the token itself.

@@ -6,14 +6,11 @@ use std::sync::Arc;
 
 use super::auth::{Listener, Principal};
 use super::backend::Backend;
-use super::handlers::{debug, events, exec, inventory, logs, output};
-use super::http::body::{BodyReader, TimedReader};
 use super::http::connection::Connection;
 use super::http::head::RequestHead;
-use super::http::response::{self, ApiError, Reply};
+use super::http::response;
 use super::quota::Permit;
-use super::route::Action;
-use super::{ApiState, dispatch};
+use super::state::ApiState;
 use crate::limits;
 use crate::os::http::stdcopy;
 
@@ -30,33 +27,6 @@ pub(crate) struct RequestContext<'a> {
     /// The request's quota permits. Every thread spawned for the request holds a reference, so they
     /// are released when the last one exits.
     pub permits: &'a Arc<Vec<Permit>>,
-}
-
-/// Dispatches a streaming request to its handler. On error, nothing has been sent to the client.
-pub(super) fn dispatch(
-    context: &RequestContext,
-    action: Action,
-    mut body_reader: BodyReader<TimedReader>,
-) -> Result<(), ApiError> {
-    dispatch::require_recovered(context.backend(), &action)?;
-    if !matches!(action, Action::Inventory(_)) {
-        context.shared.acceptor.watch_for_disconnect(context.number, context.connection);
-    }
-    let reply = match action {
-        Action::Logs(query) => return logs::send(context, &query),
-        Action::Events(since) => return events::send(context, since),
-        Action::Exec(name) => return exec::run(context, &name, body_reader),
-        Action::Output(name, one_off_only) => return output::send(context, &name, one_off_only),
-        Action::Inventory(request) => {
-            inventory::handle(context.backend(), &request, &mut body_reader)?
-        }
-        Action::Threads => debug::threads(context)?,
-        Action::Profile(seconds) => debug::profile(context, seconds)?,
-        _ => return Err(ApiError::bug(&context.head.method, &context.head.target)),
-    };
-    // A send failure means that the client is gone and needs no response.
-    let _ = context.connection.send(&Reply::to_final_bytes(&reply));
-    Ok(())
 }
 
 impl RequestContext<'_> {

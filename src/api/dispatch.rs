@@ -2,18 +2,24 @@
 
 use tiny_http::Request;
 
-use super::auth::Role;
+use super::backend::role::Role;
 use super::backend::{ApplyOptions, Backend, BackendError, ManifestFile};
 use super::convert::dependencies::DependencyIndex;
 use super::convert::workload;
+use super::error::ApiError;
 use super::handlers::{journal, node, registries, resources};
 use super::http::decode;
-use super::http::response::{ApiError, Reply};
+use super::http::response::Reply;
 use super::route::{self, Action, Filter};
 use super::select::select;
+use super::state::ApiState;
 use super::wire::config::Settings;
-use super::{ApiState, metrics, wire};
+use super::{metrics, wire};
+use crate::api::context::RequestContext;
 use crate::api::convert::{deploy, system, task};
+use crate::api::handlers::{debug, events, exec, inventory, logs, output};
+use crate::api::http::body::{BodyReader, TimedReader};
+use crate::api::metrics::collect;
 use crate::domain::ids::{TaskId, Uid};
 use crate::domain::protocol::request::Request as AgentRequest;
 use crate::domain::record::one_off::OneOffRun;
@@ -77,10 +83,10 @@ fn dispatch(
         }
         Action::Config => config(backend),
         Action::Metrics => {
-            let body = metrics::prometheus(&metrics::gather(backend)).into_bytes();
+            let body = metrics::prometheus::render(&collect::gather(backend)).into_bytes();
             Reply {
                 status: 200,
-                content_type: metrics::PROMETHEUS_CONTENT_TYPE,
+                content_type: metrics::prometheus::PROMETHEUS_CONTENT_TYPE,
                 body,
                 headers: Vec::new(),
             }
@@ -228,4 +234,31 @@ fn header<'a>(request: &'a Request, name: &'static str) -> Option<&'a str> {
         .iter()
         .find(|header| header.field.equiv(name))
         .map(|header| header.value.as_str())
+}
+
+/// Dispatches a streaming request to its handler. On error, nothing has been sent to the client.
+pub(super) fn dispatch_stream(
+    context: &RequestContext,
+    action: Action,
+    mut body_reader: BodyReader<TimedReader>,
+) -> Result<(), ApiError> {
+    require_recovered(context.backend(), &action)?;
+    if !matches!(action, Action::Inventory(_)) {
+        context.shared.acceptor.watch_for_disconnect(context.number, context.connection);
+    }
+    let reply = match action {
+        Action::Logs(query) => return logs::send(context, &query),
+        Action::Events(since) => return events::send(context, since),
+        Action::Exec(name) => return exec::run(context, &name, body_reader),
+        Action::Output(name, one_off_only) => return output::send(context, &name, one_off_only),
+        Action::Inventory(request) => {
+            inventory::handle(context.backend(), &request, &mut body_reader)?
+        }
+        Action::Threads => debug::threads(context)?,
+        Action::Profile(seconds) => debug::profile(context, seconds)?,
+        _ => return Err(ApiError::bug(&context.head.method, &context.head.target)),
+    };
+    // A send failure means that the client is gone and needs no response.
+    let _ = context.connection.send(&Reply::to_final_bytes(&reply));
+    Ok(())
 }

@@ -11,6 +11,8 @@ pub mod backend;
 pub mod context;
 pub mod convert;
 pub mod dispatch;
+pub mod error;
+pub mod exec_sessions;
 pub mod handlers;
 pub mod http;
 pub mod metrics;
@@ -18,6 +20,7 @@ pub mod quota;
 pub mod route;
 pub mod select;
 pub mod server;
+pub mod state;
 pub mod wire;
 
 use std::io;
@@ -27,15 +30,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam_channel::{Receiver, Sender};
-use server::tiny_http;
+use crate::api::state::{ApiState, ThreadGuard};
+use crossbeam_channel::Receiver;
+use server::pool;
 
-use self::auth::AccessControl;
-use self::backend::Backend;
-use self::handlers::exec::Sessions;
-use self::quota::Quotas;
-use self::server::acceptor::{self, AcceptorHandle};
-use self::server::tiny_http::TinyHttpServer;
+use crate::api::auth::AccessControl;
+use crate::api::backend::Backend;
+use crate::api::exec_sessions::Sessions;
+use crate::api::quota::Quotas;
+use crate::api::server::acceptor;
+use crate::api::server::handoff::AcceptorHandle;
+use crate::api::server::tiny_http::TinyHttpServer;
 use crate::limits;
 use crate::os::{clock, thread};
 
@@ -61,26 +66,6 @@ pub struct Server {
     workers_exited: Receiver<()>,
 }
 
-/// State shared by all API threads.
-pub(crate) struct ApiState {
-    backend: Arc<dyn Backend>,
-    access: Arc<AccessControl>,
-    debug: bool,
-    acceptor: AcceptorHandle,
-    http_server: TinyHttpServer,
-    quotas: Quotas,
-    sessions: Sessions,
-}
-
-/// Held by each API thread while it runs, so that shutdown can wait for the thread. Field order
-/// matters: the shared state is released before the exit is signaled, so the [`Server`] holds the
-/// last reference once all threads have exited.
-#[derive(Clone)]
-pub(crate) struct ThreadGuard {
-    shared: Arc<ApiState>,
-    _alive: Sender<()>,
-}
-
 /// Starts the API server. Fails if a thread cannot be spawned or the internal socket cannot be
 /// created.
 pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Server> {
@@ -100,7 +85,7 @@ pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Se
     let server = Server { shared, front_end_exited, workers_exited };
     let started = (1..=limits::API_THREADS).try_for_each(move |number| {
         let held = worker_guard.clone();
-        thread::spawn(&format!("api-{number}"), move || tiny_http::run_worker(&held)).map(drop)
+        thread::spawn(&format!("api-{number}"), move || pool::run_worker(&held)).map(drop)
     });
     match started.and_then(|()| acceptor::start(local, network, front_end_guard)) {
         Ok(()) => Ok(server),

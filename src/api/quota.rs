@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::auth::{Listener, Principal, Role};
-use super::http::response::{ApiError, Code};
+use super::auth::{Listener, Principal};
+use super::backend::role::Role;
+use super::error::{ApiError, Code};
 use super::route::Action;
 use crate::limits;
 

@@ -3,9 +3,9 @@
 use nix::sys::signal::Signal;
 
 use super::backend::ApplyOptions;
-use super::handlers::inventory::InventoryRequest;
+
+use super::error::{ApiError, Code};
 use super::http::query::{self, Query};
-use super::http::response::{ApiError, Code};
 use crate::domain::ids::{DnsLabel, TaskId};
 use crate::domain::protocol::request::WorkloadAction;
 use crate::domain::record::journal_entry::Seq;
@@ -438,6 +438,26 @@ fn quiesce(query: &mut Query) -> Result<Action, ApiError> {
 fn events(query: &mut Query) -> Result<Action, ApiError> {
     let since = query.number("since")?.unwrap_or(0);
     Ok(Action::Events(EventsQuery { since, follow: query.flag("follow")? }))
+}
+
+/// An API request that concerns images or volumes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum InventoryRequest {
+    /// List all images.
+    Images,
+    /// Remove an image by name or ID.
+    RemoveImage(String),
+    /// Remove unused images that the agent itself pulled.
+    PruneImages {
+        /// Only report which images would be removed.
+        dry_run: bool,
+    },
+    /// Load the images from the archive in the request body.
+    LoadImages,
+    /// List the named volumes managed by bargee.
+    Volumes,
+    /// Remove a volume, given as `application/name` or by its name in the engine.
+    RemoveVolume(String),
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::http::response::{ApiError, Code};
+use super::error::{ApiError, Code};
 use super::wire;
 use crate::domain::record::Desired;
 use crate::domain::status::workload::WorkloadStatus;

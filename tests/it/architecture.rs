@@ -229,7 +229,6 @@ fn import_cycles(root: &str, depth: usize) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "not yet"]
 fn api_has_no_import_cycle() {
     assert_none(&import_cycles("api", 9));
 }

@@ -12,12 +12,12 @@ use super::tokens::Tokens;
 use crate::agent::monitor::message::Message;
 use crate::agent::stats::usage::UsageSamples;
 use crate::agent::{AgentContext, now};
-use crate::api::auth::Role;
+use crate::api::backend::counters::Counters;
+use crate::api::backend::role::Role;
 use crate::api::backend::{
     ApplyOptions, Backend, BackendError, ExecInput, ExecOutput, Identity, LogEntries, LogSelection,
     ManifestFile, PruneResult, Usage, WithUsers,
 };
-use crate::api::metrics::Counters;
 use crate::config::Config;
 use crate::domain::ids::{ContainerId, Source, TaskId, Uid};
 use crate::domain::protocol::request::{Apply, Request, WorkloadAction};

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::api::auth::{AccessControl, Role};
+use crate::api::auth::AccessControl;
 use crate::api::backend::BackendError;
+use crate::api::backend::role::Role;
 use crate::config;
 use crate::domain::protocol::response::Rejection;
 use crate::limits::{TOKEN_BYTES, TOKEN_FILE_BYTES, TOKEN_MIN_BYTES};

@@ -10,6 +10,7 @@ use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 
 use crate::agent::server::backend::AgentBackend;
 use crate::api::metrics;
+use crate::api::metrics::collect;
 use crate::limits::STATSD_BYTES;
 use crate::os::thread;
 
@@ -24,12 +25,12 @@ pub fn start(
     thread::spawn("statsd", move || {
         let (mut socket, mut failure_logged) = (None, false);
         while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-            let Some(snapshot) = backend.upgrade().map(|agent| metrics::gather(&*agent)) else {
+            let Some(snapshot) = backend.upgrade().map(|agent| collect::gather(&*agent)) else {
                 return;
             };
             let connected = socket.take().map_or_else(|| connect(&address), Ok);
             match connected.and_then(|connected| {
-                send(&connected, &metrics::statsd(&snapshot)).map(|()| connected)
+                send(&connected, &metrics::statsd::render(&snapshot)).map(|()| connected)
             }) {
                 Ok(connected) => socket = Some(connected),
                 // Log only the first failure ever. When no server is listening, every second UDP

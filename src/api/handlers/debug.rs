@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::api::context::RequestContext;
-use crate::api::http::response::{ApiError, Code, Reply};
+use crate::api::error::{ApiError, Code};
+use crate::api::http::response::Reply;
 use crate::api::wire::{Stack, Stacks};
 use crate::limits::{PROFILE_STACKS, PROFILE_STEP_MS};
 use crate::os::process::{self, Thread};

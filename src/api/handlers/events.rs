@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::api::auth::Role;
+use crate::api::backend::role::Role;
 use crate::api::context::{BodyWriter, RequestContext, StreamAborted};
 use crate::api::convert::event;
-use crate::api::http::response::{ApiError, Code};
+use crate::api::error::{ApiError, Code};
 use crate::api::route::EventsQuery;
 use crate::limits::{EVENT_HEARTBEAT_MS, EVENT_POLL_INTERVAL_MS};
 

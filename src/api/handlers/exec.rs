@@ -1,22 +1,19 @@
 //! Runs commands in containers (`bargee exec`): streams their output, forwards the client's input,
 //! and tracks the open sessions.
 
-use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
-use crate::api::backend::{Backend, ExecInput, ExecOutput};
+use crate::api::backend::{ExecInput, ExecOutput};
 use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, RequestContext, StreamAborted};
+use crate::api::error::{ApiError, Code};
+use crate::api::exec_sessions::SessionGuard;
 use crate::api::http::body::{BodyReader, TimedReader};
 use crate::api::http::connection::Connection;
 use crate::api::http::decode;
-use crate::api::http::response::{ApiError, Code, Reply};
 use crate::api::select::select;
-use crate::api::wire::{Done, ExecBody, ExecControl, ExecEnd, List, Session};
-use crate::domain::ids::Uid;
+use crate::api::wire::{ExecBody, ExecControl, ExecEnd, Session};
 use crate::domain::runtime::error::EngineErrorKind;
 use crate::domain::runtime::streams::{Attach, Input, Output, Size};
 use crate::domain::status::state::State;
@@ -29,52 +26,6 @@ use crate::os::{log_context, thread};
 const DEFAULT_TERMINAL_SIZE: Size = Size { columns: 80, rows: 24 };
 /// The Ctrl-D byte, which signals end of input on a terminal.
 const CONTROL_D: u8 = 4;
-
-/// The exec sessions in progress, keyed by request number.
-#[derive(Debug, Default)]
-pub struct Sessions(Mutex<BTreeMap<u64, OpenSession>>);
-
-/// An exec session's workload, its description for the API, and its client connection.
-type OpenSession = (Uid, Session, Arc<Connection>);
-
-impl Sessions {
-    /// Lists the exec sessions of the workload `name`. Fails if the workload does not exist.
-    pub fn list(&self, backend: &dyn Backend, name: &str) -> Result<Reply, ApiError> {
-        let uid = select(&backend.workloads(), name)?.uid.clone();
-        let all = self.0.lock();
-        let matching = all.values().filter(|(workload_uid, ..)| *workload_uid == uid);
-        Ok(Reply::json(
-            200,
-            &List { items: matching.map(|(_, session, _)| session.clone()).collect() },
-        ))
-    }
-
-    /// Terminates an exec session and all processes that it started. Fails if the workload or
-    /// session does not exist.
-    pub fn terminate(&self, backend: &dyn Backend, name: &str, id: u64) -> Result<Reply, ApiError> {
-        let view = select(&backend.workloads(), name)?.clone();
-        let key = &view.manifest.key;
-        let all = self.0.lock();
-        let Some((_, _, connection)) =
-            all.get(&id).filter(|(workload_uid, ..)| *workload_uid == view.uid)
-        else {
-            return Err(ApiError::not_found(format!(
-                "{key} has no session {id}; it may have ended"
-            )));
-        };
-        connection.cancel.cancel();
-        Ok(Reply::json(200, &Done { message: format!("terminating session {id} of {key}") }))
-    }
-}
-
-/// Removes an exec session from the session list when dropped.
-struct SessionGuard<'a>(&'a Sessions, u64);
-
-impl Drop for SessionGuard<'_> {
-    fn drop(&mut self) {
-        self.0.0.lock().remove(&self.1);
-    }
-}
 
 /// Runs the command in the request body in the container of the workload `name` and streams its
 /// output.

@@ -5,28 +5,10 @@ use std::io::Read;
 
 use crate::api::backend::{Backend, PruneResult};
 use crate::api::convert::inventory::{image, image_without_users, volume};
-use crate::api::http::response::{ApiError, Reply};
+use crate::api::error::ApiError;
+use crate::api::http::response::Reply;
+use crate::api::route::InventoryRequest;
 use crate::api::wire;
-
-/// An API request that concerns images or volumes.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum InventoryRequest {
-    /// List all images.
-    Images,
-    /// Remove an image by name or ID.
-    RemoveImage(String),
-    /// Remove unused images that the agent itself pulled.
-    PruneImages {
-        /// Only report which images would be removed.
-        dry_run: bool,
-    },
-    /// Load the images from the archive in the request body.
-    LoadImages,
-    /// List the named volumes managed by bargee.
-    Volumes,
-    /// Remove a volume, given as `application/name` or by its name in the engine.
-    RemoveVolume(String),
-}
 
 /// Handles an image or volume request. `body` is read only when loading images.
 pub fn handle(

@@ -4,7 +4,8 @@
 use std::collections::HashMap;
 
 use crate::api::backend::Backend;
-use crate::api::http::response::{ApiError, Reply};
+use crate::api::error::ApiError;
+use crate::api::http::response::Reply;
 use crate::api::select::select;
 use crate::api::wire;
 use crate::domain::ids::Uid;

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use crate::api::backend::Backend;
 use crate::api::convert::node::{total_usage, workload_resources};
-use crate::api::http::response::{ApiError, Reply};
+use crate::api::error::ApiError;
+use crate::api::http::response::Reply;
 use crate::api::wire::NodeResources;
 use crate::domain::ids::{EngineKind, Uid};
 use crate::domain::protocol::request::Request;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::api::backend::Backend;
 use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, RequestContext, StreamAborted};
-use crate::api::http::response::ApiError;
+use crate::api::error::ApiError;
 use crate::api::select::select;
 use crate::api::wire::OutputEvent;
 use crate::domain::ids::{ContainerId, Uid};

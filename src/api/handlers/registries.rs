@@ -2,7 +2,8 @@
 
 use crate::api::backend::Backend;
 use crate::api::convert::system::registries;
-use crate::api::http::response::{ApiError, Reply};
+use crate::api::error::ApiError;
+use crate::api::http::response::Reply;
 use crate::api::wire;
 use crate::domain::ids::DnsLabel;
 use crate::domain::protocol::request::Request;

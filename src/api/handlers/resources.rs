@@ -6,8 +6,9 @@ use tiny_http::Request;
 
 use crate::api::backend::{Backend, ManifestFile};
 use crate::api::convert::deploy;
+use crate::api::error::ApiError;
 use crate::api::http::decode;
-use crate::api::http::response::{ApiError, Reply};
+use crate::api::http::response::Reply;
 use crate::api::select::select;
 
 /// Applies the resource fields in the request body to the workload `name`. A `null` value removes

@@ -4,8 +4,8 @@ use std::io::{self, ErrorKind, Read};
 
 use tiny_http::Request;
 
-use super::response::{ApiError, Code};
 use crate::api::backend::ManifestFile;
+use crate::api::error::{ApiError, Code};
 use crate::api::wire;
 use crate::domain::spec::workload::ValidationError;
 use crate::limits::{BODY_BYTES, MAX_EXEC_ARGS};

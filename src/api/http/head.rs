@@ -4,7 +4,7 @@
 
 use httparse::{EMPTY_HEADER, Header, Status};
 
-use crate::api::http::response::{ApiError, Code};
+use crate::api::error::{ApiError, Code};
 use crate::limits::{HEAD_BYTES, MAX_HEADERS};
 
 /// The parts of an HTTP request line and headers that the API uses.

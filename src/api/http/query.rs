@@ -1,6 +1,6 @@
 //! Splits, percent-decodes and validates the paths and query strings of requests.
 
-use super::response::ApiError;
+use crate::api::error::ApiError;
 use crate::domain::time::Millis;
 
 /// Splits a URL into decoded path segments and query parameters. Fails on invalid percent-encoding

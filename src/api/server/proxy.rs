@@ -9,9 +9,10 @@ use httparse::{EMPTY_HEADER, Status};
 
 use crate::api::backend::BackendError;
 use crate::api::dispatch::CALLER_HEADER;
+use crate::api::error::{ApiError, Code};
 use crate::api::http::connection::Connection;
 use crate::api::http::head::RequestHead;
-use crate::api::http::response::{self, ApiError, Code};
+use crate::api::http::response;
 use crate::api::server::tiny_http::TinyHttpServer;
 use crate::limits::{MAX_HEADERS, PROXY_TIMEOUT_MS};
 

@@ -4,17 +4,13 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
-use tiny_http::{Header, Request, Response, Server};
+use tiny_http::{Request, Server};
 
-use crate::api::ThreadGuard;
-use crate::api::dispatch::handle;
-use crate::api::http::response::{ApiError, Reply};
 use crate::limits;
 use crate::os::{clock, unix_socket};
 
@@ -91,7 +87,7 @@ impl TinyHttpServer {
     }
 
     /// Waits for the next request. Returns `None` once the server has stopped.
-    fn next_request(&self) -> Option<Request> {
+    pub fn next_request(&self) -> Option<Request> {
         loop {
             let mut state = self.state.lock();
             self.changed.wait_while(&mut state, |state| state.http.is_none() && !state.is_stopped);
@@ -120,32 +116,4 @@ fn shut_down(http: Option<Arc<Server>>) {
     while Arc::strong_count(&http) > 1 && clock::boot_ms() < deadline_ms {
         std::thread::park_timeout(Duration::from_millis(1));
     }
-}
-
-/// Runs a worker thread: handles requests from tiny_http until the server stops.
-pub(crate) fn run_worker(guard: &ThreadGuard) {
-    while let Some(mut request) = guard.shared.http_server.next_request() {
-        let handled = catch_unwind(AssertUnwindSafe(|| handle(&mut request, &guard.shared)));
-        let reply = handled.unwrap_or_else(|_| {
-            Reply::from(&ApiError::bug(request.method().as_str(), request.url()))
-        });
-        if let Err(error) = respond(request, reply) {
-            log::debug!("API: failed to send response: {error}");
-        }
-    }
-}
-
-fn respond(request: Request, reply: Reply) -> io::Result<()> {
-    let mut response = Response::from_data(reply.body)
-        .with_status_code(reply.status)
-        .with_header(header("Content-Type", reply.content_type))
-        .with_chunked_threshold(usize::MAX);
-    for (name, value) in &reply.headers {
-        response.add_header(header(name, value));
-    }
-    request.respond(response)
-}
-
-fn header(name: &str, value: &str) -> Header {
-    Header::from_bytes(name, value).expect("API response headers should be ASCII")
 }

@@ -1,6 +1,6 @@
 //! Tests API authentication and authorization on the Unix socket and over TCP.
 
-use bargee::api::auth::Role;
+use bargee::api::backend::role::Role;
 use bargee::domain::status::state::State;
 use bargee::domain::status::workload::WorkloadStatus;
 use bargee::limits;

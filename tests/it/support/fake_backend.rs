@@ -11,12 +11,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bargee::api::auth::{AccessControl, Role};
+use bargee::api::auth::AccessControl;
+use bargee::api::backend::counters::Counters;
+use bargee::api::backend::role::Role;
 use bargee::api::backend::{
     ApplyOptions, Backend, BackendError, ExecInput, ExecOutput, Identity, LogEntries, LogSelection,
     ManifestFile, PruneResult, Usage, WithUsers,
 };
-use bargee::api::metrics::Counters;
 use bargee::api::{self, Server, ServerOptions};
 use bargee::domain::ids::{ContainerId, TaskId, Uid};
 use bargee::domain::protocol::request::{Request, WorkloadAction};

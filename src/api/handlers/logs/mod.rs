@@ -10,7 +10,7 @@ use std::time::Duration;
 use self::cursor::{CursorGenerator, LogCursor};
 use crate::api::backend::{LogEntries, LogSelection};
 use crate::api::context::{BodyWriter, RequestContext, StreamAborted};
-use crate::api::http::response::{ApiError, Code};
+use crate::api::error::{ApiError, Code};
 use crate::api::route::LogsQuery;
 use crate::api::select::select;
 use crate::domain::ids::{ContainerId, Uid};

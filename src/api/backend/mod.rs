@@ -1,13 +1,14 @@
 //! Defines the [`Backend`] trait through which the API reads from and controls the agent. Tests
 //! implement it with a fake.
 
+pub mod counters;
+pub mod role;
+
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::auth::Role;
-use super::metrics::Counters;
 use crate::domain::ids::{ContainerId, TaskId, Uid};
 use crate::domain::protocol::request::{Request, WorkloadAction};
 use crate::domain::protocol::response::{Applied, AppliedRegistry, Rejection};
@@ -24,6 +25,8 @@ use crate::domain::status::transition::Transition;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::time::Now;
 use crate::os::cancel::Cancel;
+use counters::Counters;
+use role::Role;
 
 /// Reads the output of a command running in a container. Each call returns the next output, or
 /// `None` if none arrives within the given timeout. Dropping the reader kills the command.

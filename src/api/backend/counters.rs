@@ -1,0 +1,38 @@
+//! The counters and histograms that the agent accumulates for its metrics.
+
+use crate::domain::time::BootInstant;
+use crate::limits::BUCKETS_US;
+
+/// Counters and histograms that the agent accumulates while it runs.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Counters {
+    /// Number of workload generations applied.
+    pub deploys: u64,
+    /// Number of journal entries resolved by a replay.
+    pub replayed: u64,
+    /// When this agent process first saw the oldest unresolved journal entry.
+    pub oldest_entry: Option<BootInstant>,
+    /// Durations of engine operations, including container lists.
+    pub engine_calls: Histogram,
+    /// Durations of the reconciler's steps, each of which handles one event.
+    pub steps: Histogram,
+}
+
+/// A histogram of durations.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Histogram {
+    /// Cumulative number of observations at or below each histogram bucket's upper bound.
+    pub bucket_counts: [u64; BUCKETS_US.len()],
+    pub count: u64,
+    pub sum_us: u64,
+}
+
+impl Histogram {
+    /// Records one duration, in microseconds.
+    pub fn add(&mut self, micros: u64) {
+        let buckets = self.bucket_counts.iter_mut().zip(BUCKETS_US);
+        buckets.for_each(|(count, upper_bound)| *count += u64::from(micros <= upper_bound));
+        self.count += 1;
+        self.sum_us = self.sum_us.saturating_add(micros);
+    }
+}

@@ -1,0 +1,23 @@
+//! The access levels of API clients.
+
+/// The access level of an API client. Each role includes the permissions of the roles before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Role {
+    /// May only use the routes that the configuration makes public.
+    Anonymous,
+    /// May read status, but not the manifests or the output of workloads.
+    ReadOnly,
+    /// May use every route, which is equivalent to root access on the device.
+    Admin,
+}
+
+impl Role {
+    /// Returns the role's name, as sent in a header to the internal tiny_http server.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Anonymous => "none",
+            Self::ReadOnly => "read",
+            Self::Admin => "full",
+        }
+    }
+}
