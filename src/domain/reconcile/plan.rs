@@ -181,16 +181,16 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     }
     // Resize even a container that will be stopped or removed, for as long as its dependents keep
     // it running.
-    let keeps_running = workload.record.desired == Desired::Running
+    let keeps_running = workload.record().desired == Desired::Running
         || inputs.dependency_gate == DependencyGate::WaitingForDependents;
     if keeps_running && workload.should_resize(now) {
         return Decision::Resize;
     }
-    let decision = match (workload.record.desired, inputs.dependency_gate) {
+    let decision = match (workload.record().desired, inputs.dependency_gate) {
         // The workload will not need its next container, or anything that a late create leaves
         // under the reserved name.
         (Desired::Deleted | Desired::Stopped, DependencyGate::WaitingForDependents) => {
-            match workload.record.next {
+            match workload.record().next {
                 Some(_) if !workload.may_be_running(Slot::Next) => RELEASE_RESERVED_NAME,
                 _ => Decision::WaitForDependencies,
             }
@@ -217,7 +217,7 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
 fn defer_start(workload: &Workload, next: Decision) -> Decision {
     // The wait may be arbitrarily long, so release a container name that was reserved earlier.
     let is_reserved =
-        workload.record.next.is_some() && workload.observed.next == Observation::Absent;
+        workload.record().next.is_some() && workload.observed.next == Observation::Absent;
     match begins_new_run(workload, &next) {
         true if is_reserved => RELEASE_RESERVED_NAME,
         true => Decision::WaitForDependencies,
@@ -242,7 +242,7 @@ pub fn leads_to_start(workload: &Workload, decision: &Decision) -> bool {
     match decision {
         Decision::Start(_) => true,
         Decision::Stop(Slot::Current) => {
-            workload.record.desired == Desired::Running
+            workload.record().desired == Desired::Running
                 && workload.needs_update()
                 && !workload.pull.active
         }
@@ -262,8 +262,8 @@ fn is_removal_urgent(workload: &Workload) -> bool {
         workload.observed.retired.details().is_some_and(|r| r.state == ContainerState::ProcessLost);
     let blocks_replacement = workload.recreate_on_restart
         && !is_process_lost
-        && workload.cleanup.failed_removals < workload.record.retired.len();
-    let has_ports = !workload.record.manifest.spec.ports.is_empty();
+        && workload.cleanup.failed_removals < workload.record().retired.len();
+    let has_ports = !workload.record().manifest.spec.ports.is_empty();
     let holds_ports = is_process_lost && has_ports && workload.cleanup.failed_removals == 0;
     workload.needs_inspect(Slot::Retired)
         || workload.may_be_running(Slot::Retired)
@@ -273,11 +273,11 @@ fn is_removal_urgent(workload: &Workload) -> bool {
 
 /// Decides the next step for the first container that is awaiting removal.
 pub(crate) fn plan_retired(workload: &Workload, now: BootInstant) -> Decision {
-    if workload.record.retired.is_empty() {
+    if workload.record().retired.is_empty() {
         return Decision::Nothing;
     }
     let waiting = workload.cleanup.retired_deadline.is_some_and(|at| at > now);
-    if waiting && workload.cleanup.failed_removals >= workload.record.retired.len() {
+    if waiting && workload.cleanup.failed_removals >= workload.record().retired.len() {
         return Decision::Nothing;
     }
     // If only the container's name is known, inspect it first: an unrelated container may have that
@@ -304,10 +304,10 @@ pub(crate) fn plan_retired(workload: &Workload, now: BootInstant) -> Decision {
 /// to the current container. Its exit is not counted, because it was started outside the agent or
 /// by a long-delayed engine call.
 fn plan_previous(workload: &Workload, now: BootInstant) -> Option<Decision> {
-    if workload.record.desired == Desired::Deleted || !workload.may_be_running(Slot::Previous) {
+    if workload.record().desired == Desired::Deleted || !workload.may_be_running(Slot::Previous) {
         return None;
     }
-    if workload.record.desired == Desired::Running && !workload.may_be_running(Slot::Current) {
+    if workload.record().desired == Desired::Running && !workload.may_be_running(Slot::Current) {
         return Some(Decision::AdoptRollback);
     }
     Some(stop_previous(workload, now))
@@ -322,7 +322,7 @@ pub(crate) fn stop_previous(workload: &Workload, now: BootInstant) -> Decision {
 }
 
 fn plan_removal(workload: &Workload, inputs: &PlanContext) -> Decision {
-    if workload.record.previous.is_some() {
+    if workload.record().previous.is_some() {
         return Decision::Retire(Slot::Previous);
     }
     for slot in [Slot::Next, Slot::Current] {
@@ -333,7 +333,7 @@ fn plan_removal(workload: &Workload, inputs: &PlanContext) -> Decision {
             };
         }
     }
-    if !workload.record.retired.is_empty() {
+    if !workload.record().retired.is_empty() {
         return Decision::Nothing;
     }
     if inputs.last_of_application
@@ -362,7 +362,7 @@ fn plan_stopped(workload: &Workload, now: BootInstant) -> Decision {
             }
         }
     }
-    if workload.record.restarts_requested != workload.record.restarts_completed {
+    if workload.record().restarts_requested != workload.record().restarts_completed {
         return Decision::RestartDone;
     }
     Decision::Nothing
@@ -421,7 +421,7 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
         }
         // Keep the current container running while the new image is pulled, which may take hours.
     }
-    if workload.record.current.is_none() {
+    if workload.record().current.is_none() {
         let should_roll_back = workload.recreate_on_restart && workload.previous_matches_desired();
         return if should_roll_back {
             Decision::RollBack
@@ -437,7 +437,7 @@ fn blocking_condition(workload: &Workload, inputs: &PlanContext) -> Option<Block
         return Some(BlockedOn::OldWorkloadRemoval);
     }
     match inputs.foreign_container {
-        Some(name) if workload.record.current.is_none() => {
+        Some(name) if workload.record().current.is_none() => {
             Some(BlockedOn::ForeignContainer(name.to_owned()))
         }
         _ => None,
@@ -446,7 +446,7 @@ fn blocking_condition(workload: &Workload, inputs: &PlanContext) -> Option<Block
 
 /// Returns true if the container that is being created no longer matches the desired state.
 fn is_next_superseded(workload: &Workload) -> bool {
-    let Some(next) = &workload.record.next else { return false };
+    let Some(next) = &workload.record().next else { return false };
     next.spec_hash != *workload.next_hash()
         || workload.next_precedes_rebuild()
         || (!workload.has_no_container() && !workload.needs_update())
@@ -485,12 +485,12 @@ fn plan_update(workload: &Workload, now: BootInstant) -> Decision {
 const RELEASE_RESERVED_NAME: Decision = Decision::Retire(Slot::Next);
 
 fn plan_first_container(workload: &Workload, inputs: &PlanContext) -> Decision {
-    if workload.record.restarts_requested != workload.record.restarts_completed {
+    if workload.record().restarts_requested != workload.record().restarts_completed {
         // The restart has no container to stop, and one is about to be started anyway.
         return Decision::RestartDone;
     }
     let is_final = workload.retries_exhausted() || workload.is_finished_one_off();
-    if is_final && workload.record.next.is_some() {
+    if is_final && workload.record().next.is_some() {
         return RELEASE_RESERVED_NAME;
     }
     if workload.pull.active || is_final || workload.backoff_deadline(inputs.context).is_some() {
@@ -502,7 +502,7 @@ fn plan_first_container(workload: &Workload, inputs: &PlanContext) -> Decision {
 fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
     let now = inputs.context.now.instant;
     let restart_requested =
-        workload.record.restarts_requested != workload.record.restarts_completed;
+        workload.record().restarts_requested != workload.record().restarts_completed;
     // Finish a stop whose signal was sent, even if the workload should run again by now, because
     // the process may already be exiting.
     if restart_requested
@@ -513,7 +513,7 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
         return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RestartDone);
     }
     if workload.revision_to_recreate().is_some() {
-        if workload.record.next.is_some() && will_not_restart(workload, inputs) {
+        if workload.record().next.is_some() && will_not_restart(workload, inputs) {
             return RELEASE_RESERVED_NAME;
         }
         let waits_for_image = workload.pull.active && !workload.needs_update();
@@ -625,7 +625,7 @@ pub fn requeue_at(workload: &Workload, context: Context) -> Option<BootInstant> 
 /// run the preflight check, stop the old container, and only then create the new one. The old
 /// revision is kept until the new container is stable.
 fn plan_recreate(workload: &Workload, now: BootInstant) -> Decision {
-    let next_exists = workload.record.next.as_ref().is_some_and(|next| next.id.is_some());
+    let next_exists = workload.record().next.as_ref().is_some_and(|next| next.id.is_some());
     if next_exists {
         // The agent never creates a second container on this kind of engine, so this one came from
         // elsewhere and must go.

@@ -47,7 +47,7 @@ pub fn build_status(
     context: Context,
     pull: Option<(PullProgress, Option<BootInstant>)>,
 ) -> WorkloadStatus {
-    let summary = match workload.record.desired {
+    let summary = match workload.record().desired {
         // A finished job is not waiting for the lost engine, so it keeps its final state.
         Desired::Running
             if workload.is_engine_lost() && workload.has_finished() && !workload.needs_update() =>
@@ -62,7 +62,7 @@ pub fn build_status(
         Desired::Stopped => summarize_stopped(workload),
         Desired::Running => summarize_desired_running(workload, context),
     };
-    let record = &workload.record;
+    let record = workload.record();
     let details = workload.observed.current.details();
     let live = details.filter(|r| r.state.is_live());
     let previous = workload.observed.previous.details().filter(|r| r.state.is_live());
@@ -128,7 +128,7 @@ fn state_since(workload: &Workload, state: State, context: Context) -> BootInsta
 }
 
 fn is_failing(workload: &Workload) -> bool {
-    !workload.record.error_message.is_empty() || workload.failed_update().is_some()
+    !workload.record().error_message.is_empty() || workload.failed_update().is_some()
 }
 
 fn first_observed_at(run: &Run) -> Option<Now> {
@@ -256,7 +256,7 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
             ..new_summary(state, RuntimeState::Stopping, message)
         };
     }
-    let generation = workload.record.generation;
+    let generation = workload.record().generation;
     if let Some(failed) = workload.failed_update().filter(|_| workload.update_in_backoff()) {
         let next = match failed.retry {
             Retry::Never => {
@@ -282,12 +282,12 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
         let message = format!(
             "verifying the rollout: {} must {} for {} before the previous container is removed",
             verification_subject(workload),
-            if workload.record.manifest.spec.check().is_some() { "be healthy" } else { "run" },
+            if workload.record().manifest.spec.check().is_some() { "be healthy" } else { "run" },
             context.timing.stable
         );
         return new_summary(State::RunningOk, RuntimeState::Running, message);
     }
-    let crash_loop = workload.record.crash_looping.then(|| {
+    let crash_loop = workload.record().crash_looping.then(|| {
         format!(
             "{}; still counts as a crash loop until it has run for {} minutes",
             crash_loop::crash_loop_description(),
@@ -305,7 +305,7 @@ fn unhealthy_message(workload: &Workload) -> Option<String> {
 
 fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary {
     // If the engine rejected the container, show that error instead of the wait for dependencies.
-    if !workload.dependencies.unmet.is_empty() && workload.record.rejections == 0 {
+    if !workload.dependencies.unmet.is_empty() && workload.record().rejections == 0 {
         let pulls = workload.pull.active && workload.pull.phase != PullPhase::Queued;
         let runtime = if pulls { RuntimeState::Pulling } else { idle_runtime_state(workload) };
         let message = dependency::unmet_message(&workload.dependencies.unmet);
@@ -361,7 +361,7 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
         let runtime = if is_queued { idle_runtime_state(workload) } else { RuntimeState::Pulling };
         return new_summary(State::PendingStarting, runtime, pull_message(workload));
     }
-    if workload.needs_update() && workload.record.current.is_some() {
+    if workload.needs_update() && workload.record().current.is_some() {
         let message = format!("{}: {}", replacement_reason(workload), update_progress(workload));
         return new_summary(State::PendingStarting, RuntimeState::Updating, message);
     }
@@ -379,7 +379,7 @@ fn idle_runtime_state(workload: &Workload) -> RuntimeState {
 }
 
 fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
-    let record = &workload.record;
+    let record = workload.record();
     if workload.retries_exhausted() {
         let message = format!(
             "rejected by the engine {} times; not retrying until the manifest changes or a \
@@ -446,7 +446,7 @@ fn summarize_crash_loop(workload: &Workload, exit: &Exit, context: Context) -> S
             "not restarting until the manifest changes or a start, restart or rebuild is requested";
         return new_summary(state, runtime, format!("{description}; {until}"));
     }
-    let message = format!("{description}; restart {}", workload.record.restart_count + 1);
+    let message = format!("{description}; restart {}", workload.record().restart_count + 1);
     StatusSummary {
         deadline: workload.backoff_deadline(context),
         ..new_summary(state, runtime, message)
@@ -457,7 +457,7 @@ fn restart_message(workload: &Workload, exit: &Exit) -> String {
     if exit.interrupted {
         return "interrupted; about to start again".to_owned();
     }
-    format!("{}; restart {}", describe_exit(exit), workload.record.restart_count + 1)
+    format!("{}; restart {}", describe_exit(exit), workload.record().restart_count + 1)
 }
 
 fn describe_exit(exit: &Exit) -> String {
@@ -473,31 +473,31 @@ fn describe_exit(exit: &Exit) -> String {
 fn verification_subject(workload: &Workload) -> String {
     match workload.is_verifying_rebuild() {
         true => "the rebuilt container".to_owned(),
-        false => format!("generation {}", workload.record.observed_generation),
+        false => format!("generation {}", workload.record().observed_generation),
     }
 }
 
 /// Describes why a new container is being created: a rebuild or an update.
 fn replacement_reason(workload: &Workload) -> String {
     let same =
-        workload.record.current.as_ref().is_some_and(|c| c.spec_hash == workload.desired_hash);
+        workload.record().current.as_ref().is_some_and(|c| c.spec_hash == workload.desired_hash);
     match same {
         true => "rebuild".to_owned(),
-        false => format!("update to generation {}", workload.record.generation),
+        false => format!("update to generation {}", workload.record().generation),
     }
 }
 
 fn pull_message(workload: &Workload) -> String {
-    let image = &workload.record.manifest.spec.image;
+    let image = &workload.record().manifest.spec.image;
     match workload.pull.phase {
         PullPhase::Queued => format!("waiting for other pulls to finish before pulling {image}"),
-        PullPhase::Downloading if workload.record.failure_count > 0 => {
+        PullPhase::Downloading if workload.record().failure_count > 0 => {
             let before = workload
                 .pull
                 .error_reason
                 .map(|reason| format!(" (last failure: {})", reason.as_str()));
             let before = before.unwrap_or_default();
-            format!("pulling {image}, attempt {}{before}", workload.record.failure_count + 1)
+            format!("pulling {image}, attempt {}{before}", workload.record().failure_count + 1)
         }
         PullPhase::Downloading => format!("pulling {image}"),
         PullPhase::Syncing => format!("pulled {image}, syncing it to disk"),

@@ -143,8 +143,8 @@ impl Reconciler {
         let kept = self
             .workloads
             .iter()
-            .filter(|(_, workload)| workload.record.desired != Desired::Deleted);
-        kept.map(|(uid, workload)| (uid, &workload.record.manifest)).collect()
+            .filter(|(_, workload)| workload.record().desired != Desired::Deleted);
+        kept.map(|(uid, workload)| (uid, &workload.record().manifest)).collect()
     }
 
     /// Returns the CPUs currently assigned to a workload with `cpuBind`.
@@ -152,7 +152,7 @@ impl Reconciler {
         let workload =
             self.workloads.get(uid).filter(|workload| workload.wants_exclusive_cpus())?;
         let applied = workload
-            .record
+            .record()
             .current
             .as_ref()
             .and_then(|current| current.resources.limits.cpuset.as_deref());
@@ -161,7 +161,8 @@ impl Reconciler {
 
     /// Returns the CPUs that manifests list explicitly in `cpuset`.
     fn explicit_cpus(&self) -> Vec<u32> {
-        let all = self.workloads.values().map(|workload| &workload.record.manifest.spec.resources);
+        let all =
+            self.workloads.values().map(|workload| &workload.record().manifest.spec.resources);
         all.filter_map(|resources| resources.cpuset.as_deref()).flat_map(cpuset::parse).collect()
     }
 
@@ -175,10 +176,10 @@ impl Reconciler {
         }
         let cpu_requests = |include_deleted: bool| {
             let all = all.iter().filter(|(_, workload)| {
-                include_deleted || workload.record.desired != Desired::Deleted
+                include_deleted || workload.record().desired != Desired::Deleted
             });
             let all = all.filter_map(|(uid, workload)| {
-                exclusive_millicpus(&workload.record.manifest).zip(Some(*uid))
+                exclusive_millicpus(&workload.record().manifest).zip(Some(*uid))
             });
             all.map(|(milli, uid)| ExclusiveCpuRequest {
                 key: uid.clone(),
@@ -217,7 +218,7 @@ impl Reconciler {
             // Without exclusive CPUs, the desired revision may run on any CPU again. A container of
             // an older revision keeps its own recorded limits, including its CPU restriction, so it
             // is given all CPUs explicitly.
-            let current = workload.record.current.as_ref();
+            let current = workload.record().current.as_ref();
             let is_older =
                 current.is_some_and(|current| current.spec_hash != workload.desired_hash);
             let cores = cores.or_else(|| is_older.then(|| all_cpus.clone()));
@@ -233,7 +234,7 @@ impl Reconciler {
 impl Workload {
     /// Returns true if the workload requests exclusive CPUs with `cpuBind`.
     pub fn wants_exclusive_cpus(&self) -> bool {
-        exclusive_millicpus(&self.record.manifest).is_some()
+        exclusive_millicpus(&self.record().manifest).is_some()
     }
 }
 

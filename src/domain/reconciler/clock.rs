@@ -35,10 +35,11 @@ impl Reconciler {
     pub(super) fn retry_failed_starts(&mut self, is_affected: impl Fn(&Workload) -> bool) {
         let mut due: Vec<Uid> = Vec::new();
         for (uid, workload) in &mut self.workloads {
-            let is_retrying = workload.record.failure_count > 0 && workload.record.rejections == 0;
+            let is_retrying =
+                workload.record().failure_count > 0 && workload.record().rejections == 0;
             if is_retrying
                 && is_affected(workload)
-                && workload.record.backoff_until.take().is_some()
+                && workload.committed_record_mut().backoff_until.take().is_some()
             {
                 workload.persist.dirty = true;
                 due.push(uid.clone());

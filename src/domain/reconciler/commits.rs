@@ -145,7 +145,7 @@ impl Reconciler {
                 // The stop signal was never sent, so clear the stop request. An exit from now on is
                 // the container's own, and a container that becomes healthy before the retry is not
                 // stopped.
-                workload.record.stop_request = None;
+                workload.committed_record_mut().stop_request = None;
             }
             workload.stop.deadline = None;
             workload.persist.dirty = true;
@@ -234,7 +234,7 @@ impl Reconciler {
                 continue;
             }
             workload.persist.dirty = false;
-            writes.push(Write::Update(Arc::new(workload.record.clone())));
+            writes.push(Write::Update(Arc::new(workload.record().clone())));
             resolved.append(&mut self.collect_resolutions(&uid, &mut writes));
             uids.insert(uid);
         }

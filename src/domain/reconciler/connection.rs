@@ -154,7 +154,7 @@ impl Reconciler {
             ContainerAction::Started => true,
             ContainerAction::OutOfMemory | ContainerAction::Changed => false,
         };
-        if matters && workload.record.retired.iter().any(is_event_container) {
+        if matters && workload.record().retired.iter().any(is_event_container) {
             workload.retry_removals();
             return self.mark(&uid);
         }

@@ -33,7 +33,7 @@ impl DeferredRemovals {
         // On containerd a restart begins with this removal, so it keeps its place in the order.
         let begins_restart = workload.recreate_on_restart
             && workload.has_no_container()
-            && workload.record.desired == Desired::Running;
+            && workload.record().desired == Desired::Running;
         let defer = removes
             && !workload.may_be_running(Slot::Retired)
             && !begins_restart

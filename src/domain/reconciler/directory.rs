@@ -250,7 +250,9 @@ impl Reconciler {
 
     fn directory_records(&self) -> impl Iterator<Item = &WorkloadRecord> {
         let records = self.by_key.values().filter_map(|uid| self.workloads.get(uid));
-        records.map(|workload| &workload.record).filter(|record| record.source == Source::Directory)
+        records
+            .map(|workload| workload.record())
+            .filter(|record| record.source == Source::Directory)
     }
 
     /// Returns the display names of all workloads and registries that come from the manifests
@@ -287,7 +289,7 @@ impl Reconciler {
         new_uids: &[Uid],
     ) -> Vec<PendingChange> {
         let owners = self.by_key.iter().filter_map(|(key, uid)| {
-            let record = &self.workloads.get(uid)?.record;
+            let record = self.workloads.get(uid)?.record();
             let origin = record.origin.as_ref();
             Some((key, ExistingWorkload { uid, source: record.source, origin }))
         });
@@ -360,11 +362,11 @@ impl Reconciler {
                     let record = WorkloadRecord { origin: Some(origin), ..record };
                     return changes.push(PendingChange::Insert(Box::new(record)));
                 };
-                let uid = &workload.record.uid;
-                if workload.record.desired == Desired::Deleted {
+                let uid = &workload.record().uid;
+                if workload.record().desired == Desired::Deleted {
                     changes.push(PendingChange::CancelRemoval(uid.clone()));
                 }
-                let current = &workload.record.manifest;
+                let current = &workload.record().manifest;
                 let with_current_digests = manifest.with_secret_digests_from(current);
                 // Ignore secret digests in this comparison. A changed secret file takes effect when
                 // the manifest changes, not whenever the manifest is reread, such as after an agent
@@ -377,7 +379,7 @@ impl Reconciler {
                         self.old_manifest_policy(),
                     ));
                 }
-                if workload.record.origin.as_ref() != Some(&origin) {
+                if workload.record().origin.as_ref() != Some(&origin) {
                     changes.push(PendingChange::SetOrigin(uid.clone(), origin));
                 }
             }
@@ -433,7 +435,7 @@ impl Reconciler {
     /// Describes changes to the desired state in one line, for a log message or a response.
     pub(super) fn summarize_changes(&self, changes: &[PendingChange]) -> String {
         let key = |uid: &Uid| {
-            self.workloads.get(uid).map(|workload| workload.record.manifest.key.to_string())
+            self.workloads.get(uid).map(|workload| workload.record().manifest.key.to_string())
         };
         let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for change in changes {

@@ -121,7 +121,7 @@ impl Reconciler {
         self.assign_drain_ranks();
         let remaining = self.workloads.values().filter(|workload| !is_stopped(workload));
         let remaining: BTreeSet<_> = remaining
-            .map(|workload| (DrainRank::in_drain(workload), workload.record.uid.clone()))
+            .map(|workload| (DrainRank::in_drain(workload), workload.record().uid.clone()))
             .collect();
         let text = format!(
             "draining: stopping {} within {}; a second signal leaves the rest running",
@@ -177,7 +177,7 @@ impl Reconciler {
         let Some(drain) = &mut self.drain else { return };
         let remaining: Vec<Uid> = drain.ranks.keys().cloned().collect();
         for workload in remaining.iter().filter_map(|uid| self.workloads.get(uid)) {
-            drain.insert(&workload.record.uid, DrainRank::in_drain(workload));
+            drain.insert(&workload.record().uid, DrainRank::in_drain(workload));
         }
     }
 
@@ -197,7 +197,7 @@ impl Reconciler {
     /// Removes a deleted workload from the drain.
     pub(super) fn remove_from_drain(&mut self, workload: &Workload) {
         if let Some(drain) = &mut self.drain {
-            drain.remove(&workload.record.uid);
+            drain.remove(&workload.record().uid);
         }
     }
 
@@ -272,7 +272,7 @@ impl Reconciler {
                 let names = drain.remaining.iter().take(limits::MAX_MANIFEST_NAMES_LISTED);
                 let names = names.filter_map(|(_, uid)| self.workloads.get(uid));
                 let names: Vec<String> =
-                    names.map(|workload| workload.record.manifest.key.to_string()).collect();
+                    names.map(|workload| workload.record().manifest.key.to_string()).collect();
                 format!(
                     "drain gave up after {elapsed_secs} s{cause}; {} not stopped: {}",
                     format_workload_count(remaining),

@@ -53,7 +53,7 @@ impl Reconciler {
             Decision::Retire(slot) => self.modify_workload(uid, |workload| {
                 if slot == Slot::Current && workload.needs_update() {
                     // The old revision's restart backoff does not apply to the new revision.
-                    workload.record.backoff_until = None;
+                    workload.committed_record_mut().backoff_until = None;
                 }
                 workload.retire_slot(slot);
                 workload.promote_if_created();
@@ -68,12 +68,13 @@ impl Reconciler {
             Decision::RetireForUpdate => self.modify_workload(uid, Workload::retire_for_update),
             Decision::RollBack => self.modify_workload(uid, Workload::roll_back),
             Decision::Recreate => self.modify_workload(uid, |workload| {
-                workload.record.current = None;
+                workload.committed_record_mut().current = None;
                 workload.set_observation(Slot::Current, Observation::Unknown);
                 workload.persist.dirty = true;
             }),
             Decision::RestartDone => self.modify_workload(uid, |workload| {
-                workload.record.restarts_completed = workload.record.restarts_requested;
+                workload.committed_record_mut().restarts_completed =
+                    workload.record().restarts_requested;
                 workload.persist.dirty = true;
             }),
             Decision::RemoveNetwork => self.remove_network(uid),
@@ -148,8 +149,8 @@ impl Reconciler {
     fn check_update(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
         let op =
-            OperationKind::Preflight(workload.record.manifest.clone(), workload.ports_to_check());
-        let kind = InFlightKind::Preflight(workload.record.generation);
+            OperationKind::Preflight(workload.record().manifest.clone(), workload.ports_to_check());
+        let kind = InFlightKind::Preflight(workload.record().generation);
         self.send_operation(uid, kind, op, WriteAhead::Nothing);
     }
 
@@ -162,24 +163,25 @@ impl Reconciler {
             let op = OperationKind::CheckPaths(workload.next_manifest().clone());
             return self.send_operation(uid, InFlightKind::CheckPaths, op, WriteAhead::Nothing);
         }
-        if workload.record.next.is_none() {
-            let name = self.name_generator.next_name(&workload.record.manifest.key.name);
-            workload.record.next = Some(workload.new_container_record(name));
+        if workload.record().next.is_none() {
+            let name = self.name_generator.next_name(&workload.record().manifest.key.name);
+            workload.committed_record_mut().next = Some(workload.new_container_record(name));
             // The name was just generated, so no container can have it yet.
             workload.set_observation(Slot::Next, Observation::Absent);
             workload.persist.dirty = true;
         }
-        let Some(name) = workload.record.next.as_ref().map(|next| next.name.clone()) else {
+        let Some(name) = workload.record().next.as_ref().map(|next| next.name.clone()) else {
             return;
         };
         let ContainerRecord { generation, image_id, resources, .. } =
             workload.new_container_record(name.clone());
-        let Some(next) = &mut workload.record.next else { return };
-        workload.persist.dirty |=
-            workload.record.boot.as_ref() != Some(&boot) || next.generation != generation;
-        workload.record.boot = Some(boot);
+        let record = workload.committed_record_mut();
+        let Some(next) = &mut record.next else { return };
+        let changed = record.boot.as_ref() != Some(&boot) || next.generation != generation;
+        record.boot = Some(boot);
         (next.generation, next.image_id, next.resources) =
             (generation, image_id.clone(), resources);
+        workload.persist.dirty |= changed;
         // The container name is being used again, so its journal entry must not be resolved.
         workload.names.resolved.retain(|resolved_name| *resolved_name != name);
         let dirty = workload.persist.dirty;
@@ -189,7 +191,7 @@ impl Reconciler {
             let limits = workload.with_assigned_cpus(&manifest.spec.resources);
             Arc::make_mut(&mut manifest).spec.resources = limits;
         }
-        let record = WorkloadRecord { manifest, generation, ..workload.record.clone() };
+        let record = WorkloadRecord { manifest, generation, ..workload.record().clone() };
         // If the store is failing, create the container without a journal entry. Its labels are
         // enough to find it later.
         let write_ahead = match (self.is_store_writable(), self.journal.has_entry_for(&name)) {
@@ -230,10 +232,10 @@ impl Reconciler {
         let manifest = if is_old_revision {
             container_record.manifest.clone()
         } else {
-            Some(workload.record.manifest.clone())
+            Some(workload.record().manifest.clone())
         };
-        if workload.record.boot.as_ref() != Some(&boot) {
-            workload.record.boot = Some(boot);
+        if workload.record().boot.as_ref() != Some(&boot) {
+            workload.committed_record_mut().boot = Some(boot);
             workload.persist.dirty = true;
         }
         workload.observed.start_event_received = false;
@@ -268,15 +270,16 @@ impl Reconciler {
         let id = details.id.clone();
         let started_at_ns = details.started_at_ns;
         let stop_request = StopRequest { container: id.clone(), started_at_ns, unhealthy };
-        let stop_spec = &workload.record.manifest.spec.stop;
+        let stop_spec = &workload.record().manifest.spec.stop;
         let signal = stop_spec.signal.clone().or_else(|| details.stop_signal.clone());
         let forced_signal = drain.is_some_and(Drain::is_timed_out).then(|| "SIGKILL".to_owned());
         let signal = forced_signal.or(signal).unwrap_or_else(|| DEFAULT_STOP_SIGNAL.to_owned());
         let grace = drain.map_or(stop_spec.grace, |drain| drain.grace(stop_spec.grace));
         workload.stop.deadline = Some(now + grace);
         workload.stop.is_repeated = workload.stop_is_recorded(slot);
-        workload.record.stop_request = Some(stop_request);
-        workload.record.removal_unblocked = workload.record.desired == Desired::Deleted;
+        workload.committed_record_mut().stop_request = Some(stop_request);
+        workload.committed_record_mut().removal_unblocked =
+            workload.record().desired == Desired::Deleted;
         self.send_operation(
             uid,
             InFlightKind::Signal(slot),
@@ -296,7 +299,7 @@ impl Reconciler {
         let forced_signal = drain.is_some_and(Drain::is_timed_out).then(|| "SIGKILL".to_owned());
         let signal = forced_signal.or_else(|| details.stop_signal.clone());
         let signal = signal.unwrap_or_else(|| DEFAULT_STOP_SIGNAL.to_owned());
-        let grace = workload.record.manifest.spec.stop.grace;
+        let grace = workload.record().manifest.spec.stop.grace;
         let deadline = Some(now + drain.map_or(grace, |drain| drain.grace(grace)));
         match slot {
             Slot::Previous => workload.stop.previous_deadline = deadline,
@@ -321,7 +324,7 @@ impl Reconciler {
             Slot::Previous => workload.stop.previous_deadline = Some(next_kill_at),
             _ => {
                 workload.stop.deadline = Some(next_kill_at);
-                workload.stop.killed.clone_from(&workload.record.stop_request);
+                workload.stop.killed = workload.record().stop_request.clone();
             }
         }
         let op = OperationKind::Signal(id, "SIGKILL".to_owned());
@@ -351,7 +354,7 @@ impl Reconciler {
                 self.send_operation(uid, InFlightKind::Kill(task), op, WriteAhead::Nothing);
             }
             None => {
-                let text = format!("{} is not running", workload.record.manifest.key);
+                let text = format!("{} is not running", workload.record().manifest.key);
                 self.end_task(task, TaskState::Failed, text);
             }
         }
@@ -361,7 +364,7 @@ impl Reconciler {
         let until = self.deadline_in(limits::FAILED_OUTPUT_MS);
         let Some(workload) = self.workloads.get(uid) else { return };
         let Some(id) = workload.pending_output_container().cloned() else { return };
-        let op = OperationKind::ReadOutput(id, workload.record.manifest.clone());
+        let op = OperationKind::ReadOutput(id, workload.record().manifest.clone());
         self.send_operation(uid, InFlightKind::ReadOutput(until), op, WriteAhead::Nothing);
     }
 
@@ -369,7 +372,7 @@ impl Reconciler {
         let (can_write, retry_at) =
             (self.is_store_writable(), self.now.instant + self.timing.row_write);
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        let Some(container_record) = workload.record.retired.first().cloned() else { return };
+        let Some(container_record) = workload.record().retired.first().cloned() else { return };
         if !can_write && !self.journal.has_entry_for(&container_record.name) {
             // The removal cannot be journaled now, so retry it later without blocking the
             // workload's other operations. Marking the record dirty causes a write, which shows
@@ -403,7 +406,7 @@ impl Reconciler {
 
     fn remove_network(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
-        let application = workload.record.manifest.key.application.clone();
+        let application = workload.record().manifest.key.application.clone();
         let name = app_network_name(&self.store, &application);
         self.networks_being_removed.insert(application);
         let op = OperationKind::RemoveNetwork(name);

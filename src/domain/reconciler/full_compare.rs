@@ -215,8 +215,8 @@ impl Reconciler {
         // A next container that is only a reserved name does not count, so a running container is
         // not given up for it.
         let is_created = |next: &ContainerRecord| next.id.is_some();
-        let usable = !workload.record.next.as_ref().is_some_and(is_created)
-            && workload.record.desired != Desired::Deleted;
+        let usable = !workload.record().next.as_ref().is_some_and(is_created)
+            && workload.record().desired != Desired::Deleted;
         if let Some(best) = untracked.pop_if(|best| usable && is_better(workload, best)) {
             if is_successor(workload, &best)
                 && workload.observed.current != Observation::Absent
@@ -225,12 +225,12 @@ impl Reconciler {
                 // This is the new container of an update that was never recorded. It still has to
                 // pass rollout verification.
                 workload.retire_slot(Slot::Next);
-                workload.record.next = Some(record_from_summary(&best));
+                workload.committed_record_mut().next = Some(record_from_summary(&best));
                 workload.set_observation(Slot::Next, Observation::Unknown);
             } else {
                 // If the workload's recorded container was stopped by an engine outage, assume that
                 // this one was too.
-                let exit = workload.record.last_exit.as_ref();
+                let exit = workload.record().last_exit.as_ref();
                 workload.observed.missed_events |=
                     exit.is_some_and(|exit| exit.interrupted && exit.code.is_none());
                 workload.adopt_as_current(record_from_summary(&best));
@@ -243,7 +243,7 @@ impl Reconciler {
             workload.retire(record_from_summary(&duplicate), Observation::Unknown);
         }
         if !names.is_empty() {
-            let key = workload.record.manifest.key.clone();
+            let key = workload.record().manifest.key.clone();
             let text = format!("{key}: removing duplicate containers: {names:?}");
             self.log(Level::Warn, text);
         }
@@ -262,14 +262,15 @@ impl Reconciler {
             return None;
         }
         let workload = self.workloads.get_mut(uid)?;
-        let has_no_container = workload.record.current.is_none() && workload.record.next.is_none();
+        let has_no_container =
+            workload.record().current.is_none() && workload.record().next.is_none();
         if !has_no_container
-            || workload.record.desired == Desired::Deleted
+            || workload.record().desired == Desired::Deleted
             || workload.persist.commit_pending
         {
             return None;
         }
-        let key = &workload.record.manifest.key;
+        let key = &workload.record().manifest.key;
         let found = self.engine.unclaimed.get(key)?;
         let hash = &found.labels.spec_hash;
         if !force && (*hash != workload.desired_hash || !is_comparable(hash)) {
@@ -279,13 +280,13 @@ impl Reconciler {
         if force {
             // The user wants this store's spec to win, even if the other store had reached a higher
             // generation.
-            instance.generation = instance.generation.min(workload.record.generation);
+            instance.generation = instance.generation.min(workload.record().generation);
         }
         let name = instance.name.clone();
         self.by_container.insert(found.id.clone(), uid.clone());
         self.engine.unclaimed.remove(&key);
         let text = format!("{key}: adopting container {} from another store", instance.name);
-        workload.record.current = Some(instance);
+        workload.committed_record_mut().current = Some(instance);
         workload.set_observation(Slot::Current, Observation::Unknown);
         workload.blocked_on = None;
         workload.persist.dirty = true;
@@ -313,7 +314,7 @@ fn compare(
         // started until that list arrives.
         let is_created = |instance: &ContainerRecord| instance.id.is_some();
         let has_untracked = summaries.iter().any(|summary| !is_known(workload, summary));
-        let needs_relist = has_untracked || !workload.record.containers().any(is_created);
+        let needs_relist = has_untracked || !workload.record().containers().any(is_created);
         workload.observed.needs_relist = workload.operation.in_flight.is_none() && needs_relist;
         workload.observed.missed_events |= missed_events;
         for slot in [Slot::Current, Slot::Next, Slot::Previous] {
@@ -348,7 +349,7 @@ pub(super) fn summary_matches(summary: &ContainerSummary, instance: &ContainerRe
 }
 
 fn is_known(workload: &Workload, summary: &ContainerSummary) -> bool {
-    workload.record.containers().any(|instance| summary_matches(summary, instance))
+    workload.record().containers().any(|instance| summary_matches(summary, instance))
 }
 
 /// Returns true if `hash` is the workload's desired spec hash. A spec whose update failed and is
@@ -359,7 +360,7 @@ fn is_desired_spec(workload: &Workload, hash: &SpecHash) -> bool {
 
 /// Returns true if the untracked `candidate` should replace the workload's current container.
 fn is_better(workload: &Workload, candidate: &ContainerSummary) -> bool {
-    let Some(current) = &workload.record.current else { return true };
+    let Some(current) = &workload.record().current else { return true };
     if let Some(revision) = workload.revision_to_recreate() {
         // Accept an unrecorded container of the current revision, or the new container of an
         // update.
@@ -386,7 +387,7 @@ fn is_better(workload: &Workload, candidate: &ContainerSummary) -> bool {
 fn is_successor(workload: &Workload, candidate: &ContainerSummary) -> bool {
     let is_other = |current: &ContainerRecord| current.spec_hash != candidate.labels.spec_hash;
     workload.rebuild_pending()
-        || workload.needs_update() && workload.record.current.as_ref().is_some_and(is_other)
+        || workload.needs_update() && workload.record().current.as_ref().is_some_and(is_other)
 }
 
 fn record_from_summary(summary: &ContainerSummary) -> ContainerRecord {

@@ -119,7 +119,7 @@ impl Reconciler {
     /// Resumes a workload's wait for its original engine after an agent restart. After a reboot,
     /// the wait starts over.
     pub(super) fn restore_engine_wait(&mut self, workload: &mut Workload) {
-        let Some(since) = &workload.record.engine_lost_since else { return };
+        let Some(since) = &workload.record().engine_lost_since else { return };
         if since.boot != self.boot {
             workload.mark_engine_lost(Context {
                 now: self.now,
@@ -127,7 +127,7 @@ impl Reconciler {
                 timing: &self.timing,
             });
         }
-        self.engine_identity.waiting.insert(workload.record.uid.clone());
+        self.engine_identity.waiting.insert(workload.record().uid.clone());
         self.engine_identity.changed = true;
     }
 
@@ -161,13 +161,13 @@ impl Reconciler {
             self.end_engine_wait(|_| true);
         }
         let recorded = self.workloads.values().filter(|workload| {
-            let record = &workload.record;
+            let record = workload.record();
             let has_container = record.current.as_ref().is_some_and(|current| current.id.is_some());
             has_container
                 && record.desired != Desired::Deleted
                 && record.engine_lost_since.is_none()
         });
-        let recorded: Vec<Uid> = recorded.map(|workload| workload.record.uid.clone()).collect();
+        let recorded: Vec<Uid> = recorded.map(|workload| workload.record().uid.clone()).collect();
         let all_missing = !recorded.iter().any(|uid| present_uids.contains(uid));
         if all_missing && self.is_engine_replaced(&recorded) {
             for uid in recorded {
@@ -216,8 +216,8 @@ impl Reconciler {
             };
             let uid = self.by_container.get(&summary.id).or_else(by_label);
             let Some(workload) = uid.and_then(|uid| self.workloads.get(uid)) else { continue };
-            if workload.record.next.as_ref().is_none_or(|next| !summary_matches(summary, next)) {
-                present_uids.insert(workload.record.uid.clone());
+            if workload.record().next.as_ref().is_none_or(|next| !summary_matches(summary, next)) {
+                present_uids.insert(workload.record().uid.clone());
             }
         }
         present_uids
@@ -233,7 +233,7 @@ impl Reconciler {
                 continue;
             };
             workload.clear_engine_lost();
-            keys.push(workload.record.manifest.key.to_string());
+            keys.push(workload.record().manifest.key.to_string());
             self.engine_identity.stop_waiting(&uid);
             self.mark(&uid);
         }
@@ -278,13 +278,14 @@ impl Reconciler {
             return None;
         }
         let keys: Vec<String> =
-            waiting.iter().map(|workload| workload.record.manifest.key.to_string()).collect();
+            waiting.iter().map(|workload| workload.record().manifest.key.to_string()).collect();
         let text = format!(
             "accepted the new container engine; recreating with empty volumes: {}",
             format_names(&keys)
         );
-        let accepted =
-            waiting.iter().map(|workload| PendingChange::AcceptEngine(workload.record.uid.clone()));
+        let accepted = waiting
+            .iter()
+            .map(|workload| PendingChange::AcceptEngine(workload.record().uid.clone()));
         Some((text, accepted.collect()))
     }
 
@@ -360,7 +361,7 @@ impl Reconciler {
             let matching = waiting
                 .iter()
                 .filter(|workload| workload.engine_lost_deadline().is_none() == has_volumes);
-            matching.map(|workload| workload.record.manifest.key.to_string()).collect::<Vec<_>>()
+            matching.map(|workload| workload.record().manifest.key.to_string()).collect::<Vec<_>>()
         };
         let text = self.engine_replaced_message(&keys(false), &keys(true));
         if self.conditions.get(ENGINE_REPLACED_CONDITION) != Some(&text) {

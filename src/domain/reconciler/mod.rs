@@ -386,14 +386,14 @@ impl Reconciler {
     /// Adds a workload to the table and its indexes, and marks it as due.
     fn insert(&mut self, mut workload: Workload) {
         workload.set_capabilities(self.engine.info.capabilities);
-        let uid = workload.record.uid.clone();
-        let key = workload.record.manifest.key.clone();
-        for container_record in workload.record.containers() {
+        let uid = workload.record().uid.clone();
+        let key = workload.record().manifest.key.clone();
+        for container_record in workload.record().containers() {
             if let Some(id) = &container_record.id {
                 self.by_container.insert(id.clone(), uid.clone());
             }
         }
-        if workload.record.desired == Desired::Deleted {
+        if workload.record().desired == Desired::Deleted {
             self.removals.entry(key).or_default().insert(uid.clone());
         } else {
             self.by_key.insert(key, uid.clone());
@@ -425,7 +425,7 @@ impl Reconciler {
         if let Some(requeue_at) = workload.requeue_at {
             self.requeue_deadlines.remove(&(requeue_at, uid.clone()));
         }
-        let key = workload.record.manifest.key.clone();
+        let key = workload.record().manifest.key.clone();
         let queue_key = start_limiter::QueueKey::of(&workload);
         self.due.remove(&queue_key);
         self.start_limiter.remove(&queue_key);

@@ -69,7 +69,7 @@ impl Reconciler {
             workload.operation.retry_at = Some(if can_commit { later } else { soon });
             if can_commit {
                 let text =
-                    format!("removing finished one-off run {}", workload.record.manifest.key);
+                    format!("removing finished one-off run {}", workload.record().manifest.key);
                 let removal = PendingChange::Action(uid.clone(), WorkloadAction::Remove);
                 self.commit_changes(vec![removal], Reply::Log(text));
             }

@@ -124,9 +124,9 @@ impl Reconciler {
     }
 
     pub(super) fn plan_context<'a>(&'a self, workload: &Workload) -> PlanContext<'a> {
-        let key = &workload.record.manifest.key;
-        let predecessor = self.by_key.get(key) == Some(&workload.record.uid)
-            && self.is_being_removed(key, &workload.record.uid);
+        let key = &workload.record().manifest.key;
+        let predecessor = self.by_key.get(key) == Some(&workload.record().uid)
+            && self.is_being_removed(key, &workload.record().uid);
         let claim = self.engine.unclaimed.get(key).filter(|_| !self.store_state.complete);
         PlanContext {
             context: self.context(),
@@ -134,8 +134,8 @@ impl Reconciler {
             old_workload_exists: predecessor,
             network_being_removed: self.networks_being_removed.contains(&key.application),
             foreign_container: claim.map(|listed| listed.labels.container_name.as_str()),
-            last_of_application: workload.record.desired == Desired::Deleted
-                && self.is_last_in_application(&key.application, &workload.record.uid),
+            last_of_application: workload.record().desired == Desired::Deleted
+                && self.is_last_in_application(&key.application, &workload.record().uid),
             mode: self.mode(workload),
             dependency_gate: self.dependency_gate(workload),
         }
@@ -165,7 +165,7 @@ impl Reconciler {
         !being_removed.any(|(_, uids)| {
             uids.iter().filter(|other| *other != uid).any(|other| {
                 self.workloads.get(other).is_some_and(|workload| {
-                    let record = &workload.record;
+                    let record = workload.record();
                     record.containers().next().is_some()
                 })
             })

@@ -41,7 +41,7 @@ impl Reconciler {
     }
 
     pub(super) fn publish_removed(&mut self, workload: &Workload) {
-        self.effects.push(Effect::Publish(workload.record.uid.clone(), None));
+        self.effects.push(Effect::Publish(workload.record().uid.clone(), None));
         if let Some(status) = &workload.status {
             let transition = self.transition(
                 status,

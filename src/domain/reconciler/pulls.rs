@@ -310,14 +310,14 @@ impl Reconciler {
                     None => workload.pull.stalls = 0,
                 }
                 match result {
-                    Ok(()) if pull.image != workload.record.manifest.spec.image_ref() => {
+                    Ok(()) if pull.image != workload.record().manifest.spec.image_ref() => {
                         workload.pull.active = false;
                         workload.pull.pulled_old_image = Some(pull.image.clone());
                     }
                     Ok(()) => {
                         workload.pull.active = false;
-                        workload.pull.pulled_generation = workload.record.generation;
-                        workload.pull.pulled_rebuild = workload.record.rebuilds_requested;
+                        workload.pull.pulled_generation = workload.record().generation;
+                        workload.pull.pulled_rebuild = workload.record().rebuilds_requested;
                     }
                     Err(error) if error.kind == EngineErrorKind::Unreachable => {
                         workload.pull.active = false;

@@ -131,8 +131,8 @@ impl Reconciler {
         });
         let mut due = Vec::new();
         for (uid, workload) in &mut self.workloads {
-            let is_affected = hosts.contains(host_of(&workload.record.manifest.spec.image));
-            if let Some(failed) = &mut workload.record.failed_update
+            let is_affected = hosts.contains(host_of(&workload.record().manifest.spec.image));
+            if let Some(failed) = &mut workload.committed_record_mut().failed_update
                 && matches!(failed.retry, Retry::At(_))
                 && is_affected
             {

@@ -183,7 +183,7 @@ impl Reconciler {
                 changes.push(PendingChange::Insert(Box::new(record)));
                 continue;
             };
-            let record = &workload.record;
+            let record = workload.record();
             if record.source != apply.source {
                 return Err(Rejection::Conflict(self.source_conflict_message(record)));
             }
@@ -244,7 +244,7 @@ impl Reconciler {
             .by_key
             .iter()
             .filter(|(key, _)| applications.contains(&key.application) && !kept.contains(key));
-        let others = others.filter_map(|(key, uid)| Some((key, &self.workloads.get(uid)?.record)));
+        let others = others.filter_map(|(key, uid)| Some((key, self.workloads.get(uid)?.record())));
         let exclusive =
             others.filter(|(_, record)| record.source == apply.source && record.one_off.is_none());
         exclusive
@@ -321,13 +321,13 @@ impl Reconciler {
         let Some(workload) = self.workloads.get(uid) else {
             return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
         };
-        let key = &workload.record.manifest.key;
+        let key = &workload.record().manifest.key;
         let removes = matches!(action, WorkloadAction::Remove | WorkloadAction::RemoveNow);
-        if workload.record.desired == Desired::Deleted && !removes {
+        if workload.record().desired == Desired::Deleted && !removes {
             return Err(Rejection::Conflict(format!("{key} is being removed")));
         }
-        if removes && workload.record.source == Source::Directory {
-            return Err(Rejection::Conflict(self.source_conflict_message(&workload.record)));
+        if removes && workload.record().source == Source::Directory {
+            return Err(Rejection::Conflict(self.source_conflict_message(workload.record())));
         }
         if matches!(action, WorkloadAction::Kill(_)) && workload.stop.pending_kill.is_some() {
             return Err(Rejection::Busy(format!("{key}: another signal is already pending")));
@@ -360,7 +360,7 @@ impl Reconciler {
                     restarts_requested: restarts_asked,
                     rebuilds_requested: rebuilds_asked,
                     ..
-                } = &workload.record;
+                } = workload.record();
                 let count = if *action == WorkloadAction::Rebuild {
                     rebuilds_asked
                 } else {
@@ -396,7 +396,7 @@ impl Reconciler {
             workload.persist.commit_pending = true;
             let position = *positions.entry(uid).or_insert(records.len());
             if position == records.len() {
-                records.push((false, workload.record.clone()));
+                records.push((false, workload.record().clone()));
             }
             change_record(&mut records[position].1, change);
         }
@@ -458,7 +458,7 @@ impl Reconciler {
                 }
                 PendingChange::SetOrigin(ref uid, _) => {
                     if let Some(workload) = self.workloads.get_mut(uid) {
-                        change_record(&mut workload.record, &change);
+                        change_record(workload.committed_record_mut(), &change);
                     }
                 }
                 PendingChange::CancelRemoval(ref uid) => {
@@ -505,7 +505,7 @@ impl Reconciler {
     fn apply_change_to_workload(&mut self, uid: &Uid, change: &PendingChange) {
         self.unindex_dependencies(uid);
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        change_record(&mut workload.record, change);
+        change_record(workload.committed_record_mut(), change);
         match change {
             PendingChange::Action(_, WorkloadAction::Rebuild) => {
                 workload.rollout.stopped_until_rebuilt = !workload.may_be_running(Slot::Current);
@@ -519,10 +519,10 @@ impl Reconciler {
         }
         let starts = matches!(change, PendingChange::Action(_, WorkloadAction::Start))
             && !workload.is_alive();
-        if starts || workload.record.desired != Desired::Running {
+        if starts || workload.record().desired != Desired::Running {
             workload.dependencies.revoke_admission();
         }
-        workload.desired_hash = spec_hash(&workload.record.manifest);
+        workload.desired_hash = spec_hash(&workload.record().manifest);
         workload.update_observed_generation();
         workload.blocked_on = None;
         workload.operation.retry_at = None;
@@ -537,7 +537,7 @@ impl Reconciler {
     /// Releases the key of a workload that is being removed, so that a new workload can use it.
     fn release_key(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
-        let key = workload.record.manifest.key.clone();
+        let key = workload.record().manifest.key.clone();
         if self.by_key.get(&key) == Some(uid) {
             self.by_key.remove(&key);
         }
@@ -549,12 +549,12 @@ impl Reconciler {
 /// Returns the generation that the workload would have after applying `manifest`, and the kind of
 /// change that this makes.
 pub(super) fn classify_change(workload: &Workload, manifest: &WorkloadManifest) -> (u64, Change) {
-    if same_manifest(&workload.record.manifest, manifest) {
-        return (workload.record.generation, Change::Unchanged);
+    if same_manifest(&workload.record().manifest, manifest) {
+        return (workload.record().generation, Change::Unchanged);
     }
     let same_hash = spec_hash(manifest) == workload.desired_hash;
     let change = if same_hash { Change::UpdatedInPlace } else { Change::Replaced };
-    (next_generation(&workload.record), change)
+    (next_generation(workload.record()), change)
 }
 
 fn same_manifest(a: &WorkloadManifest, b: &WorkloadManifest) -> bool {

@@ -22,18 +22,18 @@ impl Reconciler {
             return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
         };
         let key = manifest.key.clone();
-        if workload.record.desired == Desired::Deleted {
+        if workload.record().desired == Desired::Deleted {
             return Err(Rejection::Conflict(format!("{key} is being removed")));
         }
-        if workload.record.source == Source::Directory {
-            return Err(Rejection::Conflict(self.source_conflict_message(&workload.record)));
+        if workload.record().source == Source::Directory {
+            return Err(Rejection::Conflict(self.source_conflict_message(workload.record())));
         }
-        if workload.record.generation != expected_generation {
+        if workload.record().generation != expected_generation {
             let text = format!("{key} was modified concurrently; try again");
             return Err(Rejection::Conflict(text));
         }
         if workload
-            .record
+            .record()
             .current
             .as_ref()
             .is_some_and(|current| current.spec_hash != workload.desired_hash)
@@ -47,7 +47,7 @@ impl Reconciler {
         // Keep the existing secret digests. A secret file may have changed, but this request must
         // change only the limits.
         let manifest =
-            Arc::new(manifest.with_secret_digests_from(&workload.record.manifest).into_owned());
+            Arc::new(manifest.with_secret_digests_from(&workload.record().manifest).into_owned());
         let (generation, change) = classify_change(workload, &manifest);
         let applied = Applied { key, uid: uid.clone(), generation, change };
         let response = Response::Applied(vec![applied], Vec::new());
@@ -82,9 +82,12 @@ impl Reconciler {
     /// new ones.
     pub(super) fn detect_rejected_resize(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
-        let runs_desired_spec =
-            workload.record.current.as_ref().is_some_and(|c| c.spec_hash == workload.desired_hash);
-        if workload.record.pre_resize_manifest.is_some()
+        let runs_desired_spec = workload
+            .record()
+            .current
+            .as_ref()
+            .is_some_and(|c| c.spec_hash == workload.desired_hash);
+        if workload.record().pre_resize_manifest.is_some()
             && runs_desired_spec
             && workload.update_in_backoff()
             && !workload.persist.commit_pending
@@ -102,7 +105,7 @@ impl Reconciler {
             return;
         }
         let rejected = std::mem::take(&mut self.rejected_resizes);
-        let rows = rejected.iter().filter_map(|uid| Some(&self.workloads.get(uid)?.record));
+        let rows = rejected.iter().filter_map(|uid| Some(self.workloads.get(uid)?.record()));
         let before =
             rows.filter_map(|row| Some((row.uid.clone(), row.pre_resize_manifest.clone()?)));
         let changes: Vec<_> =

@@ -179,7 +179,7 @@ impl Reconciler {
             let error = EngineError::new(EngineErrorKind::Transient, "create container", "", text);
             let is_obsolete = self.is_obsolete_failure(uid, Slot::Next, &error);
             return self.with_workload(uid, |workload, context| {
-                if let Some(next) = workload.record.next.take() {
+                if let Some(next) = workload.committed_record_mut().next.take() {
                     workload.names.resolved.push(next.name);
                     workload.persist.dirty = true;
                 }
@@ -203,7 +203,7 @@ impl Reconciler {
     fn on_created(&mut self, uid: &Uid, id: ContainerId) {
         self.by_container.insert(id.clone(), uid.clone());
         self.with_workload(uid, |workload, _| {
-            let Some(next) = &mut workload.record.next else { return };
+            let Some(next) = &mut workload.committed_record_mut().next else { return };
             next.id = Some(id.clone());
             let name = next.name.clone();
             workload.on_created(Slot::Next, name);
@@ -250,7 +250,7 @@ impl Reconciler {
 
     fn on_workload_network_removal_done(&mut self, uid: &Uid) {
         if let Some(workload) = self.workloads.get(uid) {
-            let application = workload.record.manifest.key.application.clone();
+            let application = workload.record().manifest.key.application.clone();
             self.finish_network_removal(&application);
         }
     }
@@ -301,7 +301,7 @@ impl Reconciler {
 
     /// Returns true if the workload's spec is still at `generation`.
     fn is_at_generation(&self, uid: &Uid, generation: u64) -> bool {
-        self.workloads.get(uid).is_some_and(|workload| workload.record.generation == generation)
+        self.workloads.get(uid).is_some_and(|workload| workload.record().generation == generation)
     }
 
     /// Records on its journal entry that the first container awaiting removal could not be
@@ -385,7 +385,7 @@ impl Reconciler {
         let pulled = if is_old_revision {
             pulled_old_image
         } else {
-            workload.pull.pulled_generation == workload.record.generation
+            workload.pull.pulled_generation == workload.record().generation
         };
         let text = match (spec.pull, pulled) {
             (PullPolicy::Never, _) => {
@@ -416,7 +416,7 @@ impl Reconciler {
     fn on_host_path_missing(&mut self, uid: &Uid, error: &EngineError) {
         let retry_at = self.deadline_in(limits::HOST_PATH_POLL_INTERVAL_MS);
         self.with_workload(uid, |workload, context| {
-            if workload.record.one_off.is_some() && !workload.ran_before() {
+            if workload.record().one_off.is_some() && !workload.ran_before() {
                 workload.release_reserved_name();
                 return workload.on_attempt_failed(Slot::Next, error, context);
             }

@@ -25,8 +25,8 @@ struct Rank {
 impl Rank {
     fn of(workload: &Workload) -> Self {
         Self {
-            source: workload.record.source.reconcile_order(),
-            schedule: workload.record.manifest.spec.schedule,
+            source: workload.record().source.reconcile_order(),
+            schedule: workload.record().manifest.spec.schedule,
         }
     }
 }
@@ -44,8 +44,8 @@ impl QueueKey {
     pub(super) fn of(workload: &Workload) -> Self {
         Self {
             rank: Rank::of(workload),
-            key: workload.record.manifest.key.clone(),
-            uid: workload.record.uid.clone(),
+            key: workload.record().manifest.key.clone(),
+            uid: workload.record().uid.clone(),
         }
     }
 }
@@ -88,7 +88,7 @@ fn prepares_start(workload: &Workload, kind: InFlightKind) -> bool {
         _ => false,
     };
     may_precede_start
-        && workload.record.desired == Desired::Running
+        && workload.record().desired == Desired::Running
         && workload.operation.last_timeout == LastTimeout::None
 }
 

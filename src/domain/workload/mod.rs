@@ -137,7 +137,7 @@ pub enum BlockedOn {
 #[derive(Debug)]
 pub struct Workload {
     /// The part of the workload's state that is persisted.
-    pub record: WorkloadRecord,
+    record: WorkloadRecord,
     /// The spec hash of the workload's current manifest.
     pub desired_hash: SpecHash,
     /// The workload's relation to its dependencies and dependents.
@@ -385,6 +385,22 @@ impl Workload {
             names: NameTracking::default(),
             probe: ProbeState::default(),
         }
+    }
+
+    /// Returns the part of the workload's state that is persisted.
+    pub fn record(&self) -> &WorkloadRecord {
+        &self.record
+    }
+
+    /// Returns the record for a change that still has to be written to the store.
+    pub fn record_mut(&mut self) -> &mut WorkloadRecord {
+        self.persist.dirty = true;
+        &mut self.record
+    }
+
+    /// Returns the record for a change that the caller commits to the store, or has committed.
+    pub fn committed_record_mut(&mut self) -> &mut WorkloadRecord {
+        &mut self.record
     }
 
     /// Returns the container in `slot`. Returns `None` if the slot is empty, or only has a revision

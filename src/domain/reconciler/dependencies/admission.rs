@@ -34,7 +34,7 @@ impl Reconciler {
         let mut new: BTreeMap<&WorkloadKey, Option<&WorkloadManifest>> = BTreeMap::new();
         for change in changes {
             let manifest_of =
-                |uid: &Uid| self.workloads.get(uid).map(|workload| &*workload.record.manifest);
+                |uid: &Uid| self.workloads.get(uid).map(|workload| &*workload.record().manifest);
             match change {
                 PendingChange::Insert(record) => {
                     new.insert(&record.manifest.key, Some(&record.manifest));
@@ -58,7 +58,7 @@ impl Reconciler {
         let depends_on = |key: &WorkloadKey| {
             let manifest = new.get(key).copied().unwrap_or_else(|| {
                 let workload = self.by_key.get(key).and_then(|uid| self.workloads.get(uid))?;
-                Some(&*workload.record.manifest)
+                Some(&*workload.record().manifest)
             });
             manifest.map(|manifest| &manifest.spec.depends_on)
         };
@@ -74,17 +74,17 @@ impl Reconciler {
     ) -> Option<&Workload> {
         let removed = self.removals.get(key)?.iter().filter_map(|uid| self.workloads.get(uid));
         let mut waiting = removed.filter(|workload| {
-            !workload.record.removal_unblocked
+            !workload.record().removal_unblocked
                 && !workload.dependencies.blocking_dependents.is_empty()
         });
-        waiting.find(|workload| workload.record.source == source).map(|workload| &**workload)
+        waiting.find(|workload| workload.record().source == source).map(|workload| &**workload)
     }
 
     /// Cancels a workload's removal that is still blocked by its dependents, and gives the workload
     /// its key back.
     pub(in crate::domain::reconciler) fn cancel_removal(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
-        let key = workload.record.manifest.key.clone();
+        let key = workload.record().manifest.key.clone();
         if let Some(uids) = self.removals.get_mut(&key) {
             uids.remove(uid);
             if uids.is_empty() {
@@ -126,7 +126,7 @@ impl Reconciler {
     fn describe_cascade(&self, uids: &[Uid]) -> String {
         let keys = uids.iter().filter_map(|uid| self.workloads.get(uid));
         let keys: Vec<String> =
-            keys.map(|workload| workload.record.manifest.key.to_string()).collect();
+            keys.map(|workload| workload.record().manifest.key.to_string()).collect();
         if keys.is_empty() {
             String::new()
         } else {
@@ -140,16 +140,16 @@ impl Reconciler {
         let mut order = Vec::new();
         let mut stack = vec![uid.clone()];
         while let Some(workload) = stack.pop().and_then(|uid| self.workloads.get(&uid)) {
-            let key = &workload.record.manifest.key;
+            let key = &workload.record().manifest.key;
             for uid in self.dependents.of(key) {
                 let Some(other) = self.workloads.get(uid) else { continue };
-                let edge = other.record.manifest.spec.depends_on.get(key);
+                let edge = other.record().manifest.spec.depends_on.get(key);
                 let needs_running = edge.is_some_and(|edge| edge.condition.requires_running());
                 // Follow dependents that are being removed, because their removal may be waiting
                 // for their own dependents. Skip dependents that have finished or stopped, because
                 // they do not need the dependency anymore.
-                let should_run = other.record.desired == Desired::Running;
-                let is_unaffected = match other.record.desired {
+                let should_run = other.record().desired == Desired::Running;
+                let is_unaffected = match other.record().desired {
                     Desired::Running => {
                         let is_active = other.is_alive() || self.will_start(other);
                         !is_active && !other.is_engine_lost()

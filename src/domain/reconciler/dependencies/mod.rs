@@ -30,15 +30,15 @@ impl Dependents {
     }
 
     fn add(&mut self, workload: &Workload) {
-        for key in workload.record.manifest.spec.depends_on.keys() {
-            self.0.entry(key.clone()).or_default().insert(workload.record.uid.clone());
+        for key in workload.record().manifest.spec.depends_on.keys() {
+            self.0.entry(key.clone()).or_default().insert(workload.record().uid.clone());
         }
     }
 
     fn remove(&mut self, workload: &Workload) {
-        for key in workload.record.manifest.spec.depends_on.keys() {
+        for key in workload.record().manifest.spec.depends_on.keys() {
             if let Some(uids) = self.0.get_mut(key) {
-                uids.remove(&workload.record.uid);
+                uids.remove(&workload.record().uid);
                 if uids.is_empty() {
                     self.0.remove(key);
                 }
@@ -53,7 +53,7 @@ impl Reconciler {
     pub(super) fn index_dependencies(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get(uid) else { return };
         self.dependents.add(workload);
-        let own_key = workload.record.manifest.key.clone();
+        let own_key = workload.record().manifest.key.clone();
         let others = self.dependencies(workload);
         others.iter().for_each(|other| self.mark(other));
         // A blocked removal of an older workload with the same key must not keep the new one
@@ -65,7 +65,7 @@ impl Reconciler {
 
     /// Returns the existing workloads that `workload` depends on, including those being removed.
     fn dependencies(&self, workload: &Workload) -> Vec<Uid> {
-        let keys = workload.record.manifest.spec.depends_on.keys();
+        let keys = workload.record().manifest.spec.depends_on.keys();
         let removed = keys.clone().filter_map(|key| self.removals.get(key)).flatten();
         removed.chain(keys.filter_map(|key| self.by_key.get(key))).cloned().collect()
     }
@@ -104,14 +104,14 @@ impl Reconciler {
         if workload.is_admitted() {
             return None;
         }
-        let keys = workload.record.manifest.spec.depends_on.keys();
+        let keys = workload.record().manifest.spec.depends_on.keys();
         let others = keys.filter_map(|key| self.workloads.get(self.by_key.get(key)?));
         others.map(|other| QueueKey::of(other)).find(|queue_key| self.due.contains(queue_key))
     }
 
     /// Returns how the workload's dependencies and dependents currently restrict it.
     pub(super) fn dependency_gate(&self, workload: &Workload) -> DependencyGate {
-        match workload.record.desired {
+        match workload.record().desired {
             Desired::Running if !workload.dependencies.stopped_for.is_empty() => {
                 DependencyGate::StopForDependencyUpdate
             }
@@ -156,8 +156,8 @@ impl Reconciler {
         &'a self,
         workload: &'a Workload,
     ) -> impl Iterator<Item = UnmetDependency> + 'a {
-        let is_waiting = workload.record.desired == Desired::Running && !workload.is_admitted();
-        let all = workload.record.manifest.spec.depends_on.iter().filter(move |_| is_waiting);
+        let is_waiting = workload.record().desired == Desired::Running && !workload.is_admitted();
+        let all = workload.record().manifest.spec.depends_on.iter().filter(move |_| is_waiting);
         all.filter_map(|(key, dependency)| self.check_dependency(workload, key, *dependency))
     }
 
@@ -204,18 +204,18 @@ impl Reconciler {
         if plan::begins_new_run(workload, decision) {
             workload.dependencies.unmet.clear();
         }
-        if workload.record.desired != Desired::Running {
+        if workload.record().desired != Desired::Running {
             workload.dependencies.blocking_dependents.clear();
         }
         // A workload that was stopped for a dependency's update is not admitted yet. It must wait
         // before it starts again.
         if plan::leads_to_start(workload, decision) && workload.dependencies.stopped_for.is_empty()
         {
-            let current = workload.record.current.as_ref();
+            let current = workload.record().current.as_ref();
             let is_desired_revision = *decision != Decision::Start(Slot::Current)
                 || current.is_some_and(|current| current.spec_hash == workload.desired_hash);
             if is_desired_revision {
-                workload.dependencies.admit(workload.record.generation);
+                workload.dependencies.admit(workload.record().generation);
             }
             workload.dependencies.wait_expires_at = None;
         }
@@ -235,7 +235,7 @@ impl Reconciler {
             // ready.
             return;
         }
-        let wants_start = workload.record.desired == Desired::Running
+        let wants_start = workload.record().desired == Desired::Running
             && (is_waiting || workload.pull.active || is_stopped_for_update);
         let waits_for = match wants_start {
             true if workload.dependencies.stopped_for.is_empty() => {
@@ -246,7 +246,7 @@ impl Reconciler {
         };
         let blockers =
             if is_waiting { self.find_blocking_dependents(workload) } else { Vec::new() };
-        let should_run = workload.record.desired == Desired::Running;
+        let should_run = workload.record().desired == Desired::Running;
         // While the update itself waits for dependencies, its dependents are not kept stopped for
         // it.
         let is_updating = waits_for.is_empty()
@@ -268,9 +268,10 @@ impl Reconciler {
         let Some(workload) = self.workloads.get(uid) else { return };
         let Some(status) = &workload.status else { return };
         let is_running = status.state == State::RunningOk;
-        let is_desired_revision = workload.record.observed_generation == workload.record.generation;
-        let key = &workload.record.manifest.key;
-        let has_no_edges = workload.record.manifest.spec.depends_on.is_empty()
+        let is_desired_revision =
+            workload.record().observed_generation == workload.record().generation;
+        let key = &workload.record().manifest.key;
+        let has_no_edges = workload.record().manifest.spec.depends_on.is_empty()
             && self.dependents.of(key).next().is_none();
         if has_no_edges {
             return;
@@ -285,18 +286,18 @@ impl Reconciler {
         self.with_workload(uid, |workload, _| {
             workload.dependencies.readiness = readiness;
             if is_running {
-                let current = workload.record.current.as_ref();
+                let current = workload.record().current.as_ref();
                 workload.dependencies.last_running_revision =
                     current.map(|current| current.spec_hash.clone());
             }
             if is_running && is_desired_revision {
-                workload.dependencies.admit(workload.record.generation);
+                workload.dependencies.admit(workload.record().generation);
             }
         });
         let Some(workload) = self.workloads.get(uid).filter(|_| readiness != previous) else {
             return;
         };
-        let key = &workload.record.manifest.key;
+        let key = &workload.record().manifest.key;
         let blocking_changed =
             readiness.update_blocking_flags() != previous.update_blocking_flags();
         let updating_dependencies =
@@ -304,7 +305,7 @@ impl Reconciler {
         let mut to_mark: Vec<Uid> = updating_dependencies.cloned().collect();
         let dependents = self.dependents.of(key).filter_map(|uid| self.workloads.get(uid));
         let waiting = dependents.filter(|workload| !workload.dependencies.unmet.is_empty());
-        to_mark.extend(waiting.map(|workload| workload.record.uid.clone()));
+        to_mark.extend(waiting.map(|workload| workload.record().uid.clone()));
         to_mark.extend(self.blocked_dependencies(workload));
         to_mark.iter().for_each(|other| self.mark(other));
     }

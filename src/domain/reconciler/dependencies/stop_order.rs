@@ -13,7 +13,7 @@ impl Reconciler {
         self.workloads.values_mut().for_each(|workload| workload.dependencies.drain_rank = None);
         let mut dependents: BTreeMap<Uid, usize> = BTreeMap::new();
         for workload in self.workloads.values() {
-            dependents.entry(workload.record.uid.clone()).or_default();
+            dependents.entry(workload.record().uid.clone()).or_default();
             for other in self.dependencies(workload) {
                 *dependents.entry(other).or_default() += 1;
             }

@@ -25,12 +25,12 @@ fn replaces_running_revision(workload: &Workload, decision: &Decision) -> bool {
     // soonest without waiting. A rollback must not be delayed either.
     let has_exited = !workload.may_be_running(Slot::Current);
     let is_requested = workload.rebuild_pending()
-        || workload.record.restarts_requested != workload.record.restarts_completed;
+        || workload.record().restarts_requested != workload.record().restarts_completed;
     let is_urgent = has_exited
         || is_requested
         || workload.must_stop_for_health()
         || workload.previous_matches_desired();
-    let is_update = workload.needs_update() && workload.record.desired == Desired::Running;
+    let is_update = workload.needs_update() && workload.record().desired == Desired::Running;
     is_replacement && is_update && !is_urgent
 }
 
@@ -100,7 +100,7 @@ impl Reconciler {
     /// stopped first.
     fn has_running_dependent(&self, uid: &Uid, running: &BTreeSet<Uid>) -> bool {
         let Some(workload) = self.workloads.get(uid) else { return false };
-        self.dependents.of(&workload.record.manifest.key).any(|other| running.contains(other))
+        self.dependents.of(&workload.record().manifest.key).any(|other| running.contains(other))
     }
 
     /// Finds all direct and transitive dependents that must stop or finish before `uid` is updated.
@@ -108,16 +108,17 @@ impl Reconciler {
         let mut found = AffectedDependents::default();
         let mut stack = vec![uid.clone()];
         while let Some(uid) = stack.pop() {
-            let Some(key) = self.workloads.get(&uid).map(|workload| &workload.record.manifest.key)
+            let Some(key) =
+                self.workloads.get(&uid).map(|workload| &workload.record().manifest.key)
             else {
                 continue;
             };
             for other in self.dependents.of(key) {
                 let Some(workload) = self.workloads.get(other) else { continue };
-                let Some(edge) = workload.record.manifest.spec.depends_on.get(key) else {
+                let Some(edge) = workload.record().manifest.spec.depends_on.get(key) else {
                     continue;
                 };
-                let is_blocked = workload.record.desired != Desired::Running
+                let is_blocked = workload.record().desired != Desired::Running
                     && !workload.dependencies.blocking_dependents.is_empty();
                 if is_blocked || !workload.is_alive() && !self.will_start(workload) {
                     // Skip a dependent that is not running and will not start, since neither it nor
@@ -135,7 +136,7 @@ impl Reconciler {
                 // ready, so that it is stopped only once.
                 let (is_job, until) = self.is_running_job(workload);
                 found.until = found.until.into_iter().chain(until).min();
-                let should_run = workload.record.desired == Desired::Running;
+                let should_run = workload.record().desired == Desired::Running;
                 found.must_wait |= match restarts && should_run {
                     true => is_job || workload.dependencies.readiness.preparing_update,
                     false => self.needs_dependencies(workload),
@@ -152,7 +153,7 @@ impl Reconciler {
     /// stopped for an update, and until when. A workload that restarts only on failure may also be
     /// a service, so it counts as a job only for its first 10 minutes.
     fn is_running_job(&self, workload: &Workload) -> (bool, Option<BootInstant>) {
-        let policy = workload.record.manifest.spec.restart.policy;
+        let policy = workload.record().manifest.spec.restart.policy;
         if policy == RestartPolicy::Always
             || workload.dependencies.readiness.update_pending
             || !workload.is_alive()
@@ -199,7 +200,7 @@ impl Reconciler {
         let updated =
             workload.dependencies.stopped_for.iter().filter_map(|uid| self.workloads.get(uid));
         let unmet = updated.map(|other| UnmetDependency {
-            key: other.record.manifest.key.clone(),
+            key: other.record().manifest.key.clone(),
             condition: Condition::Running,
             is_being_replaced: true,
         });

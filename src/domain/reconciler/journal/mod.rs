@@ -173,7 +173,7 @@ impl Reconciler {
     ) -> Option<CommitId> {
         let workload = self.workloads.get_mut(uid)?;
         workload.persist.dirty = false;
-        let mut writes = vec![Write::Update(Arc::new(workload.record.clone()))];
+        let mut writes = vec![Write::Update(Arc::new(workload.record().clone()))];
         self.store_state.dirty.remove(uid);
         let resolved = self.collect_resolutions(uid, &mut writes);
         let appended = intent.map(|intent| self.append_entry(intent, &mut writes));
@@ -201,7 +201,7 @@ impl Reconciler {
         workload.names.resolved.retain(|name| self.journal.has_entry_for(name));
         // The commit that deletes the workload's record is about to resolve its entries too.
         let is_being_deleted =
-            workload.record.desired == Desired::Deleted && workload.operation.in_flight.is_some();
+            workload.record().desired == Desired::Deleted && workload.operation.in_flight.is_some();
         if workload.persist.commit_pending || is_being_deleted || workload.names.resolved.is_empty()
         {
             return;

@@ -140,7 +140,7 @@ impl Reconciler {
         };
         match intent {
             Intent::Create { .. } => {
-                let next = workload.record.next.as_ref().filter(|next| next.name == *instance);
+                let next = workload.record().next.as_ref().filter(|next| next.name == *instance);
                 if next.is_some_and(|next| next.id.is_none()) {
                     workload.names.unconfirmed_creates.push(instance.clone());
                     workload.retire_slot(Slot::Next);
@@ -152,7 +152,7 @@ impl Reconciler {
                 }
             }
             Intent::Replace { old, new, .. }
-                if workload.record.current.as_ref().is_some_and(|c| c.name == *old) =>
+                if workload.record().current.as_ref().is_some_and(|c| c.name == *old) =>
             {
                 // The old container is still the current one, so remove the new container, whatever
                 // its state.
@@ -290,16 +290,16 @@ impl Workload {
     /// created, or its rollback target.
     pub(super) fn owns(&self, instance: &ContainerName) -> bool {
         let own = |i: &ContainerRecord| i.name == *instance;
-        let previous = self.record.previous.as_ref().map(|previous| &previous.container);
-        let created = self.record.current.iter().chain(previous).filter(|i| i.id.is_some());
-        created.chain(&self.record.next).any(own)
+        let previous = self.record().previous.as_ref().map(|previous| &previous.container);
+        let created = self.record().current.iter().chain(previous).filter(|i| i.id.is_some());
+        created.chain(&self.record().next).any(own)
     }
 
     /// Queues the named container for removal, unless it is already queued or the workload owns it.
     /// The container is looked up by name instead of by an unverified ID, so that its labels have
     /// to confirm who owns it.
     fn retire_by_name(&mut self, instance: &ContainerName) {
-        if self.owns(instance) || self.record.retired.iter().any(|i| i.name == *instance) {
+        if self.owns(instance) || self.record().retired.iter().any(|i| i.name == *instance) {
             return;
         }
         let instance = ContainerRecord {
