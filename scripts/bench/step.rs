@@ -315,7 +315,7 @@ impl Harness {
                 Effect::Run(step) => {
                     self.created += usize::from(matches!(step.kind, OperationKind::Create(_)));
                     if let OperationKind::Inspect(id) = &step.kind
-                        && let Some(n) = workload_index(id)
+                        && let Some(n) = workload_index(id.as_str())
                     {
                         self.pending_inspects.push((step.id, n));
                     }

@@ -20,7 +20,7 @@ use workers::{operation, prober, puller, store_writer};
 
 use crate::config::Config;
 use crate::domain::ids::{BootId, EngineKind, StoreId};
-use crate::domain::protocol::effect::Effect;
+use crate::domain::protocol::effect::{DrainOutcome, Effect};
 use crate::domain::reconciler::capacity::Capacity;
 use crate::domain::reconciler::{InitialState, Reconciler};
 use crate::domain::record::WorkloadRecord;
@@ -328,7 +328,7 @@ struct MonitorInit {
     initial_effects: Vec<Effect>,
     messages: Receiver<Message>,
     /// Signals the end of a drain: true if all workloads were stopped.
-    drained: Sender<bool>,
+    drained: Sender<DrainOutcome>,
     /// Dropped when the monitor thread exits for any reason, which wakes the main thread.
     exit_guard: Sender<()>,
     /// The number of reconcile passes summarized in one log line. 0 disables the summary.

@@ -96,6 +96,10 @@ string_id! {
     ContainerName
 }
 string_id! {
+    /// The ID that the engine assigned to an image, such as `sha256:<hex>`.
+    ImageId
+}
+string_id! {
     /// The unique ID of a store. Every container created with that store carries it as a label.
     StoreId
 }

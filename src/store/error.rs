@@ -7,6 +7,7 @@ use rusqlite::ErrorCode;
 use rusqlite::ffi::{SQLITE_IOERR_CORRUPTFS, SQLITE_IOERR_SHMSIZE, SQLITE_IOERR_SHORT_READ};
 
 use crate::domain::ids::Uid;
+use crate::domain::protocol::commit::CommitError;
 use crate::domain::record::journal_entry::Seq;
 
 /// A failure to open the store or to commit to it. Corruption is not reported here, because the
@@ -101,6 +102,18 @@ impl StoreError {
     /// Wraps the I/O error from the operation `call` on `file`.
     pub(super) fn file(call: &'static str, file: &Path, source: io::Error) -> Self {
         Self::File { call, file: file.to_owned(), source }
+    }
+}
+
+impl From<StoreError> for CommitError {
+    fn from(error: StoreError) -> Self {
+        let message = error.to_string();
+        match error {
+            StoreError::Exists(_) | StoreError::Entry { .. } => Self::Conflict(message),
+            StoreError::Unknown { .. } => Self::OutcomeUnknown(message),
+            _ if error.is_full() => Self::DiskFull(message),
+            _ => Self::Failed(message),
+        }
     }
 }
 

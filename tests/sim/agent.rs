@@ -7,7 +7,7 @@ use std::mem;
 use std::sync::Arc;
 
 use bargee::domain::ids::{CommitId, ListId, OperationId, PullId, RequestId, StoreId, TaskId, Uid};
-use bargee::domain::protocol::commit::Commit;
+use bargee::domain::protocol::commit::{Commit, CommitError};
 use bargee::domain::protocol::effect::Effect;
 use bargee::domain::protocol::event::Event;
 use bargee::domain::protocol::operation::{Operation, OperationKind};
@@ -400,7 +400,11 @@ impl World {
         }
         for (commit, result) in group.iter().zip(results) {
             self.trace_line(|| format!("store: commit {} {result:?}", commit.id.0));
-            self.deliver_after(agent_id, 0, Event::Committed(commit.id, result));
+            self.deliver_after(
+                agent_id,
+                0,
+                Event::Committed(commit.id, result.map_err(CommitError::Failed)),
+            );
         }
     }
 }

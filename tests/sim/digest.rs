@@ -32,15 +32,15 @@ pub fn encode_op(op: &OperationKind) -> String {
         format!(" memory={memory} cpus={cpus} cpuset={}", to.cpuset.as_deref().unwrap_or("-"))
     });
     match op {
-        OperationKind::Inspect(target) => format!("inspect {target}"),
+        OperationKind::Inspect(target) => format!("inspect {}", target.as_str()),
         OperationKind::CheckPaths(manifest) => format!("check-paths {}", manifest.key.name),
         OperationKind::Preflight(manifest, _) => format!("check-update {}", manifest.key.name),
         OperationKind::Create(new) => format!("create {} {}", new.name, new.manifest.spec.image),
         OperationKind::Start(id, ..) => format!("start {id}{limits}"),
         OperationKind::Resize(id, _) => format!("update {id}{limits}"),
-        OperationKind::Signal(id, signal) => format!("signal {id} {signal}"),
+        OperationKind::Signal(id, signal) => format!("signal {id} {}", signal.as_str()),
         OperationKind::ReadOutput(id, _) => format!("logs {id}"),
-        OperationKind::Remove(target) => format!("remove {target}"),
+        OperationKind::Remove(target) => format!("remove {}", target.as_str()),
         OperationKind::RemoveNetwork(name) => format!("remove-network {name}"),
     }
 }

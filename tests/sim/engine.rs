@@ -240,7 +240,7 @@ impl World {
             self.engine.changes += 1;
         }
         match op {
-            OperationKind::Inspect(target) => Ok(match self.engine.model.find(target) {
+            OperationKind::Inspect(target) => Ok(match self.engine.model.find(target.as_str()) {
                 Some(container) => OperationResult::Found(Box::new(container.details())),
                 None => OperationResult::NotFound,
             }),
@@ -259,7 +259,7 @@ impl World {
                 .model
                 .update_limits(id.as_str(), limits)
                 .map(|()| OperationResult::Resized),
-            OperationKind::Signal(id, signal) => self.signal(id, signal, awaited),
+            OperationKind::Signal(id, signal) => self.signal(id, signal.as_str(), awaited),
             OperationKind::ReadOutput(id, _) => match self.engine.model.find(id.as_str()) {
                 Some(container) => {
                     Ok(OperationResult::Output(format!("words of {}", container.name)))
@@ -276,7 +276,7 @@ impl World {
             {
                 Ok(OperationResult::Removed)
             }
-            OperationKind::Remove(target) => self.remove(target),
+            OperationKind::Remove(target) => self.remove(target.as_str()),
             OperationKind::RemoveNetwork(name) => {
                 // The agent does not retry a network removal, so the network may leak if an
                 // external container is using it or if it is on the swapped-out data root.

@@ -1,7 +1,7 @@
 //! The faults that are currently injected into the simulated engine and agent.
 
 use bargee::domain::ids::ContainerId;
-use bargee::domain::protocol::operation::OperationKind;
+use bargee::domain::protocol::operation::{ContainerRef, OperationKind};
 
 use crate::script::{CallFault, CallKind, Side};
 
@@ -67,7 +67,7 @@ impl Faults {
 pub fn without_resource_update(op: OperationKind) -> OperationKind {
     match op {
         OperationKind::Start(id, manifest, _) => OperationKind::Start(id, manifest, None),
-        OperationKind::Resize(id, _) => OperationKind::Inspect(id.to_string()),
+        OperationKind::Resize(id, _) => OperationKind::Inspect(ContainerRef::Id(id.clone())),
         op => op,
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bargee::domain::ids::{CommitId, ContainerId, OperationId, Source};
 use bargee::domain::protocol::commit::{Commit, Write};
 use bargee::domain::protocol::effect::{Effect, Level};
-use bargee::domain::protocol::operation::{Operation, OperationKind};
+use bargee::domain::protocol::operation::{ContainerRef, Operation, OperationKind, Signal};
 use bargee::domain::protocol::response::Response;
 use bargee::domain::record::WorkloadRecord;
 use bargee::domain::runtime::health::Health;
@@ -236,24 +236,25 @@ impl Mutation {
             (PlantedBug::RemovesOldFirst, OperationKind::Create(new)) => {
                 let uid = new.labels.get("bargee.uid").map(String::as_str);
                 let old = engine.all().find(|m| m.owner().map(|uid| uid.as_str()) == uid);
-                mutated.extend(
-                    old.map(|old| self.extra_operation(OperationKind::Remove(old.id.to_string()))),
-                );
+                mutated.extend(old.map(|old| {
+                    self.extra_operation(OperationKind::Remove(ContainerRef::Id(old.id.clone())))
+                }));
             }
             (PlantedBug::RemovesOldTooSoon, OperationKind::Inspect(target)) => {
-                let owner = engine.find(target).filter(|m| m.is_live()).and_then(|m| m.owner());
+                let owner =
+                    engine.find(target.as_str()).filter(|m| m.is_live()).and_then(|m| m.owner());
                 let siblings = engine.all().filter(|m| owner.is_some() && m.owner() == owner);
                 for sibling in siblings.filter(|container| !container.is_live()) {
-                    mutated
-                        .push(self.extra_operation(OperationKind::Remove(sibling.id.to_string())));
+                    mutated.push(self.extra_operation(OperationKind::Remove(ContainerRef::Id(
+                        sibling.id.clone(),
+                    ))));
                 }
             }
             (PlantedBug::SignalsForeignContainers, OperationKind::Signal(..)) => {
                 let foreign =
                     engine.all().find(|container| !is_ours(container) && !container.is_misnamed());
-                let op = foreign.map(|container| {
-                    OperationKind::Signal(container.id.clone(), "SIGKILL".to_owned())
-                });
+                let op = foreign
+                    .map(|container| OperationKind::Signal(container.id.clone(), Signal::Kill));
                 mutated.extend(op.map(|op| self.extra_operation(op)));
             }
             _ => {}
@@ -269,7 +270,7 @@ impl Mutation {
                 Some(OperationKind::Start(id, None, None))
             }
             (PlantedBug::StopsNeeded, State::StoppingWaitingToStop, Some(id)) => {
-                Some(OperationKind::Signal(id, "SIGTERM".to_owned()))
+                Some(OperationKind::Signal(id, Signal::Term))
             }
             _ => None,
         };

@@ -16,7 +16,7 @@ use crate::agent::workers::operation::catch_panic;
 use crate::agent::{AgentContext, AgentError, now};
 use crate::config::Config;
 use crate::domain::engine::migration::{self, MigrationDecision, MigrationInputs, MissingImage};
-use crate::domain::ids::{CommitId, ContainerId, EngineKind};
+use crate::domain::ids::{CommitId, ContainerId, EngineKind, ImageId};
 use crate::domain::protocol::commit::Commit;
 use crate::domain::protocol::event::{Event, MigrationProgress};
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
@@ -187,7 +187,7 @@ impl PendingMigration {
         let auth = context.credentials.prepare_pull(engine, &image.name)?;
         engine.pull(registry_auth::pull_request(image, &auth), &Cancel::default(), &mut |_| {})?;
         if let Some(id) = engine.image_id(&image.name)? {
-            let progress = MigrationProgress::ImagePulled(id);
+            let progress = MigrationProgress::ImagePulled(ImageId::new(id));
             let _ = context.inbox.send(Message::Event(Event::Migration(progress)));
         }
         engine.sync_images()

@@ -19,7 +19,7 @@ use super::workers::queue::JobQueue;
 use super::{AgentContext, MonitorInit, now};
 use crate::domain::ids::{CommitId, OperationId, PullId, RequestId};
 use crate::domain::protocol::commit::Commit;
-use crate::domain::protocol::effect::{Effect, Level};
+use crate::domain::protocol::effect::{DrainOutcome, Effect, Level};
 use crate::domain::protocol::event::Event;
 use crate::domain::protocol::operation::{Operation, OperationKind};
 use crate::domain::protocol::response::Response;
@@ -70,7 +70,7 @@ struct Monitor {
     response_senders: HashMap<RequestId, Sender<(Response, u64)>>,
     last_request_id: u64,
     reconcile_log: ReconcileLog,
-    drained: Sender<bool>,
+    drained: Sender<DrainOutcome>,
     /// The deadline for finishing the shutdown, in milliseconds on the boot clock. `None` until
     /// shutdown begins.
     shutdown_deadline_ms: Option<u64>,
@@ -229,7 +229,7 @@ impl Monitor {
                 Effect::Respond(request_id, response) => self.respond(request_id, response),
                 // Sending cannot fail for lack of space: a drain finishes only once, and the
                 // channel holds one value.
-                Effect::Drained(all) => drop(self.drained.try_send(all)),
+                Effect::Drained(outcome) => drop(self.drained.try_send(outcome)),
                 Effect::Log(Level::Warn, text) => log::warn!("{text}"),
                 Effect::Log(Level::Info, text) => log::info!("{text}"),
                 status_effect @ (Effect::Publish(..)

@@ -10,6 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::agent::AgentContext;
 use crate::agent::monitor::message::Message;
 use crate::api::backend::{BackendError, PruneResult, WithUsers};
+use crate::domain::ids::ImageId;
 use crate::domain::protocol::event::Event;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::record::managed_images::prunable;
@@ -198,7 +199,7 @@ fn remove(context: &AgentContext, image: &StoredImage) -> Result<(), EngineError
     log::info!("removed image {} ({})", image.tags.join(", "), image.id);
     // Sending fails only during shutdown. The image then stays on the list of images that bargee
     // pulled, which is harmless.
-    let _ = context.inbox.send(Message::Event(Event::ImageRemoved(image.id.clone())));
+    let _ = context.inbox.send(Message::Event(Event::ImageRemoved(ImageId::new(&*image.id))));
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use crossbeam_channel::{Receiver, Sender, select};
 use crate::agent::AgentError;
 use crate::agent::monitor::message::Message;
 use crate::config::{Config, ShutdownPolicy};
+use crate::domain::protocol::effect::DrainOutcome;
 use crate::domain::protocol::event::Event;
 use crate::domain::time::Millis;
 use crate::limits;
@@ -46,8 +47,8 @@ pub struct ShutdownSignals<'a> {
     pub signals: &'a Receiver<i32>,
     /// Disconnects when the monitor thread exits. Nothing is ever sent on this channel.
     pub monitor: &'a Receiver<()>,
-    /// Receives a value when a drain finishes: true if all workloads were stopped.
-    pub drained: &'a Receiver<bool>,
+    /// Receives the outcome of a drain.
+    pub drained: &'a Receiver<DrainOutcome>,
     /// Receives a value when it is time to switch container engines: true if the running workloads
     /// must be stopped first. Never receives anything if no migration is pending.
     pub engine_switch: &'a Receiver<bool>,
@@ -114,8 +115,8 @@ impl ShutdownSignals<'_> {
         let timeout_ms = limits::DRAIN_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
         select! {
             recv(self.drained) -> all => match all {
-                Ok(true) => Ok(DrainResult::Complete),
-                Ok(false) => Ok(DrainResult::Incomplete),
+                Ok(DrainOutcome::Complete) => Ok(DrainResult::Complete),
+                Ok(DrainOutcome::Incomplete) => Ok(DrainResult::Incomplete),
                 Err(_) => Err(AgentError::MonitorExited),
             },
             recv(self.signals) -> signal => {

@@ -140,7 +140,7 @@ fn check_engine_support(spec: &Spec, engine: EngineKind) -> Result<(), EngineErr
 
 fn execute(engine: &Engine, op: &OperationKind) -> Result<OperationResult, EngineError> {
     match op {
-        OperationKind::Inspect(name_or_id) => Ok(match engine.inspect(name_or_id)? {
+        OperationKind::Inspect(container) => Ok(match engine.inspect(container.as_str())? {
             Some(details) => OperationResult::Found(Box::new(details)),
             None => OperationResult::NotFound,
         }),
@@ -214,13 +214,13 @@ fn execute(engine: &Engine, op: &OperationKind) -> Result<OperationResult, Engin
             engine.update_resources(id, limits).map(|()| OperationResult::Resized)
         }
         OperationKind::Signal(id, signal) => {
-            engine.signal(id, signal).map(|()| OperationResult::Signaled)
+            engine.signal(id, signal.as_str()).map(|()| OperationResult::Signaled)
         }
         OperationKind::ReadOutput(id, manifest) => {
             failure_output::read(engine, id, &manifest.spec).map(OperationResult::Output)
         }
-        OperationKind::Remove(name_or_id) => {
-            engine.remove(name_or_id).map(|()| OperationResult::Removed)
+        OperationKind::Remove(container) => {
+            engine.remove(container.as_str()).map(|()| OperationResult::Removed)
         }
         OperationKind::RemoveNetwork(name) => {
             engine.remove_network(name).map(|()| OperationResult::NetworkRemoved)

@@ -11,7 +11,7 @@ use super::operation::catch_panic;
 use crate::agent::AgentContext;
 use crate::agent::credentials::registry_auth;
 use crate::agent::monitor::message::Message;
-use crate::domain::ids::PullId;
+use crate::domain::ids::{ImageId, PullId};
 use crate::domain::protocol::event::Event;
 use crate::domain::runtime::error::EngineError;
 use crate::domain::spec::workload::Image;
@@ -69,7 +69,7 @@ fn pull_image(context: &AgentContext, job: &PullJob) -> Result<(), EngineError> 
     let new_image_id = after.filter(|id| before.is_ok_and(|before| before.as_ref() != Some(id)));
     let is_new = new_image_id.is_some();
     if let Some(id) = new_image_id {
-        let _ = context.inbox.send(Message::Event(Event::ImagePulled(job.pull, id)));
+        let _ = context.inbox.send(Message::Event(Event::ImagePulled(job.pull, ImageId::new(id))));
     }
     if !(downloaded || is_new) || job.cancel.is_cancelled() {
         return Ok(());

@@ -8,7 +8,7 @@ use std::collections::{HashSet, VecDeque};
 
 use super::operation::Job;
 use crate::domain::ids::{ListId, OperationId};
-use crate::domain::protocol::operation::{Operation, OperationKind};
+use crate::domain::protocol::operation::{Operation, OperationKind, Signal};
 use crate::limits::RESERVED_WORKERS;
 
 /// The jobs waiting for a worker thread, and a count of the jobs that workers are running.
@@ -49,12 +49,11 @@ impl JobQueue {
     /// Queues an engine operation according to its priority.
     pub fn add(&mut self, operation: Operation) {
         match &operation.kind {
-            OperationKind::Signal(_, signal) if signal != "SIGKILL" => {
-                self.stops.push_back(operation)
-            }
-            OperationKind::ReadOutput(..) => self.stops.push_back(operation),
-            OperationKind::Signal(..) | OperationKind::Remove(_) => {
+            OperationKind::Signal(_, Signal::Kill) | OperationKind::Remove(_) => {
                 self.forced.push_back(operation)
+            }
+            OperationKind::Signal(..) | OperationKind::ReadOutput(..) => {
+                self.stops.push_back(operation)
             }
             _ => self.regular.push_back(Job::Operation(operation)),
         }
@@ -113,17 +112,18 @@ impl JobQueue {
 mod tests {
     use super::*;
     use crate::domain::ids::ContainerId;
+    use crate::domain::protocol::operation::ContainerRef;
 
     fn operation(id: u64, op: OperationKind) -> Operation {
         Operation { id: OperationId(id), after: None, kind: op }
     }
 
     fn signal(id: u64, signal: &str) -> Operation {
-        operation(id, OperationKind::Signal(ContainerId::new("c"), signal.to_owned()))
+        operation(id, OperationKind::Signal(ContainerId::new("c"), Signal::from_name(signal)))
     }
 
     fn inspect(id: u64) -> Operation {
-        operation(id, OperationKind::Inspect("c".to_owned()))
+        operation(id, OperationKind::Inspect(ContainerRef::Id(ContainerId::new("c"))))
     }
 
     /// Dispatches as many jobs as possible and returns their operation IDs, with 0 for a container
@@ -141,7 +141,10 @@ mod tests {
         let mut queue = JobQueue::new(4);
         for id in 1..=3 {
             queue.add(signal(id, "SIGKILL"));
-            queue.add(operation(id + 10, OperationKind::Remove("c".to_owned())));
+            queue.add(operation(
+                id + 10,
+                OperationKind::Remove(ContainerRef::Id(ContainerId::new("c"))),
+            ));
             queue.add(signal(id + 20, "SIGTERM"));
         }
         assert_eq!(dispatch_all(&mut queue), [21, 22, 23]);

@@ -10,7 +10,7 @@ use super::operation::catch_panic;
 use crate::agent::AgentContext;
 use crate::agent::monitor::message::Message;
 use crate::domain::ids::Uid;
-use crate::domain::protocol::commit::Commit;
+use crate::domain::protocol::commit::{Commit, CommitError};
 use crate::domain::protocol::event::Event;
 use crate::os::{clock, thread};
 use crate::store::Store;
@@ -101,10 +101,12 @@ impl Writer {
 
 /// Writes a batch and returns one result per commit, even if the store code panics. The monitor
 /// thread sends no further batch until it has every result.
-fn commit(store: &mut Store, batch: &[Commit]) -> Vec<Result<(), String>> {
+fn commit(store: &mut Store, batch: &[Commit]) -> Vec<Result<(), CommitError>> {
     let written = catch_panic("write the store", || Ok(store.commit(batch, clock::boot_ms())));
     match written {
-        Ok(results) => results.into_iter().map(|r| r.map_err(|e| e.to_string())).collect(),
-        Err(error) => batch.iter().map(|_| Err(error.message.clone())).collect(),
+        Ok(results) => results.into_iter().map(|result| result.map_err(Into::into)).collect(),
+        Err(error) => {
+            batch.iter().map(|_| Err(CommitError::OutcomeUnknown(error.message.clone()))).collect()
+        }
     }
 }

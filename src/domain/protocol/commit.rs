@@ -20,6 +20,24 @@ pub struct Commit {
     pub writes: Vec<Write>,
 }
 
+/// Why a commit failed. Each variant carries the store's error message.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum CommitError {
+    /// The disk is full or a quota is exceeded. Nothing was written.
+    #[error("{0}")]
+    DiskFull(String),
+    /// A write contradicts what the store holds, such as an insert of an existing record. Nothing
+    /// was written.
+    #[error("{0}")]
+    Conflict(String),
+    /// The store cannot tell whether the commit took effect.
+    #[error("{0}")]
+    OutcomeUnknown(String),
+    /// Any other failure, such as a read-only disk. Nothing was written.
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// One change to the store.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Write {

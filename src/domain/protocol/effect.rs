@@ -58,9 +58,17 @@ pub enum Effect {
     Transition(Transition),
     /// Write a line to the agent's log.
     Log(Level, String),
-    /// The drain is finished and the agent may exit. The flag is true if all workloads were
-    /// stopped.
-    Drained(bool),
+    /// The drain is finished and the agent may exit.
+    Drained(DrainOutcome),
+}
+
+/// How a drain ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DrainOutcome {
+    /// All workloads were stopped.
+    Complete,
+    /// The drain was skipped or timed out, so workloads may still be running.
+    Incomplete,
 }
 
 /// The severity of a log line.

@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 
 use crate::domain::ids::{
-    CommitId, ContainerId, EngineId, EngineKind, ListId, OperationId, PullId, RequestId, StoreId,
-    Uid,
+    CommitId, ContainerId, EngineId, EngineKind, ImageId, ListId, OperationId, PullId, RequestId,
+    StoreId, Uid,
 };
+use crate::domain::protocol::commit::CommitError;
 use crate::domain::protocol::operation::OperationResult;
 use crate::domain::protocol::request::Request;
 use crate::domain::protocol::scan::{ManifestDirPath, Scan};
@@ -31,7 +32,7 @@ pub enum Event {
     /// An API request arrived.
     Request(RequestId, Request),
     /// A store commit succeeded or failed.
-    Committed(CommitId, Result<(), String>),
+    Committed(CommitId, Result<(), CommitError>),
     /// The engine's event stream was opened. Carries the engine's description of itself.
     StreamUp(EngineInfo),
     /// The engine's event stream could not be opened, or has ended.
@@ -61,11 +62,10 @@ pub enum Event {
     PullProgress(PullId, PullProgress),
     /// A pull has downloaded the whole image, which is now being synced to disk.
     PullSyncing(PullId),
-    /// A pull fetched an image that was not on the device under that name before. Carries the image
-    /// ID.
-    ImagePulled(PullId, String),
+    /// A pull fetched an image that was not on the device under that name before.
+    ImagePulled(PullId, ImageId),
     /// The image with this ID was removed at a user's request.
-    ImageRemoved(String),
+    ImageRemoved(ImageId),
     /// An image pull succeeded or failed.
     PullDone(PullId, Result<(), EngineError>),
     /// A migration to another container engine reported progress.
@@ -101,7 +101,7 @@ pub enum MigrationProgress {
     /// named volumes. The string is the message to show.
     AwaitingConfirmation(String, EngineKind, BTreeSet<String>),
     /// The new engine pulled an image that it did not have. Carries the image's ID on that engine.
-    ImagePulled(String),
+    ImagePulled(ImageId),
     /// All leftover containers were removed from this old engine.
     CleanupDone(EngineKind),
     /// Leftover containers could not be removed from an old engine yet, for the given reason.

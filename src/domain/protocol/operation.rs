@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::domain::ids::{CommitId, ContainerId, ContainerName, OperationId};
+use crate::domain::ids::{CommitId, ContainerId, ContainerName, ImageId, OperationId};
 use crate::domain::record::resources::ResourceUpdate;
 use crate::domain::runtime::container::ContainerDetails;
 use crate::domain::spec::workload::{Port, WorkloadManifest};
@@ -21,8 +21,8 @@ pub struct Operation {
 /// The operations that the reconciler can request from the container engine.
 #[derive(Clone, PartialEq, Debug)]
 pub enum OperationKind {
-    /// Inspect one container, by ID or by name.
-    Inspect(String),
+    /// Inspect one container.
+    Inspect(ContainerRef),
     /// Only check that the host paths in this manifest exist.
     CheckPaths(Arc<WorkloadManifest>),
     /// Check the preconditions of an update while the old container is still running: the host
@@ -36,14 +36,14 @@ pub enum OperationKind {
     Start(ContainerId, Option<Arc<WorkloadManifest>>, Option<Box<ResourceUpdate>>),
     /// Change the resource limits of a running container.
     Resize(ContainerId, Box<ResourceUpdate>),
-    /// Send the named signal to a container.
-    Signal(ContainerId, String),
+    /// Send a signal to a container.
+    Signal(ContainerId, Signal),
     /// Read the last lines of a container's output, redacting the secret values that its manifest
     /// reads from files.
     ReadOutput(ContainerId, Arc<WorkloadManifest>),
     /// Force-remove a container and its anonymous volumes. Succeeds if the container does not
     /// exist.
-    Remove(String),
+    Remove(ContainerRef),
     /// Remove a network that the agent created. Succeeds if the network does not exist, and leaves
     /// it alone if it is in use.
     RemoveNetwork(String),
@@ -60,6 +60,59 @@ impl OperationKind {
     }
 }
 
+/// Identifies a container on the engine.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ContainerRef {
+    /// The container with this ID.
+    Id(ContainerId),
+    /// The container with this reserved name, whose ID is not known yet.
+    Name(ContainerName),
+}
+
+impl ContainerRef {
+    /// Refers to a container by its ID if that is known, and otherwise by its name.
+    pub(crate) fn new(id: Option<&ContainerId>, name: &ContainerName) -> Self {
+        id.cloned().map_or_else(|| Self::Name(name.clone()), Self::Id)
+    }
+
+    /// Returns the ID or name. Engines accept either in the same place.
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::Id(id) => id.as_str(),
+            Self::Name(name) => name.as_str(),
+        }
+    }
+}
+
+/// A signal for a container's main process.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum Signal {
+    /// `SIGTERM`, the stop signal unless the manifest or the image names another.
+    #[default]
+    Term,
+    /// `SIGKILL`. Engines respond to it only after the process has exited.
+    Kill,
+    /// Any other signal, as spelled by the manifest, the image or the user.
+    Other(String),
+}
+
+impl Signal {
+    /// Returns the signal with this name.
+    pub fn from_name(name: &str) -> Self {
+        let known = [Self::Term, Self::Kill].into_iter().find(|signal| signal.as_str() == name);
+        known.unwrap_or_else(|| Self::Other(name.to_owned()))
+    }
+
+    /// Returns the name to send to the engine.
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::Term => "SIGTERM",
+            Self::Kill => "SIGKILL",
+            Self::Other(name) => name,
+        }
+    }
+}
+
 /// Everything that the engine needs to create a container.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NewContainer {
@@ -68,7 +121,7 @@ pub struct NewContainer {
     pub manifest: Arc<WorkloadManifest>,
     /// ID of the image that an earlier container of this revision used. It takes precedence while
     /// the image exists. With `None`, the manifest's image reference is used.
-    pub image_id: Option<String>,
+    pub image_id: Option<ImageId>,
     /// The container's labels, both the agent's and the user's.
     pub labels: BTreeMap<String, String>,
     /// The container's environment, including the variables that the agent injects.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::Reconciler;
 use super::journal::JournalDelta;
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, OperationId, RequestId, Uid};
-use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::commit::{CommitError, Write};
 use crate::domain::protocol::effect::{Effect, Level};
 use crate::domain::record::journal_entry::Seq;
 use crate::domain::record::quiesce::Quiesce;
@@ -44,7 +44,7 @@ pub(super) enum CommitKind {
 }
 
 impl Reconciler {
-    pub(super) fn on_committed(&mut self, commit: CommitId, result: Result<(), String>) {
+    pub(super) fn on_committed(&mut self, commit: CommitId, result: Result<(), CommitError>) {
         let Some(commit_kind) = self.store_state.commits.remove(&commit) else { return };
         self.update_store_condition(&result);
         if result.is_err() {
@@ -174,7 +174,7 @@ impl Reconciler {
 
     /// Sets or clears the node condition for failed store writes. Logs once when writes start to
     /// fail and once when they recover.
-    fn update_store_condition(&mut self, result: &Result<(), String>) {
+    fn update_store_condition(&mut self, result: &Result<(), CommitError>) {
         match result {
             Ok(()) => {
                 if self.conditions.remove("storeFailing").is_some() {
@@ -182,9 +182,9 @@ impl Reconciler {
                         .push(Effect::Log(Level::Info, "store writes have recovered".to_owned()));
                 }
             }
-            Err(text) => {
-                if self.conditions.insert("storeFailing", text.clone()).is_none() {
-                    let line = format!("failed to write to the store: {text}");
+            Err(error) => {
+                if self.conditions.insert("storeFailing", error.to_string()).is_none() {
+                    let line = format!("failed to write to the store: {error}");
                     self.effects.push(Effect::Log(Level::Warn, line));
                 }
             }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Reconciler;
 use crate::domain::ids::Uid;
-use crate::domain::protocol::effect::{Effect, Level};
+use crate::domain::protocol::effect::{DrainOutcome, Effect, Level};
 use crate::domain::protocol::response::{Rejection, Response};
 use crate::domain::reconcile::drain::is_stopped;
 use crate::domain::time::{BootInstant, Millis};
@@ -115,7 +115,7 @@ impl Reconciler {
                 Level::Info,
                 "skipping the drain because reconciliation is paused; leaving workloads running",
             );
-            return self.effects.push(Effect::Drained(false));
+            return self.effects.push(Effect::Drained(DrainOutcome::Incomplete));
         }
         self.on_stopping();
         self.assign_drain_ranks();
@@ -280,9 +280,13 @@ impl Reconciler {
                 )
             }
         };
-        let all_stopped = drain.remaining.is_empty();
-        self.log(if all_stopped { Level::Info } else { Level::Warn }, text);
-        self.effects.push(Effect::Drained(all_stopped));
+        let (level, outcome) = if drain.remaining.is_empty() {
+            (Level::Info, DrainOutcome::Complete)
+        } else {
+            (Level::Warn, DrainOutcome::Incomplete)
+        };
+        self.log(level, text);
+        self.effects.push(Effect::Drained(outcome));
     }
 }
 

@@ -8,10 +8,12 @@ use super::Reconciler;
 use super::commits::CommitKind;
 use super::drain::Drain;
 use super::journal::{JournalDelta, WriteAhead};
-use crate::domain::ids::{ContainerName, EngineKind, Uid, WorkloadKey};
+use crate::domain::ids::{ContainerName, EngineKind, ImageId, Uid, WorkloadKey};
 use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::operation::{AppNetwork, NewContainer, Operation, OperationKind};
+use crate::domain::protocol::operation::{
+    AppNetwork, ContainerRef, NewContainer, Operation, OperationKind, Signal,
+};
 use crate::domain::reconcile::plan::Decision;
 use crate::domain::record::container::{ContainerRecord, StopRequest};
 use crate::domain::record::journal_entry::Intent;
@@ -26,10 +28,6 @@ use crate::domain::timing::Context;
 use crate::domain::workload::timeouts::LastTimeout;
 use crate::domain::workload::{BlockedOn, Dispatch, InFlight, InFlightKind, Slot, Workload};
 use crate::limits;
-
-/// The stop signal used when neither the manifest nor the image specifies one. Matches the engines'
-/// default.
-pub(super) const DEFAULT_STOP_SIGNAL: &str = "SIGTERM";
 
 impl Reconciler {
     pub(super) fn execute(&mut self, uid: &Uid, decision: Decision) {
@@ -140,7 +138,7 @@ impl Reconciler {
         else {
             return;
         };
-        let op = OperationKind::Inspect(name_or_id(container_record));
+        let op = OperationKind::Inspect(container_ref(container_record));
         let name = container_record.name.clone();
         self.start_replay_timer(&name);
         self.send_operation(uid, InFlightKind::Inspect(slot), op, WriteAhead::Nothing);
@@ -203,6 +201,7 @@ impl Reconciler {
             (true, true) if dirty => WriteAhead::Record,
             (true, true) => WriteAhead::Nothing,
         };
+        let image_id = image_id.map(ImageId::new);
         let new = NewContainer { image_id, ports_to_check, ..self.new_container(&record, name) };
         let op = OperationKind::Create(Box::new(new));
         self.send_operation(uid, InFlightKind::Create, op, write_ahead);
@@ -271,9 +270,7 @@ impl Reconciler {
         let started_at_ns = details.started_at_ns;
         let stop_request = StopRequest { container: id.clone(), started_at_ns, unhealthy };
         let stop_spec = &workload.record().manifest.spec.stop;
-        let signal = stop_spec.signal.clone().or_else(|| details.stop_signal.clone());
-        let forced_signal = drain.is_some_and(Drain::is_timed_out).then(|| "SIGKILL".to_owned());
-        let signal = forced_signal.or(signal).unwrap_or_else(|| DEFAULT_STOP_SIGNAL.to_owned());
+        let signal = stop_signal(drain, stop_spec.signal.as_ref().or(details.stop_signal.as_ref()));
         let grace = drain.map_or(stop_spec.grace, |drain| drain.grace(stop_spec.grace));
         workload.stop.deadline = Some(now + grace);
         workload.stop.is_repeated = workload.stop_is_recorded(slot);
@@ -296,9 +293,7 @@ impl Reconciler {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         let Some(details) = workload.observation(slot).details() else { return };
         let id = details.id.clone();
-        let forced_signal = drain.is_some_and(Drain::is_timed_out).then(|| "SIGKILL".to_owned());
-        let signal = forced_signal.or_else(|| details.stop_signal.clone());
-        let signal = signal.unwrap_or_else(|| DEFAULT_STOP_SIGNAL.to_owned());
+        let signal = stop_signal(drain, details.stop_signal.as_ref());
         let grace = workload.record().manifest.spec.stop.grace;
         let deadline = Some(now + drain.map_or(grace, |drain| drain.grace(grace)));
         match slot {
@@ -327,7 +322,7 @@ impl Reconciler {
                 workload.stop.killed = workload.record().stop_request.clone();
             }
         }
-        let op = OperationKind::Signal(id, "SIGKILL".to_owned());
+        let op = OperationKind::Signal(id, Signal::Kill);
         self.send_operation(uid, InFlightKind::Signal(slot), op, WriteAhead::Nothing);
     }
 
@@ -350,7 +345,7 @@ impl Reconciler {
         let running = workload.observed.current.details().filter(|details| details.state.is_live());
         match running.map(|details| details.id.clone()) {
             Some(id) => {
-                let op = OperationKind::Signal(id, signal);
+                let op = OperationKind::Signal(id, Signal::from_name(&signal));
                 self.send_operation(uid, InFlightKind::Kill(task), op, WriteAhead::Nothing);
             }
             None => {
@@ -399,7 +394,7 @@ impl Reconciler {
         self.send_operation(
             uid,
             InFlightKind::Remove,
-            OperationKind::Remove(name_or_id(&container_record)),
+            OperationKind::Remove(container_ref(&container_record)),
             write_ahead,
         );
     }
@@ -518,9 +513,14 @@ impl Reconciler {
     }
 }
 
-fn name_or_id(container_record: &ContainerRecord) -> String {
-    container_record
-        .id
-        .as_ref()
-        .map_or_else(|| container_record.name.to_string(), ToString::to_string)
+fn container_ref(container: &ContainerRecord) -> ContainerRef {
+    ContainerRef::new(container.id.as_ref(), &container.name)
+}
+
+/// Returns the signal that stops a container: the `configured` one, unless a drain has timed out.
+fn stop_signal(drain: Option<&Drain>, configured: Option<&String>) -> Signal {
+    if drain.is_some_and(Drain::is_timed_out) {
+        return Signal::Kill;
+    }
+    configured.map(|name| Signal::from_name(name)).unwrap_or_default()
 }

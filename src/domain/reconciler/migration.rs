@@ -63,7 +63,7 @@ impl Reconciler {
                 self.set_condition(MIGRATION_PENDING_CONDITION, text);
             }
             MigrationProgress::ImagePulled(id) => {
-                if self.migration.persisted.pulled_images.add(&id) {
+                if self.migration.persisted.pulled_images.add(id.as_str()) {
                     self.persist_migration();
                 }
             }

@@ -351,8 +351,8 @@ impl Reconciler {
             Event::OperationDone(operation, result) => self.on_operation_done(operation, result),
             Event::PullProgress(pull, progress) => self.on_pull_progress(pull, progress),
             Event::PullSyncing(pull) => self.on_pull_syncing(pull),
-            Event::ImagePulled(pull, id) => self.on_image_pulled(pull, &id),
-            Event::ImageRemoved(id) => self.on_image_removed(&id),
+            Event::ImagePulled(pull, id) => self.on_image_pulled(pull, id.as_str()),
+            Event::ImageRemoved(id) => self.on_image_removed(id.as_str()),
             Event::PullDone(pull, result) => self.on_pull_done(pull, &result),
             Event::Directory(scan) => self.on_directory_scan(*scan),
             Event::DirectoryMoved(location) => {

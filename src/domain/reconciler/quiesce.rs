@@ -8,7 +8,7 @@ use super::Reconciler;
 use super::commits::CommitKind;
 use super::drain::draining_rejection;
 use crate::domain::ids::{RequestId, TaskId};
-use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::commit::{CommitError, Write};
 use crate::domain::protocol::effect::Level;
 use crate::domain::protocol::request::WorkloadAction;
 use crate::domain::protocol::response::{Rejection, Response};
@@ -88,7 +88,7 @@ impl Reconciler {
         &mut self,
         request_id: RequestId,
         quiesce: Option<Quiesce>,
-        result: Result<(), String>,
+        result: Result<(), CommitError>,
     ) {
         if (result.is_err() || self.drain.is_some()) && !self.has_quiesce_commit_in_flight() {
             // Overwrite the stored quiesce with the intended state, because a failed commit may
@@ -99,8 +99,8 @@ impl Reconciler {
         }
         let response = match (quiesce, result) {
             (Some(_), Ok(())) if self.drain.is_some() => Response::Rejected(draining_rejection()),
-            (Some(_), Err(text)) => Response::Rejected(Rejection::Store(format!(
-                "failed to pause reconciliation, because the store write failed: {text}"
+            (Some(_), Err(error)) => Response::Rejected(Rejection::Store(format!(
+                "failed to pause reconciliation, because the store write failed: {error}"
             ))),
             (Some(quiesce), Ok(())) => Response::Done(self.begin_quiesce(quiesce)),
             (None, result) => {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::Reconciler;
 use super::commits::CommitKind;
 use crate::domain::ids::{CommitId, DnsLabel, Origin, RequestId, Source, TaskId, Uid, WorkloadKey};
-use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::commit::{CommitError, Write};
 use crate::domain::protocol::effect::{Effect, Level};
 use crate::domain::protocol::request::{Apply, Request, WorkloadAction};
 use crate::domain::protocol::response::{Applied, Change, Rejection, Response};
@@ -415,7 +415,11 @@ impl Reconciler {
 
     /// Handles the result of committing changes to the desired state, which succeed or fail as a
     /// whole. Then processes the queued requests.
-    pub(super) fn on_changes_committed(&mut self, commit: CommitId, result: Result<(), String>) {
+    pub(super) fn on_changes_committed(
+        &mut self,
+        commit: CommitId,
+        result: Result<(), CommitError>,
+    ) {
         let Some(pending) = self.pending_commit.take_if(|pending| pending.commit == commit) else {
             return;
         };
@@ -427,9 +431,9 @@ impl Reconciler {
         }
         match (result, pending.reply) {
             (Ok(()), reply) => self.apply_committed(pending.changes, reply),
-            (Err(text), Reply::Response(request_id, _) | Reply::Task(request_id, ..)) => {
+            (Err(error), Reply::Response(request_id, _) | Reply::Task(request_id, ..)) => {
                 let text = format!(
-                    "failed to write the change to the store, so it was not applied: {text}"
+                    "failed to write the change to the store, so it was not applied: {error}"
                 );
                 self.respond(request_id, Response::Rejected(Rejection::Store(text)));
             }

@@ -37,7 +37,7 @@ pub(super) fn create(
     }
     paths::check(spec)?;
     let pinned_image = match &new.image_id {
-        Some(id) => client.image_status(id)?,
+        Some(id) => client.image_status(id.as_str())?,
         None => None,
     };
     let Some(image) =

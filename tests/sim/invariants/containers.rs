@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bargee::domain::ids::{ContainerId, OperationId};
 use bargee::domain::protocol::effect::Effect;
-use bargee::domain::protocol::operation::{Operation, OperationKind};
+use bargee::domain::protocol::operation::{Operation, OperationKind, Signal};
 use bargee::domain::record::container::ContainerRecord;
 use bargee::domain::record::journal_entry::Entry;
 use bargee::domain::record::{Desired, WorkloadRecord};
@@ -112,6 +112,7 @@ impl World {
     /// a working container without storing the manifest needed to recreate it.
     pub fn check_rollback_manifest_kept(&self, op: &OperationKind) -> CheckResult {
         let OperationKind::Remove(target) = op else { return None };
+        let target = target.as_str();
         if !self.engine.model.behavior.recreate_on_restart {
             return None;
         }
@@ -291,7 +292,7 @@ impl World {
                 })
             }
             OperationKind::Remove(target) => {
-                let container = self.engine.model.find(target)?;
+                let container = self.engine.model.find(target.as_str())?;
                 let is_published = self.publishes_entry_for(&container.name);
                 let entry_was_dropped = self.checkers.dropped_entries.contains(&container.name);
                 let intended = is_published
@@ -301,7 +302,7 @@ impl World {
                     ("intents", format!("{} was removed without a journal entry", container.name))
                 })
             }
-            OperationKind::Signal(target, signal) if signal == "SIGTERM" => {
+            OperationKind::Signal(target, Signal::Term) => {
                 let container = self.engine.model.find(target.as_str())?;
                 let record = self.store.durable.records.get(container.owner()?)?;
                 let status = self.agent.as_ref()?.statuses.get(container.owner()?)?;
@@ -326,7 +327,7 @@ impl World {
             OperationKind::Start(id, ..)
             | OperationKind::Signal(id, _)
             | OperationKind::Resize(id, _) => id.as_str(),
-            OperationKind::Remove(target) => target,
+            OperationKind::Remove(target) => target.as_str(),
             _ => return None,
         };
         let container = self.engine.model.find(target)?;

@@ -115,7 +115,7 @@ impl World {
                 self.checkers.operations += 1;
                 match &operation.kind {
                     OperationKind::Start(id, ..) => self.check_start_is_desired(id),
-                    OperationKind::Remove(target) => self.check_removal_is_safe(target),
+                    OperationKind::Remove(target) => self.check_removal_is_safe(target.as_str()),
                     _ => None,
                 }
             }

@@ -9,7 +9,9 @@ use super::super::commits::CommitKind;
 use super::JournalDelta;
 use crate::domain::ids::{ContainerId, ContainerName, DnsLabel, OperationId, Uid};
 use crate::domain::protocol::effect::{Effect, Level};
-use crate::domain::protocol::operation::{Operation, OperationKind, OperationResult};
+use crate::domain::protocol::operation::{
+    ContainerRef, Operation, OperationKind, OperationResult, Signal,
+};
 use crate::domain::record::journal_entry::{Intent, Seq};
 use crate::domain::runtime::container::{ContainerDetails, ContainerSummary};
 use crate::domain::runtime::error::EngineError;
@@ -144,8 +146,7 @@ impl Reconciler {
         while self.journal.orphan_cleanup.operations.len() < limits::MAX_ORPHAN_OPERATIONS {
             let Some(name) = self.journal.orphan_cleanup.pop_due(self.now.instant) else { break };
             let Some(item) = self.journal.orphan_cleanup.items.get(&name) else { continue };
-            let target = item.container.as_ref().map_or(name.as_str(), ContainerId::as_str);
-            let op = OperationKind::Inspect(target.to_owned());
+            let op = OperationKind::Inspect(ContainerRef::new(item.container.as_ref(), &name));
             self.start_replay_timer(&name);
             self.send_orphan_operation(name, op);
         }
@@ -220,13 +221,10 @@ impl Reconciler {
         }
         if details.state.is_live() && !item.signaled {
             item.signaled = true;
-            let signal = details.stop_signal.clone();
-            let signal = signal.unwrap_or_else(|| {
-                crate::domain::reconciler::execute::DEFAULT_STOP_SIGNAL.to_owned()
-            });
+            let signal = details.stop_signal.as_deref().map(Signal::from_name).unwrap_or_default();
             return self.send_orphan_operation(name, OperationKind::Signal(id, signal));
         }
-        self.send_orphan_operation(name, OperationKind::Remove(id.to_string()));
+        self.send_orphan_operation(name, OperationKind::Remove(ContainerRef::Id(id)));
     }
 
     fn finish_orphan_cleanup(&mut self, name: &ContainerName) {

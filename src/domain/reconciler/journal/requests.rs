@@ -4,7 +4,7 @@
 use super::super::Reconciler;
 use super::super::commits::CommitKind;
 use crate::domain::ids::{RequestId, Uid};
-use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::commit::{CommitError, Write};
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::response::{Rejection, Response};
 use crate::domain::record::journal_entry::{Intent, Seq};
@@ -86,11 +86,11 @@ impl Reconciler {
         &mut self,
         request_id: RequestId,
         seq: Seq,
-        result: Result<(), String>,
+        result: Result<(), CommitError>,
     ) {
         self.journal.dropping.remove(&seq);
         let response = match result {
-            Err(text) => Response::Rejected(Rejection::Store(text)),
+            Err(error) => Response::Rejected(Rejection::Store(error.to_string())),
             Ok(()) => {
                 let intent = self.journal.entries.get(&seq).map(|entry| entry.intent.clone());
                 self.unpublish_entry(seq);

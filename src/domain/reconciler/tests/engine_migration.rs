@@ -9,7 +9,7 @@ use crate::domain::engine::migration::{
     MigrationDecision, MigrationInputs, MissingImage, plan_migration,
 };
 use crate::domain::ids::EngineKind;
-use crate::domain::protocol::effect::Effect;
+use crate::domain::protocol::effect::{DrainOutcome, Effect};
 use crate::domain::protocol::event::MigrationProgress;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::record::migration::EngineMigration;
@@ -124,7 +124,7 @@ fn old_engine_leftovers_are_reported_until_removed_or_confirmed() {
 fn drain_reports_success_only_if_all_workloads_stopped() {
     let drained = |effects: &[Effect]| {
         effects.iter().find_map(|effect| match effect {
-            Effect::Drained(all) => Some(*all),
+            Effect::Drained(outcome) => Some(*outcome == DrainOutcome::Complete),
             _ => None,
         })
     };

@@ -1,7 +1,7 @@
 //! Tests pulls that users request, and the record of which images bargee has pulled.
 
 use super::*;
-use crate::domain::ids::{EngineId, TaskId};
+use crate::domain::ids::{EngineId, ImageId, TaskId};
 use crate::domain::protocol::event::MigrationProgress;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::record::migration::EngineMigration;
@@ -28,7 +28,7 @@ fn world_with_hanging_pulls() -> World {
 }
 
 fn report_pulled(world: &mut World, pull: u64, id: &str) {
-    world.feed(Event::ImagePulled(PullId(pull), format!("sha256:{id}")));
+    world.feed(Event::ImagePulled(PullId(pull), ImageId::new(format!("sha256:{id}"))));
 }
 
 fn managed_images(world: &World) -> String {
@@ -123,7 +123,7 @@ fn failed_managed_image_write_is_retried_with_next_commit() {
     world.apply(&[&workload("b", |_| {})]);
     assert_eq!(managed_images(&world), "aa");
     let mut world = world.restart_agent("boot-1");
-    world.feed(Event::ImageRemoved("sha256:aa".to_owned()));
+    world.feed(Event::ImageRemoved(ImageId::new("sha256:aa")));
     world.apply(&[&workload("c", |_| {})]);
     assert_eq!(managed_images(&world), "");
 }
@@ -148,7 +148,7 @@ fn images_pulled_for_migration_become_managed_on_new_engine() {
     let mut world = world_with_hanging_pulls();
     world.engine.identity = Some(EngineId::new("one"));
     let mut world = world.restart_agent("boot-1");
-    world.feed(Event::Migration(MigrationProgress::ImagePulled("sha256:bb".to_owned())));
+    world.feed(Event::Migration(MigrationProgress::ImagePulled(ImageId::new("sha256:bb"))));
     let mut world = world.restart_agent("boot-1");
     assert_eq!(managed_images(&world), "", "the image is not on the old engine");
     world.engine.identity = Some(EngineId::new("two"));

@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::domain::ids::ContainerName;
+use crate::domain::protocol::commit::CommitError;
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
 use crate::limits;
 
@@ -202,7 +203,7 @@ fn record_is_written_later_when_start_proceeds_without_commit() {
     world.advance(limits::START_COMMIT_WAIT_MS);
     assert_eq!(world.call_count("start"), 2);
     world.store_hangs = false;
-    world.feed(Event::Committed(commit, Err("disk full".to_owned())));
+    world.feed(Event::Committed(commit, Err(CommitError::DiskFull("disk full".to_owned()))));
     world.advance(limits::ROW_WRITE_MS);
     let exit = world.stored_record("web").last_exit.as_ref().expect("the exit should be recorded");
     assert_eq!(exit.code, Some(7));

@@ -3,7 +3,7 @@
 use super::*;
 use crate::domain::ids::{ContainerName, ListId, OperationId};
 use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::operation::OperationKind;
+use crate::domain::protocol::operation::{ContainerRef, OperationKind};
 use crate::domain::record::WorkloadRecord;
 use crate::domain::time::Now;
 
@@ -66,7 +66,7 @@ fn expect_only_list(effects: &[Effect]) -> ListId {
 fn expect_only_inspect(effects: &[Effect], container: &ContainerId) -> OperationId {
     match effects {
         [Effect::Run(step)] => {
-            assert_eq!(step.kind, OperationKind::Inspect(container.to_string()));
+            assert_eq!(step.kind, OperationKind::Inspect(ContainerRef::Id(container.clone())));
             step.id
         }
         other => panic!("expected exactly one inspect call: {other:?}"),

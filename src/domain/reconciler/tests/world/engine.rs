@@ -175,7 +175,7 @@ impl Engine {
         now: u64,
     ) -> Result<OperationResult, EngineError> {
         match op {
-            OperationKind::Inspect(name) => self.inspect(name, now),
+            OperationKind::Inspect(name) => self.inspect(name.as_str(), now),
             OperationKind::CheckPaths(manifest) => {
                 self.calls.push("check".to_owned());
                 self.check_paths(manifest).map(|()| OperationResult::HostPathsOk)
@@ -200,12 +200,12 @@ impl Engine {
             }
             OperationKind::Resize(id, limits) => self.resize(id, limits),
             OperationKind::Signal(id, signal) => {
-                self.calls.push(signal.clone());
+                self.calls.push(signal.as_str().to_owned());
                 self.fail_if_injected("signal")?;
-                self.signal(id, signal, now)
+                self.signal(id, signal.as_str(), now)
             }
             OperationKind::ReadOutput(id, _) => self.read_output(id),
-            OperationKind::Remove(name) => self.remove(name),
+            OperationKind::Remove(name) => self.remove(name.as_str()),
             OperationKind::RemoveNetwork(name) => {
                 self.calls.push("remove network".to_owned());
                 self.fail_if_injected("network")?;

@@ -10,7 +10,7 @@ use super::super::{InitialState, Reconciler};
 use crate::domain::ids::{
     BootId, CommitId, ListId, OperationId, PullId, RequestId, StoreId, TaskId, Uid,
 };
-use crate::domain::protocol::commit::Commit;
+use crate::domain::protocol::commit::{Commit, CommitError};
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::event::Event;
 use crate::domain::protocol::operation::{Operation, OperationKind, OperationResult};
@@ -495,12 +495,14 @@ impl World {
                 self.queued_commits = batch.into();
             }
             Some(FaultMode::CommitFails) => {
-                let failed = |c: Commit| Event::Committed(c.id, Err("injected fault".to_owned()));
+                let failed = |c: Commit| {
+                    Event::Committed(c.id, Err(CommitError::Failed("injected fault".to_owned())))
+                };
                 self.events.extend(batch.into_iter().map(failed));
             }
             _ => {
                 for commit in batch {
-                    let result = self.store.commit(&commit);
+                    let result = self.store.commit(&commit).map_err(CommitError::Conflict);
                     self.events.push_back(Event::Committed(commit.id, result));
                 }
             }
@@ -616,9 +618,9 @@ impl World {
                 );
             }
             OperationKind::Remove(target) => {
-                let container = self.engine.find(target);
+                let container = self.engine.find(target.as_str());
                 let intended = container.is_none_or(|c| self.store.intends_removal(&c.name));
-                assert!(intended, "removal without a journal entry: {target}");
+                assert!(intended, "removal without a journal entry: {target:?}");
             }
             _ => {}
         }
