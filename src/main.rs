@@ -8,13 +8,12 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use bargee::agent::{self, ExitReason};
-use bargee::cli::args::AgentFlags;
-use bargee::cli::config_cmd::Loaded;
-use bargee::cli::console::{Console, SystemTime};
-use bargee::cli::failure::{Exit, Failure};
-use bargee::cli::{self, Outcome, table};
+use bargee::cli::{
+    self, AgentFlags, CliError, Exit, Io, LoadedConfig, Outcome, Setting, SystemClock,
+};
 use bargee::config::{self, Config, Flags};
-use bargee::os::ffi;
+use bargee::domain::time::rfc3339;
+use bargee::os::{ffi, terminal};
 use bargee::telemetry::log::file::LogFile;
 use bargee::telemetry::log::writer::{self, Log, Sink, Stderr};
 use bargee::telemetry::sentry::{self, ErrorReporter};
@@ -24,7 +23,7 @@ fn main() -> ExitCode {
     ffi::use_one_arena();
     ffi::use_small_stacks();
     let exit = match run_command() {
-        Outcome::Ended(exit) => exit,
+        Outcome::Exit(exit) => exit,
         Outcome::Agent(flags) => run_agent(&flags),
     };
     ExitCode::from(exit.code())
@@ -32,20 +31,20 @@ fn main() -> ExitCode {
 
 /// Runs any CLI command except the agent, for which it returns the parsed flags.
 fn run_command() -> Outcome {
-    let args = env::args_os().skip(1).collect();
-    let mut console = Console {
-        // Do not lock the standard streams. The locks would outlive this command, and the agent's
-        // threads log until the process exits.
-        input: &mut io::stdin(),
-        out: &mut io::stdout(),
-        err: &mut io::stderr(),
-        terminal: io::stderr().is_terminal(),
-        input_terminal: io::stdin().is_terminal(),
-        environment: environment().collect(),
-        time: &SystemTime,
+    let stdout_size = if io::stdout().is_terminal() { terminal::size() } else { None };
+    let mut io = Io {
+        // Not locked, because the agent's threads log to stderr after this function returns.
+        stdin: &mut io::stdin(),
+        stdout: &mut io::stdout(),
+        stderr: &mut io::stderr(),
+        stdin_is_terminal: io::stdin().is_terminal(),
+        stdout_width: stdout_size.map(|(columns, _)| columns),
+        stderr_is_terminal: io::stderr().is_terminal(),
+        env: environment().collect(),
+        clock: &SystemClock,
         load_config: &load_config,
     };
-    cli::run(args, &mut console)
+    cli::run(env::args_os().skip(1).collect(), &mut io)
 }
 
 /// Returns the `BARGEE_` environment variables. Invalid UTF-8 is converted lossily, and is rejected
@@ -58,14 +57,14 @@ fn environment() -> impl Iterator<Item = (String, String)> {
         .filter(|(name, _)| name.starts_with("BARGEE_"))
 }
 
-fn load_config(file: Option<&Path>) -> Result<Loaded, Vec<String>> {
+fn load_config(file: Option<&Path>) -> Result<LoadedConfig, Vec<String>> {
     let (config, warnings) = config::load(file, environment(), &Flags::default())?;
-    Ok(Loaded {
+    Ok(LoadedConfig {
         socket: config.api_socket.value.clone(),
         settings: config
             .entries()
             .into_iter()
-            .map(|(key, value, origin)| (key.to_owned(), value, origin))
+            .map(|(key, value, source)| Setting { key: key.to_owned(), value, source })
             .collect(),
         warnings,
     })
@@ -84,7 +83,7 @@ fn run_agent(flags: &AgentFlags) -> Exit {
         log::warn!("{warning}");
     }
     let exit = match agent::run(&config, &|| load_agent_config(flags)) {
-        Ok(ExitReason::Shutdown) => Exit::Done,
+        Ok(ExitReason::Shutdown) => Exit::Success,
         Ok(exit_reason @ (ExitReason::EngineMigrated | ExitReason::MigrationFailed)) => {
             log.stop();
             return fail(vec![format!("failed to restart the agent: {}", re_exec(exit_reason))]);
@@ -96,7 +95,7 @@ fn run_agent(flags: &AgentFlags) -> Exit {
             if config.log_file.value.is_some() {
                 fail(vec![error.to_string()])
             } else {
-                Exit::Failed
+                Exit::Failure
             }
         }
     };
@@ -126,20 +125,19 @@ fn re_exec(exit_reason: ExitReason) -> io::Error {
 
 fn fail(errors: Vec<String>) -> Exit {
     for error in errors {
-        // If standard error cannot be written, the exit code still reports the failure.
-        let _ = Failure::failed(error).tell(&mut io::stderr());
+        CliError::failed(error).report(&mut io::stderr());
     }
-    Exit::Failed
+    Exit::Failure
 }
 
 fn load_agent_config(flags: &AgentFlags) -> Result<(Config, Vec<String>), Vec<String>> {
-    config::load(flags.config.as_deref(), environment(), &flags.keys)
+    config::load(flags.config.as_deref(), environment(), &flags.overrides)
 }
 
 /// Starts logging to standard error or to a file, and starts Sentry reporting if configured. Each
 /// line has a timestamp, unless the systemd journal adds one.
 fn start_log(config: &Config) -> io::Result<LogOutputs> {
-    let mut time: Option<fn(u64) -> String> = Some(table::utc);
+    let mut time: Option<fn(u64) -> String> = Some(rfc3339::utc);
     let mut fallback: Option<Box<dyn Sink>> = None;
     let sink: Box<dyn Sink> = match config.log_file.value.clone() {
         Some(path) => {

@@ -8,7 +8,7 @@ use std::error::Error;
 use std::fs;
 use std::path::PathBuf;
 
-use lexopt::{Arg, Parser, ValueExt};
+use clap::Parser;
 
 use engine::TargetEngine;
 
@@ -28,19 +28,27 @@ mod stopwatch;
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Command-line options.
-#[derive(Default)]
+#[derive(Parser)]
 struct Options {
-    /// Path of the release binary to measure.
+    /// Release binary to measure
+    #[arg(long)]
     program: Option<PathBuf>,
-    /// Real engines to measure on; each is reported separately.
+    /// Engine to measure, as KIND=SOCKET (repeatable)
+    #[arg(long = "engine", value_parser = TargetEngine::parse)]
     engines: Vec<TargetEngine>,
+    /// Run fewer rounds
+    #[arg(long)]
     quick: bool,
-    /// If set, runs only this benchmark: `size`, `step`, `scripted`, `engine` or `deploy`.
+    /// Run one part: size, step, scripted, engine or deploy
+    #[arg(long)]
     only: Option<String>,
+    /// Passed by `cargo bench` and ignored
+    #[arg(long = "bench", hide = true)]
+    _bench: bool,
 }
 
 fn main() -> Result<()> {
-    let options = parse_options()?;
+    let options = Options::parse();
     let mut report = report::Report::default();
     note_load(&report, "before")?;
     let is_selected = |part: &str| options.only.as_ref().is_none_or(|only| only == part);
@@ -69,25 +77,6 @@ fn main() -> Result<()> {
     note_load(&report, "after")?;
     report.print_summary();
     Ok(())
-}
-
-fn parse_options() -> Result<Options> {
-    let mut options = Options::default();
-    let mut parser = Parser::from_env();
-    while let Some(arg) = parser.next()? {
-        match arg {
-            Arg::Long("program") => options.program = Some(parser.value()?.into()),
-            Arg::Long("engine") => {
-                options.engines.push(TargetEngine::parse(&parser.value()?.string()?)?)
-            }
-            Arg::Long("quick") => options.quick = true,
-            Arg::Long("only") => options.only = Some(parser.value()?.string()?),
-            // `cargo bench` passes this flag itself.
-            Arg::Long("bench") => {}
-            other => return Err(other.unexpected().into()),
-        }
-    }
-    Ok(options)
 }
 
 /// Prints the load average, because results from a busy machine are less reliable.

@@ -234,7 +234,6 @@ fn api_has_no_import_cycle() {
 }
 
 #[test]
-#[ignore = "not yet"]
 fn cli_has_no_import_cycle() {
     assert_none(&import_cycles("cli", 9));
 }

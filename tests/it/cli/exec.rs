@@ -1,86 +1,84 @@
-//! Commands in containers: the route, and `bargee exec`.
+//! `bargee exec` and its API route.
 
 use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
 use bargee::domain::runtime::streams::Output::{self, Err, Exited, Out};
 use crossbeam_channel::Sender;
+use insta::assert_snapshot;
 
 use crate::api::http::{Connection, post};
-use crate::cli::terminal::{Ran, Terminal};
+use crate::cli::terminal::{CommandOutput, Terminal};
 use crate::support::fake_backend::{DB, FakeBackend, TestServer, WEB, serve, stopped, view};
 
 const PATH: &str = "/v1/ms/web/exec/sessions";
 
-/// A served fake, and the end through which its next command is told what it does.
-fn with_command() -> (TestServer, Sender<Result<Output, EngineError>>) {
-    let served =
+/// Returns an agent, and a sender that scripts the output of the next executed command.
+fn agent() -> (TestServer, Sender<Result<Output, EngineError>>) {
+    let server =
         serve(FakeBackend::new().with([view("shop", "web", WEB), stopped("shop", "db", DB)]));
-    let (command, does) = crossbeam_channel::unbounded();
-    served.fake.set(|inner| inner.command = Some(does));
-    (served, command)
+    let (process, receiver) = crossbeam_channel::unbounded();
+    server.fake.set(|state| state.command = Some(receiver));
+    (server, process)
 }
 
 #[test]
-fn a_command_has_its_outputs_and_its_exit_code() {
-    let (served, command) = with_command();
-    for does in [Out(b"a\n".to_vec()), Err(b"b\n".to_vec()), Out(b"c".to_vec()), Exited(3)] {
-        command.send(Ok(does)).unwrap();
+fn forwards_output_and_exit_code() {
+    let (server, process) = agent();
+    for item in [Out(b"a\n".to_vec()), Err(b"b\n".to_vec()), Out(b"c".to_vec()), Exited(3)] {
+        process.send(Ok(item)).unwrap();
     }
-    let ran = Terminal::of(&served).run("exec web -- ls -l --color -o x /");
-    assert_eq!(ran, Ran { exit: 3, out: "a\nc".into(), err: "b\n".into() });
-    let asked = served.fake.set(|inner| inner.commands.clone());
-    let words = ["ls", "-l", "--color", "-o", "x", "/"].map(str::to_owned);
-    assert_eq!(asked, [("c-web".to_owned(), words.to_vec())]);
+    let output = Terminal::of(&server).run("exec web -- ls -l --color -o x /");
+    assert_eq!(output, CommandOutput::new(3, "a\nc", "b\n"));
+    let received = server.fake.set(|state| state.commands.clone());
+    let argv = ["ls", "-l", "--color", "-o", "x", "/"].map(str::to_owned);
+    assert_eq!(received, [("c-web".to_owned(), argv.to_vec())]);
 }
 
 #[test]
-fn the_dashes_may_be_left_out() {
-    let (served, command) = with_command();
-    command.send(Ok(Exited(0))).unwrap();
-    assert_eq!(Terminal::of(&served).run("exec web ls -- -l").exit, 0);
-    let asked = served.fake.set(|inner| inner.commands.remove(0).1);
-    assert_eq!(asked, ["ls", "--", "-l"]);
+fn double_dash_is_optional() {
+    let (server, process) = agent();
+    process.send(Ok(Exited(0))).unwrap();
+    assert_eq!(Terminal::of(&server).run("exec web ls -- -l").exit, 0);
+    let received = server.fake.set(|state| state.commands.remove(0).1);
+    assert_eq!(received, ["ls", "--", "-l"]);
 }
 
 #[test]
-fn a_command_whose_end_is_not_known_has_failed() {
-    let (served, command) = with_command();
-    command.send(Ok(Out(b"a\n".to_vec()))).unwrap();
-    let away = EngineError::new(
+fn fails_when_the_exit_code_is_unknown() {
+    let (server, process) = agent();
+    process.send(Ok(Out(b"a\n".to_vec()))).unwrap();
+    let error = EngineError::new(
         EngineErrorKind::Unreachable,
         "run a command in",
         "c-web",
-        "the engine went away",
+        "connection reset",
     );
-    command.send(std::result::Result::Err(away)).unwrap();
-    let ran = Terminal::of(&served).run("exec web -- ls");
-    let told = "error: what came of the command is not known: run a command in c-web: the engine \
-                went away\n";
-    assert_eq!(ran, Ran { exit: 1, out: "a\n".into(), err: told.into() });
+    process.send(std::result::Result::Err(error)).unwrap();
+    assert_snapshot!(Terminal::of(&server).transcript(&["exec web -- ls"]));
 }
 
 #[test]
-fn a_quiet_command_ends_when_its_client_leaves() {
-    let (served, command) = with_command();
-    let mut client = Connection::open(&served.socket);
+fn session_ends_when_the_client_disconnects() {
+    let (server, process) = agent();
+    let mut client = Connection::open(&server.socket);
     client.request("POST", PATH, "", br#"{"command":["sleep","1000"]}"#);
     let head = client.head();
     let kind = "application/vnd.docker.multiplexed-stream";
     assert_eq!((head.status, head.header("Content-Type")), (200, Some(kind)));
-    served.fake.set(|inner| inner.command = None);
+    server.fake.set(|state| state.command = None);
     drop(client);
-    // It is dropped, and nobody hears any more.
-    while command.send(Ok(Out(b"still here".to_vec()))).is_ok() {
+    // Sending fails once the server has dropped the session.
+    while process.send(Ok(Out(b"still here".to_vec()))).is_ok() {
         std::thread::yield_now();
     }
 }
 
 #[test]
-fn a_command_ends_with_the_agent() {
-    let (mut served, _command) = with_command();
-    let mut client = Connection::open(&served.socket);
+fn session_ends_when_the_agent_stops() {
+    let (mut server, _process) = agent();
+    let mut client = Connection::open(&server.socket);
     client.request("POST", PATH, "", br#"{"command":["sleep","1000"]}"#);
     assert_eq!(client.head().status, 200);
-    served.stop();
+    server.stop();
     let mut last = client.chunk();
     while !last.contains("error") {
         last = client.chunk();
@@ -89,28 +87,28 @@ fn a_command_ends_with_the_agent() {
 }
 
 #[test]
-fn what_cannot_be_run_is_refused() {
-    let (served, _command) = with_command();
-    let refused = |path: &str, body: &str| {
-        let answer = post(&served.socket, path, "application/json", body.as_bytes());
-        (answer.status, answer.message())
+fn invalid_requests_are_rejected() {
+    let (server, _process) = agent();
+    let reject = |path: &str, body: &str| {
+        let response = post(&server.socket, path, "application/json", body.as_bytes());
+        (response.status, response.message())
     };
-    for (body, why) in [
+    for (body, expected) in [
         ("", "the body must be"),
-        (r#"{"command":[]}"#, "no program is named"),
+        (r#"{"command":[]}"#, "no program specified"),
         (r#"{"command":["ls"],"user":"0"}"#, "unknown field `user`"),
-        (r#"{"command":["ls"],"stdin":true}"#, "stdin needs the connection itself"),
+        (r#"{"command":["ls"],"stdin":true}"#, "stdin requires a connection upgrade"),
     ] {
-        let (status, message) = refused(PATH, body);
+        let (status, message) = reject(PATH, body);
         assert_eq!(status, 400, "{body}");
-        assert!(message.contains(why), "{message}");
+        assert!(message.contains(expected), "{message}");
     }
     let ls = r#"{"command":["ls"]}"#;
-    let idle = "shop/db does not run, so nothing can be run in it";
-    assert_eq!(refused("/v1/ms/db/exec/sessions", ls), (409, idle.to_owned()));
-    assert_eq!(refused("/v1/ms/none/exec/sessions", ls).0, 404);
-    served.fake.set(|inner| inner.command = None);
-    assert_eq!(refused(PATH, ls).0, 409, "its container ended just now");
-    let ran = Terminal::of(&served).run("exec db -- ls");
-    assert_eq!((ran.exit, ran.err), (5, format!("error: {idle}\n")));
+    let not_running = "failed to run command: shop/db is not running";
+    assert_eq!(reject("/v1/ms/db/exec/sessions", ls), (409, not_running.to_owned()));
+    assert_eq!(reject("/v1/ms/none/exec/sessions", ls).0, 404);
+    server.fake.set(|state| state.command = None);
+    assert_eq!(reject(PATH, ls).0, 409, "the container has just exited");
+    let output = Terminal::of(&server).run("exec db -- ls");
+    assert_eq!((output.exit, output.err), (5, format!("error: {not_running}\n")));
 }

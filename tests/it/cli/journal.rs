@@ -1,4 +1,4 @@
-//! The journal and the adoption of containers, over the API and by the commands.
+//! `bargee journal`, `adopt` and `confirm`, and their API routes.
 
 use std::sync::Arc;
 
@@ -7,6 +7,7 @@ use bargee::domain::ids::{ContainerId, ContainerName, Uid};
 use bargee::domain::protocol::request::Request;
 use bargee::domain::protocol::response::Rejection;
 use bargee::domain::record::journal_entry::{Entry, Intent, Seq};
+use insta::assert_snapshot;
 use serde_json::json;
 
 use crate::api::http::{call, get};
@@ -30,7 +31,7 @@ fn name(text: &str) -> ContainerName {
     ContainerName::new(text)
 }
 
-/// One entry of each kind; only shop/web is a workload.
+/// Returns one entry of each kind. The workload with the UID `DB` no longer exists.
 fn entries() -> Vec<Entry> {
     let create = Intent::Create { uid: Uid::new(WEB), container_name: name("bargee-web-1") };
     let remove = Intent::Remove {
@@ -47,26 +48,26 @@ fn entries() -> Vec<Entry> {
     let unreadable = Intent::Unreadable { kind: "fold-space".into(), text: "{\"x\": 1".into() };
     vec![
         Entry { token: TOKEN.into(), ..entry(7, create) },
-        Entry { attempts: 2, error: "the engine\nis away".into(), ..entry(8, remove) },
+        Entry { attempts: 2, error: "connection\nrefused".into(), ..entry(8, remove) },
         entry(9, replace),
         entry(u64::MAX, unreadable),
     ]
 }
 
-fn served() -> TestServer {
-    let served =
+fn agent() -> TestServer {
+    let server =
         serve(FakeBackend::new().with([view("shop", "web", WEB), view("lab", "job", JOB)]));
-    served.fake.set(|inner| inner.journal = entries().into_iter().map(Arc::new).collect());
-    served
+    server.fake.set(|state| state.journal = entries().into_iter().map(Arc::new).collect());
+    server
 }
 
-fn acts(served: &TestServer) -> Vec<Request> {
-    served.fake.set(|inner| inner.requests.clone())
+fn requests(server: &TestServer) -> Vec<Request> {
+    server.fake.set(|state| state.requests.clone())
 }
 
 #[test]
-fn entries_have_these_fields() {
-    let served = served();
+fn api_lists_entries() {
+    let server = agent();
     let at = NOW.wall_ms - 61_000;
     let items = json!([
         {
@@ -77,7 +78,7 @@ fn entries_have_these_fields() {
         {
             "key": "/wal/gate-1/00000000000000000008", "seq": 8, "type": "create-workload",
             "direction": "remove", "uid": DB, "instance": "bargee-db-1", "at": at, "tries": 2,
-            "error": "the engine\nis away", "own": false,
+            "error": "connection\nrefused", "own": false,
         },
         {
             "key": "/wal/gate-1/00000000000000000009", "seq": 9, "type": "replace-workload",
@@ -89,17 +90,17 @@ fn entries_have_these_fields() {
             "at": at, "tries": 0, "own": false,
         },
     ]);
-    assert_eq!(get(&served.socket, "/v1/journal").json(), json!({"items": items}));
-    assert_eq!(get(&served.socket, "/v1/journal/8").json(), items[1]);
-    let unreadable = get(&served.socket, &format!("/v1/journal/{}", u64::MAX)).json();
+    assert_eq!(get(&server.socket, "/v1/journal").json(), json!({"items": items}));
+    assert_eq!(get(&server.socket, "/v1/journal/8").json(), items[1]);
+    let unreadable = get(&server.socket, &format!("/v1/journal/{}", u64::MAX)).json();
     assert_eq!(unreadable["text"], "{\"x\": 1");
-    let settled = get(&served.socket, "/v1/journal/6");
-    assert_eq!((settled.status, settled.code().as_str()), (404, "NOT_FOUND"));
+    let missing = get(&server.socket, "/v1/journal/6");
+    assert_eq!((missing.status, missing.code().as_str()), (404, "NOT_FOUND"));
 }
 
 #[test]
-fn requests_reach_the_agent() {
-    let served = served();
+fn api_requests_reach_the_agent() {
+    let server = agent();
     let calls = [
         ("POST", "/v1/journal/replay", Request::Replay(None)),
         ("POST", "/v1/journal/7/replay", Request::Replay(Some(Seq(7)))),
@@ -109,82 +110,46 @@ fn requests_reach_the_agent() {
         ("POST", "/v1/system/adopt?name=2222", Request::Adopt(Some(Uid::new(JOB)))),
         ("POST", "/v1/system/confirm", Request::Confirm(None)),
     ];
-    for (at, (method, path, _)) in calls.iter().enumerate() {
-        let answer = call(&served.socket, method, path);
-        let message = format!("act {} was carried out", at + 1);
-        assert_eq!((answer.status, answer.json()), (200, json!({ "message": message })), "{path}");
+    for (index, (method, path, _)) in calls.iter().enumerate() {
+        let response = call(&server.socket, method, path);
+        let message = format!("act {} was carried out", index + 1);
+        assert_eq!(
+            (response.status, response.json()),
+            (200, json!({ "message": message })),
+            "{path}"
+        );
     }
-    assert_eq!(acts(&served), calls.map(|(_, _, request)| request));
-    assert_eq!(call(&served.socket, "POST", "/v1/system/adopt?name=db").status, 404);
-    let refused = BackendError::Rejected(Rejection::NotFound("there is no entry 6".into()));
-    served.fake.set(|inner| inner.request_error = Some(refused));
-    assert_eq!(call(&served.socket, "DELETE", "/v1/journal/6").status, 404);
-    assert_eq!(acts(&served).len(), 7);
+    assert_eq!(requests(&server), calls.map(|(_, _, request)| request));
+    assert_eq!(call(&server.socket, "POST", "/v1/system/adopt?name=db").status, 404);
+    let error = BackendError::Rejected(Rejection::NotFound("there is no entry 6".into()));
+    server.fake.set(|state| state.request_error = Some(error));
+    assert_eq!(call(&server.socket, "DELETE", "/v1/journal/6").status, 404);
+    assert_eq!(requests(&server).len(), 7);
 }
 
 #[test]
-fn status_counts_the_journal() {
-    let served = served();
-    served.fake.set(|inner| inner.status.journal = (4, 2));
-    let status = get(&served.socket, "/v1/system/status").json();
-    assert_eq!(status["journal"], json!({"entries": 4, "failing": 2}));
-    assert_eq!(status.get("recovering"), None);
-    let out = Terminal::of(&served).run("status").out;
-    assert!(out.ends_with("\njournal       4 entries, 2 failing\n"), "{out}");
-    served.fake.set(|inner| inner.status.journal = (1, 0));
-    assert!(Terminal::of(&served).run("status").out.ends_with(" 1 entry, 0 failing\n"));
-}
-
-#[test]
-fn the_journal_is_a_table() {
-    let served = served();
-    let ran = Terminal::of(&served).run("journal ls");
-    let expected = format!(
-        "SEQ                   TYPE              DIRECTION  WORKLOAD{}INSTANCE      AGE  TRIES  \
-         ERROR\n",
-        " ".repeat(30)
+fn ls_prints_a_table() {
+    let server = agent();
+    let terminal = Terminal::of(&server);
+    assert_eq!(
+        terminal.run("journal ls -o json").json(),
+        get(&server.socket, "/v1/journal").json()
     );
-    assert_eq!((ran.exit, ran.err.as_str()), (0, ""));
-    let lines: Vec<&str> = ran.out.split_inclusive('\n').collect();
-    assert_eq!(lines[0], expected);
-    let words = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
-    let first = ["7", "create-workload", "create", "shop/web", "bargee-web-1", "1m", "0"];
-    assert_eq!(words(lines[1]), first);
-    assert!(lines[2].ends_with("1m   2      the engine is away\n"), "{}", lines[2]);
-    assert!(lines[2].contains(DB), "a workload that is gone is named by its uid");
-    assert_eq!(words(lines[3])[1..3], ["replace-workload", "shop/web"]);
-    assert_eq!(words(lines[4])[1..], ["fold-space", "1m", "0"]);
-
-    let json: serde_json::Value =
-        serde_json::from_str(&Terminal::of(&served).run("journal ls -o json").out).unwrap();
-    assert_eq!(json, get(&served.socket, "/v1/journal").json());
-    served.fake.set(|inner| inner.journal.clear());
-    let empty = Terminal::of(&served).run("ms journal ls");
-    assert_eq!((empty.exit, empty.out.lines().count()), (0, 1));
-    assert!(empty.err.starts_with("the journal is empty"), "{}", empty.err);
+    let full = terminal.transcript(&["journal ls"]);
+    server.fake.set(|state| state.journal.clear());
+    assert_snapshot!(full + "\n" + &terminal.transcript(&["journal ls"]));
 }
 
 #[test]
-fn an_entry_is_shown_whole() {
-    let served = served();
-    let ran = Terminal::of(&served).run("journal show 9");
-    let expected = format!(
-        "key: /wal/gate-1/00000000000000000009\nseq: 9\ntype: replace-workload\n\
-         uid: \"{WEB}\"\nworkload: shop/web\ninstance: bargee-web-1\nnew: bargee-web-2\nat: {}\n\
-         tries: 0\nown: false\n",
-        NOW.wall_ms - 61_000
-    );
-    assert_eq!((ran.exit, ran.out), (0, expected));
-    let json = Terminal::of(&served).run(&format!("journal show {} -o json", u64::MAX)).out;
-    assert!(json.contains(r#""text": "{\"x\": 1""#), "{json}");
-    let gone = Terminal::of(&served).run("journal show 6");
-    assert_eq!(gone.exit, 4);
-    assert!(gone.err.contains("\nhint: `bargee journal ls`"), "{}", gone.err);
+fn show_prints_the_whole_entry() {
+    let unreadable = format!("journal show {} -o json", u64::MAX);
+    let commands = ["journal show 9", &unreadable, "journal show 6"];
+    assert_snapshot!(Terminal::of(&agent()).transcript(&commands));
 }
 
 #[test]
-fn commands_say_what_the_agent_did() {
-    let served = served();
+fn commands_print_the_agents_response() {
+    let server = agent();
     let commands = [
         ("journal replay", Request::Replay(None)),
         ("journal replay 8", Request::Replay(Some(Seq(8)))),
@@ -195,65 +160,55 @@ fn commands_say_what_the_agent_did() {
         ("confirm", Request::Confirm(None)),
         ("confirm engineChange", Request::Confirm(Some("engineChange".into()))),
     ];
-    for (at, (words, _)) in commands.iter().enumerate() {
-        let ran = Terminal::of(&served).run(words);
-        let out = format!("act {} was carried out\n", at + 1);
-        assert_eq!((ran.exit, ran.out, ran.err.as_str()), (0, out, ""), "{words}");
+    for (index, (command, _)) in commands.iter().enumerate() {
+        let output = Terminal::of(&server).run(command);
+        let out = format!("act {} was carried out\n", index + 1);
+        assert_eq!((output.exit, output.out, output.err.as_str()), (0, out, ""), "{command}");
     }
-    assert_eq!(acts(&served), commands.map(|(_, request)| request));
-    let json = Terminal::of(&served).run("adopt web -o json").out;
+    assert_eq!(requests(&server), commands.map(|(_, request)| request));
+    let json = Terminal::of(&server).run("adopt web -o json").out;
     assert_eq!(json, "{\n  \"message\": \"act 9 was carried out\"\n}\n");
-    assert_eq!(Terminal::of(&served).run("adopt db").exit, 4);
-    let refused = BackendError::Rejected(Rejection::Conflict("it is under way".into()));
-    served.fake.set(|inner| inner.request_error = Some(refused));
-    let ran = Terminal::of(&served).run("journal drop 8 --yes");
-    assert_eq!((ran.exit, ran.err.as_str()), (5, "error: it is under way\n"));
+    assert_eq!(Terminal::of(&server).run("adopt db").exit, 4);
+    let error = BackendError::Rejected(Rejection::Conflict("replay in progress".into()));
+    server.fake.set(|state| state.request_error = Some(error));
+    let output = Terminal::of(&server).run("journal drop 8 --yes");
+    assert_eq!((output.exit, output.err.as_str()), (5, "error: replay in progress\n"));
 }
 
 #[test]
-fn dropping_says_what_is_left_undone_and_asks() {
-    let served = served();
-    let drop = |seq: u64, input: &'static str| {
-        let mut terminal = Terminal::of(&served);
-        (terminal.is_terminal, terminal.input_is_terminal) = (true, true);
-        terminal.input = input;
-        terminal.run(&format!("journal drop {seq}"))
+fn drop_explains_the_effect_and_asks() {
+    let server = agent();
+    let answering = |stdin| Terminal {
+        stdin,
+        stdin_is_terminal: true,
+        stderr_is_terminal: true,
+        ..Terminal::of(&server)
     };
-    let left = format!(
-        "entry 8, create-workload (remove); left undone: removing container bargee-db-1 of {DB}\n\
-         drop entry 8? [y/N] "
-    );
+    let commands = [7, 8, 9, u64::MAX, 6].map(|seq| format!("journal drop {seq}"));
+    assert_snapshot!(answering("").transcript(&commands.each_ref().map(String::as_str)));
     for no in ["n\n", "\n", "yellow\n"] {
-        let ran = drop(8, no);
-        assert_eq!((ran.exit, ran.out.as_str()), (1, ""), "{no}");
-        assert_eq!(ran.err, format!("{left}error: nothing was dropped\n"));
+        assert_eq!(answering(no).run("journal drop 8").exit, 1, "{no}");
     }
-    assert_eq!(drop(8, "").err, format!("{left}\nerror: nothing was dropped\n"));
-    assert!(drop(7, "no\n").err.contains("bargee-web-1, if it was made and is not the one that"));
-    assert!(
-        drop(9, "no\n").err.contains("bargee-web-1 (old) and bargee-web-2 (new) that shop/web")
-    );
-    let unreadable = drop(u64::MAX, "no\n").err;
-    assert!(unreadable.contains("nobody knows, since this version cannot read"), "{unreadable}");
-    assert_eq!(drop(6, "yes\n").exit, 4, "what is not there is not asked for");
-    assert!(acts(&served).is_empty());
+    assert!(requests(&server).is_empty());
     for yes in ["y\n", "YES\n"] {
-        let ran = drop(8, yes);
-        assert_eq!((ran.exit, ran.err.as_str()), (0, left.as_str()), "{yes}");
+        assert_eq!(answering(yes).run("journal drop 8").exit, 0, "{yes}");
     }
-    assert_eq!(acts(&served), [Request::DropEntry(Seq(8)), Request::DropEntry(Seq(8))]);
+    assert_eq!(requests(&server), [Request::DropEntry(Seq(8)), Request::DropEntry(Seq(8))]);
 }
 
 #[test]
-fn without_a_terminal_nothing_is_dropped_unless_it_is_said() {
-    let served = served();
-    for (is_terminal, input_is_terminal) in [(false, false), (true, false), (false, true)] {
-        let mut terminal = Terminal::of(&served);
-        (terminal.is_terminal, terminal.input_is_terminal) = (is_terminal, input_is_terminal);
-        terminal.input = "y\n";
-        let ran = terminal.run("journal drop 8");
-        assert_eq!((ran.exit, ran.out.as_str()), (2, ""));
-        assert!(ran.err.contains("`bargee journal drop 8 --yes`"), "{}", ran.err);
+fn drop_without_a_terminal_requires_yes() {
+    let server = agent();
+    for (stderr_is_terminal, stdin_is_terminal) in [(false, false), (true, false), (false, true)] {
+        let terminal = Terminal {
+            stdin: "y\n",
+            stdin_is_terminal,
+            stderr_is_terminal,
+            ..Terminal::of(&server)
+        };
+        let output = terminal.run("journal drop 8");
+        assert_eq!((output.exit, output.out.as_str()), (2, ""));
+        assert!(output.err.contains("`bargee journal drop 8 --yes`"), "{}", output.err);
     }
-    assert!(acts(&served).is_empty());
+    assert!(requests(&server).is_empty());
 }

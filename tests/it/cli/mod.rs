@@ -1,14 +1,19 @@
-//! The API over a real socket, and the commands over the API, with a made-up agent behind both.
+//! CLI tests. Commands run in-process against the real API server with a fake backend.
 
-mod commands;
+mod config;
 mod dependencies;
-mod deploying;
+mod deploy;
+mod events;
 mod exec;
-mod following;
+mod images;
 mod journal;
-mod limits;
+mod lifecycle;
+mod logs;
+mod ps;
 mod quiesce;
-mod recovering;
-mod running;
-mod stock;
+mod recovery;
+mod run;
+mod set;
+mod status;
 pub mod terminal;
+mod usage;

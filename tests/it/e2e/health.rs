@@ -211,7 +211,7 @@ fn rolls_back_when_new_container_turns_unhealthy() {
     let output = agent.deploy_with(&["--wait"], &[bad]);
     assert_eq!(output.code, 1, "{output:?}");
     let message = "unhealthy: exitCode=1 output=bad version";
-    let expected_error = format!("the update to generation 2 failed: {message}");
+    let expected_error = format!("update to generation 2 failed: {message}");
     assert!(output.err.contains(&expected_error), "{}", output.err);
     let web =
         agent.until("web", "healthy after the rollback", |workload| workload.health == "healthy");
@@ -237,8 +237,12 @@ fn deploy_waits_for_health_and_names_unhealthy_workloads() {
     assert_eq!(agent.workload("soon").health, "healthy");
     let output = agent.deploy_with(&["--wait=10s"], &[soon, never]);
     assert_eq!(output.code, 1, "{output:?}");
-    let expected_error = "default/never: the wait of 10s is over: Running(Ok): unhealthy: exitCode=1 \
-             output=still broken";
+    let expected_error = "timed out after 10s waiting for default/never: Running(Ok): \
+                          unhealthy: exitCode=1 output=still broken";
     assert!(output.err.contains(expected_error), "{}", output.err);
-    assert!(!output.err.contains("error: default/soon"), "{}", output.err);
+    assert!(
+        !output.err.contains("for default/soon") && !output.err.contains("error: default/soon"),
+        "{}",
+        output.err
+    );
 }

@@ -82,7 +82,7 @@ fn exit_after_kill_command_follows_restart_policy() {
     let before = agent.until_running(&["web", "job"]);
     let log = agent.follow(&["logs", "-f", "web"]);
     assert_eq!(log.next().as_deref(), Some("ready"));
-    assert_eq!(agent.ok(&["kill", "-s", "HUP", "web"]), "default/web signalled\n");
+    assert_eq!(agent.ok(&["kill", "-s", "HUP", "web"]), "default/web signaled\n");
     assert_eq!(log.next().as_deref(), Some("hup"));
     assert_eq!(agent.workload("web").started_at, before[0].started_at);
 

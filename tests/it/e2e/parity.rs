@@ -78,7 +78,7 @@ fn ps_table(agent: &Agent) -> Table {
     };
     let row = |line: &str| {
         let (name, state) = (column(line, "NAME", "STATE"), column(line, "STATE", "UP"));
-        let (restarts, info) = (column(line, "RESTARTS", "CPU"), column(line, "INFO", "\n"));
+        let (restarts, info) = (column(line, "RESTARTS", "CPU"), column(line, "MESSAGE", "\n"));
         // Strip the parts of the status message that vary: the restart countdown and the operating
         // system's error text.
         let info = info.split(" in ").next().unwrap_or_default();

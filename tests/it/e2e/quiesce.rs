@@ -43,10 +43,7 @@ fn quiesce_defers_repairs_and_requests_across_agent_crash() {
     // User requests made while reconciliation is paused are not carried out yet, and the CLI exits
     // with code 5.
     let stop = agent.run(&["stop", "stopping"]);
-    assert!(
-        stop.err.contains("stop was accepted and is kept, but reconciliation is paused"),
-        "{stop:?}"
-    );
+    assert!(stop.err.contains("stop is queued: reconciliation is paused"), "{stop:?}");
     assert_eq!(stop.code, 5);
     assert_eq!(agent.run(&["rm", "going"]).code, 5);
     assert_eq!(agent.run(&["kill", "stopping"]).code, 5);

@@ -84,7 +84,7 @@ fn invalid_limits_are_rejected_and_change_nothing() {
     if Path::new("/sys/fs/cgroup/memory").exists() {
         let rejected = agent.run(&["set", "full", "--memory", "8Mi", "--memory-swap", "8Mi"]);
         assert_eq!(rejected.code, 1, "{rejected:?}");
-        assert!(rejected.err.contains("its limits stay as they were"), "{rejected:?}");
+        assert!(rejected.err.contains("failed to set limits"), "{rejected:?}");
         agent.until("full", "back on its previous limits", |workload| {
             workload.observed_generation == 3
         });
@@ -96,7 +96,7 @@ fn invalid_limits_are_rejected_and_change_nothing() {
     if Kind::from_env() == Kind::Docker {
         let rejected = agent.run(&["set", "web", "--memory", "1Mi"]);
         assert_eq!(rejected.code, 1, "{rejected:?}");
-        assert!(rejected.err.contains("its limits stay as they were"), "{rejected:?}");
+        assert!(rejected.err.contains("failed to set limits"), "{rejected:?}");
         agent.until("web", "back on its previous limits", |workload| {
             workload.observed_generation == generation + 2
         });
@@ -199,7 +199,10 @@ fn externally_changed_store_row_is_reported_and_fixed() {
     assert!(!agent.flushed_log().contains("damaged"), "{}", agent.log());
     agent.ok(&["quiesce"]);
     let blocked = agent.run(&["node", "resources", "--fix"]);
-    assert!(blocked.code == 5 && blocked.err.contains("no container is mended now"), "{blocked:?}");
+    assert!(
+        blocked.code == 5 && blocked.err.contains("cannot fix container limits"),
+        "{blocked:?}"
+    );
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn assert_update_fails(agent: &Agent, generation: u64, manifest: Manifest, cause
     let before = agent.container("web");
     let output = agent.deploy_with(&["--wait"], &[manifest]);
     assert_eq!(output.code, 1, "{output:?}");
-    let expected_error = format!("the update to generation {generation} failed");
+    let expected_error = format!("update to generation {generation} failed");
     assert!(output.err.contains(&expected_error) && output.err.contains(cause), "{output:?}");
 
     let web = agent.until("web", "running again", |workload| {
@@ -96,7 +96,7 @@ fn failed_update_keeps_last_output_after_container_is_removed() {
 
     let lines: Vec<String> = (12..=30).map(|n| format!("line {n}")).collect();
     let lines = [lines, vec!["no ***".to_owned()]].concat();
-    let expected_error = format!("its last lines:\n  {}\nhint: ", lines.join("\n  "));
+    let expected_error = format!("last output:\n  {}\nhint: ", lines.join("\n  "));
     assert!(deployed.err.contains(&expected_error), "{deployed:?}");
     until("the new container to be removed", || (agent.containers().len() == 1).then_some(()));
     agent.kill9_and_start();

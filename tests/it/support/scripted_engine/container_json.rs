@@ -1,6 +1,6 @@
 //! Renders the fake engine's containers as Docker API JSON.
 
-use bargee::cli::table;
+use bargee::domain::time::rfc3339;
 use serde_json::{Map, Value, json};
 
 use super::engine_state::Container;
@@ -125,5 +125,5 @@ fn exit_timestamp(unix_ms: u64) -> String {
     if unix_ms == 0 {
         return logical_timestamp(0);
     }
-    table::utc(unix_ms).replace('Z', &format!(".{:03}Z", unix_ms % 1_000))
+    rfc3339::utc(unix_ms).replace('Z', &format!(".{:03}Z", unix_ms % 1_000))
 }

@@ -1,0 +1,127 @@
+//! Maps API and connection errors to messages, hints and exit codes.
+
+use std::error::Error as _;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use crate::api::wire::{ErrorDetail, Match, Recovering};
+use crate::cli::error::{CliError, Exit};
+
+const START_HINT: &str = "start the agent with `systemctl start bargee` or `bargee agent`";
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum ApiError {
+    /// The agent responded with this HTTP error status.
+    Rejected(u16, ErrorDetail),
+    /// The connection failed or the response was invalid.
+    NoResponse(CliError),
+}
+
+impl ApiError {
+    /// Converts the error, with `hint` replacing the default hint for a 404, which is about
+    /// workloads.
+    pub(crate) fn with_not_found_hint(self, hint: &str) -> CliError {
+        match CliError::from(self) {
+            error if error.exit == Exit::NotFound => error.with_hint(hint),
+            error => error,
+        }
+    }
+
+    pub(super) fn invalid_response(socket: &Path, cause: &str) -> Self {
+        let error =
+            CliError::failed(format!("invalid response from {}: {cause}", socket.display()))
+                .with_hint("check that the socket belongs to a bargee agent of the same version");
+        Self::NoResponse(error)
+    }
+
+    pub(super) fn connection(socket: &Path, error: &ureq::Error) -> Self {
+        let socket = socket.display();
+        let connect = format!("failed to connect to the agent at {socket}");
+        let error = match io_error_kind(error) {
+            Some(ErrorKind::NotFound) => {
+                CliError::new(Exit::Unreachable, format!("{connect}: no such socket"))
+                    .with_hint(format!("{START_HINT}, or pass --socket"))
+            }
+            Some(ErrorKind::ConnectionRefused) => {
+                CliError::new(Exit::Unreachable, format!("{connect}: connection refused"))
+                    .with_hint(START_HINT)
+            }
+            Some(ErrorKind::PermissionDenied) => {
+                CliError::new(Exit::PermissionDenied, format!("{connect}: permission denied"))
+                    .with_hint("run as root, or as a member of the group that owns the socket")
+            }
+            Some(ErrorKind::TimedOut) => {
+                let message = format!("timed out waiting for the agent at {socket}");
+                CliError::new(Exit::Unreachable, message)
+                    .with_hint("the agent may be blocked on disk I/O")
+            }
+            _ => {
+                let message = format!("lost the connection to the agent at {socket}: {error}");
+                CliError::new(Exit::Unreachable, message)
+                    .with_hint(format!("if it has exited, {START_HINT}"))
+            }
+        };
+        Self::NoResponse(error)
+    }
+}
+
+impl From<ApiError> for CliError {
+    fn from(error: ApiError) -> Self {
+        let (status, detail) = match error {
+            ApiError::NoResponse(error) => return error,
+            ApiError::Rejected(status, detail) => (status, detail),
+        };
+        let exit = match status {
+            401 | 403 => Exit::PermissionDenied,
+            404 => Exit::NotFound,
+            409 => Exit::Conflict,
+            _ => Exit::Failure,
+        };
+        let is_ambiguous = detail.read::<Vec<Match>>().is_some();
+        let hint = match status {
+            404 => Some("run `bargee ps -a` to list all workloads"),
+            409 if is_ambiguous => Some("use APPLICATION/NAME or the UID"),
+            429 => Some("the agent is busy; try again in a moment"),
+            503 if is_recovering(&detail) => Some("run `bargee journal ls` to see what is left"),
+            503 => Some("run `bargee status` for details"),
+            _ => None,
+        };
+        Self { exit, message: detail.message, hint: hint.map(str::to_owned) }
+    }
+}
+
+/// Returns the error for a streamed response that was cut off.
+pub(crate) fn stream_error(stream: &str, error: &io::Error) -> CliError {
+    CliError::failed(format!("failed to read {stream}: {error}"))
+        .with_hint("run `bargee status` to check the agent and the container engine")
+}
+
+pub(super) fn is_recovering(detail: &ErrorDetail) -> bool {
+    detail.read::<Recovering>().is_some()
+}
+
+fn io_error_kind(error: &ureq::Error) -> Option<ErrorKind> {
+    match error {
+        ureq::Error::Io(error) => Some(error.kind()),
+        ureq::Error::Timeout(_) => Some(ErrorKind::TimedOut),
+        _ => error.source()?.downcast_ref::<io::Error>().map(io::Error::kind),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Uses synthetic errors because tests may run as root, which is never denied access.
+    #[test]
+    fn permission_denied_has_its_own_exit_code() {
+        let exit = |kind: ErrorKind| {
+            let error = ApiError::connection(Path::new("/s"), &ureq::Error::Io(kind.into()));
+            CliError::from(error).exit
+        };
+        assert_eq!(exit(ErrorKind::PermissionDenied), Exit::PermissionDenied);
+        for kind in [ErrorKind::NotFound, ErrorKind::ConnectionRefused, ErrorKind::UnexpectedEof] {
+            assert_eq!(exit(kind), Exit::Unreachable, "{kind}");
+        }
+    }
+}

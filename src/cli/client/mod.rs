@@ -1,0 +1,190 @@
+//! HTTP client for the agent's Unix socket.
+
+mod error;
+mod retry;
+
+use std::io::{self, Read};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use ureq::http::{self, Method, Response};
+use ureq::{Agent, AsSendBody, Body};
+
+pub(crate) use self::error::{ApiError, stream_error};
+pub(crate) use self::retry::RecoveryRetry;
+
+use super::error::CliError;
+use crate::api::http::query::encode;
+use crate::api::wire::ErrorBody;
+use crate::limits;
+use crate::os::http::unix;
+use crate::os::http::upload::{self, UploadError, UploadTimeouts};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(limits::CLI_CONNECT_MS);
+
+/// Returns the API path of the workload with this name or UID.
+pub(crate) fn workload_path(name: &str) -> String {
+    format!("/v1/ms/{}", encode(name))
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Request<'a> {
+    path: &'a str,
+    kind: RequestKind<'a>,
+}
+
+#[derive(Clone, Copy)]
+enum RequestKind<'a> {
+    Get,
+    Delete,
+    Post(&'a [u8]),
+}
+
+impl<'a> Request<'a> {
+    pub(crate) fn get(path: &'a str) -> Self {
+        Self { path, kind: RequestKind::Get }
+    }
+
+    pub(crate) fn delete(path: &'a str) -> Self {
+        Self { path, kind: RequestKind::Delete }
+    }
+
+    pub(crate) fn post(path: &'a str, json: &'a [u8]) -> Self {
+        Self { path, kind: RequestKind::Post(json) }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum ResponseKind {
+    Complete,
+    Stream,
+}
+
+/// Connects on the first request.
+#[derive(Clone)]
+pub(crate) struct Client {
+    agent: Agent,
+    socket: PathBuf,
+    timeout: Duration,
+}
+
+impl Client {
+    pub(crate) fn new(socket: &Path) -> Self {
+        Self {
+            agent: unix::agent(socket, CONNECT_TIMEOUT),
+            socket: socket.to_owned(),
+            timeout: Duration::from_millis(limits::CLI_ANSWER_MS),
+        }
+    }
+
+    /// Sets the response timeout, for requests that wait for the container engine.
+    pub(crate) fn set_timeout_ms(&mut self, ms: u64) {
+        self.timeout = Duration::from_millis(ms);
+    }
+
+    /// Sends a request and parses the JSON response.
+    pub(crate) fn call<T: DeserializeOwned>(&self, request: Request) -> Result<T, ApiError> {
+        let mut body = self.send(request, ResponseKind::Complete)?.into_body();
+        let json = body.with_config().limit(limits::CLI_ANSWER_BYTES).read_to_vec();
+        self.parse(&json.map_err(|error| self.connection_error(&error))?)
+    }
+
+    /// Sends a request and returns the response body, which has no timeout or size limit.
+    pub(crate) fn stream(&self, request: Request) -> Result<impl Read + use<>, ApiError> {
+        Ok(self.send(request, ResponseKind::Stream)?.into_body().into_reader())
+    }
+
+    /// Streams `source` as the request body. `source_error` converts an error in reading it.
+    pub(crate) fn upload<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        source: &mut dyn Read,
+        source_error: impl FnOnce(&io::Error) -> CliError,
+    ) -> Result<T, ApiError> {
+        let timeout = Duration::from_millis(limits::CLI_LOAD_MS);
+        let timeouts =
+            UploadTimeouts { connect: CONNECT_TIMEOUT, chunk: timeout, response: timeout };
+        match upload::upload(&self.socket, path, source, timeouts) {
+            Ok((200, body)) => self.parse(&body),
+            Ok((status, body)) => Err(self.rejection(status, &body)),
+            Err(UploadError::Source(error)) => Err(ApiError::NoResponse(source_error(&error))),
+            Err(UploadError::Request(error)) => Err(self.connection_error(&error)),
+        }
+    }
+
+    /// Posts `json` and upgrades to a bidirectional stream. Also returns the bytes that arrived
+    /// together with the response headers.
+    pub(crate) fn upgrade(
+        &self,
+        path: &str,
+        json: &[u8],
+    ) -> Result<(Vec<u8>, UnixStream), ApiError> {
+        let response = unix::upgrade(&self.socket, path, json, self.timeout)
+            .map_err(|error| self.connection_error(&error))?;
+        if response.status != unix::SWITCHING_PROTOCOLS {
+            return Err(self.rejection(response.status, &response.initial_bytes));
+        }
+        let stream = response.stream;
+        stream
+            .set_read_timeout(None)
+            .and(stream.set_write_timeout(None))
+            .map_err(|error| self.connection_error(&error.into()))?;
+        Ok((response.initial_bytes, stream))
+    }
+
+    fn send(&self, request: Request, kind: ResponseKind) -> Result<Response<Body>, ApiError> {
+        let builder = http::Request::builder().uri(format!("http://local{}", request.path));
+        let result = match request.kind {
+            RequestKind::Get => self.execute(builder.method(Method::GET), (), kind),
+            RequestKind::Delete => self.execute(builder.method(Method::DELETE), (), kind),
+            RequestKind::Post(json) => {
+                let builder = builder.header("content-type", "application/json");
+                self.execute(builder.method(Method::POST), json, kind)
+            }
+        };
+        let mut response = result.map_err(|error| self.connection_error(&error))?;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let body = response.body_mut().read_to_vec().unwrap_or_default();
+        Err(self.rejection(response.status().as_u16(), &body))
+    }
+
+    fn execute(
+        &self,
+        builder: http::request::Builder,
+        body: impl AsSendBody,
+        kind: ResponseKind,
+    ) -> Result<Response<Body>, ureq::Error> {
+        let timeout = Some(self.timeout);
+        let request = match kind {
+            ResponseKind::Complete => {
+                self.agent.configure_request(builder.body(body)?).timeout_global(timeout)
+            }
+            ResponseKind::Stream => {
+                // With `close`, a truncated stream is distinguishable from a complete one.
+                let request = builder.header("connection", "close").body(body)?;
+                self.agent.configure_request(request).timeout_recv_response(timeout)
+            }
+        };
+        self.agent.run(request.build())
+    }
+
+    fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> Result<T, ApiError> {
+        serde_json::from_slice(json)
+            .map_err(|error| ApiError::invalid_response(&self.socket, &error.to_string()))
+    }
+
+    fn rejection(&self, status: u16, body: &[u8]) -> ApiError {
+        match serde_json::from_slice::<ErrorBody>(body) {
+            Ok(body) => ApiError::Rejected(status, body.error),
+            Err(_) => ApiError::invalid_response(&self.socket, &format!("HTTP status {status}")),
+        }
+    }
+
+    fn connection_error(&self, error: &ureq::Error) -> ApiError {
+        ApiError::connection(&self.socket, error)
+    }
+}

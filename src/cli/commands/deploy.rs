@@ -1,0 +1,120 @@
+//! `bargee deploy`.
+
+use std::path::PathBuf;
+
+use crate::api::wire::{Applied, AppliedItem, ApplyBody};
+use crate::cli::client::ApiError;
+use crate::cli::context::Context;
+use crate::cli::error::Result;
+use crate::cli::global::parse_duration;
+use crate::cli::manifest_files;
+use crate::cli::output::diagnostics;
+use crate::cli::wait::deploy::wait_for_rollouts;
+use crate::domain::time::Millis;
+use crate::limits;
+
+const HELP: &str = "\
+Either all manifests are applied or none. Stopped workloads stay stopped, and other workloads are \
+not changed. Workloads from the agent's manifests directory can only be changed there.
+
+With --wait, a workload is ready when it has run for 5s (and is healthy, if its manifest has a \
+health check), has succeeded, or was stopped by request. The wait fails early if a dependency \
+cannot be met. An update that exits within 30s is still rolled back after --wait has returned.
+
+Examples:
+  bargee deploy -f web.yaml
+  bargee deploy -f manifests/ --prune --dry-run
+  cat web.yaml | bargee deploy -f - --wait=2m";
+
+/// Create or update workloads from manifests
+#[derive(clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// YAML or JSON file, directory of *.yaml, *.yml and *.json files, or '-' for stdin
+    /// (repeatable)
+    #[arg(short, long = "file", value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
+    /// Validate the manifests and show what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// Remove previously deployed workloads of the same applications that are not in the manifests
+    #[arg(long)]
+    prune: bool,
+    /// Also start workloads that were stopped by request
+    #[arg(long)]
+    start: bool,
+    /// Allow memory reservations to exceed the node's capacity
+    #[arg(long)]
+    overcommit: bool,
+    /// Wait up to TIME for all workloads to be ready [default: 60s]
+    #[arg(
+        long,
+        value_name = "TIME",
+        require_equals = true,
+        conflicts_with = "dry_run",
+        value_parser = parse_duration
+    )]
+    wait: Option<Option<Millis>>,
+}
+
+impl Args {
+    pub(crate) fn validate(&self) -> Result<(), &'static str> {
+        if self.files.iter().filter(|file| file.as_os_str() == "-").count() > 1 {
+            return Err("'-f -' can only be used once");
+        }
+        Ok(())
+    }
+
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        let manifests = manifest_files::read(&self.files, cx.io.stdin)?;
+        if self.prune && !self.dry_run {
+            let preview = self.apply(cx, &manifests, true)?;
+            for item in preview.items.iter().filter(|item| item.change == "removed") {
+                cx.io.note(&format!("{} will be removed: it is not in the manifests", item.key));
+            }
+        }
+        let applied = self.apply(cx, &manifests, self.dry_run)?;
+        self.print_changes(cx, &applied)?;
+        for warning in &applied.warnings {
+            cx.io.warn(warning);
+        }
+        let Some(timeout) = self.wait else { return Ok(()) };
+        wait_for_rollouts(cx, &applied.items, timeout.unwrap_or(Millis(limits::DEPLOY_WAIT_MS)))
+    }
+
+    fn apply(&self, cx: &mut Context, manifests: &ApplyBody, dry_run: bool) -> Result<Applied> {
+        let Self { prune, start, overcommit, .. } = self;
+        let query = format!("dryRun={dry_run}&prune={prune}&start={start}&overcommit={overcommit}");
+        let body = manifest_files::encode(manifests)?;
+        let result = cx.post(&format!("/v1/deploy/microservices:apply?{query}"), &body);
+        result.map_err(|error| match error {
+            ApiError::Rejected(422, detail) => {
+                diagnostics::report(&detail, &manifests.files, cx.io)
+            }
+            error => error.into(),
+        })
+    }
+
+    fn print_changes(&self, cx: &mut Context, applied: &Applied) -> Result {
+        if cx.format.is_structured() {
+            return cx.print_data(applied);
+        }
+        for AppliedItem { key, change, generation, .. } in &applied.items {
+            cx.io.println(&format!("{key} {} (generation {generation})", self.describe(change)))?;
+        }
+        for registry in &applied.registries {
+            let change = self.describe(&registry.change);
+            cx.io.println(&format!("registry {} {change}", registry.name))?;
+        }
+        Ok(())
+    }
+
+    fn describe(&self, change: &str) -> String {
+        match change {
+            "unchanged" if self.dry_run => "would stay unchanged".to_owned(),
+            _ if self.dry_run => format!("would be {change}"),
+            "removed" => "is being removed".to_owned(),
+            _ => change.to_owned(),
+        }
+    }
+}

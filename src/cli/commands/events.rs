@@ -1,0 +1,68 @@
+//! `bargee events`.
+
+use std::io::{self, BufRead, BufReader};
+
+use crate::api::wire::Transition;
+use crate::cli::client::{Request, stream_error};
+use crate::cli::context::Context;
+use crate::cli::error::Result;
+use crate::cli::output::{Format, reformat_json};
+use crate::cli::text::join_nonempty;
+use crate::domain::time::rfc3339;
+use crate::limits;
+
+/// Show workload state changes
+#[derive(clap::Args)]
+#[command(after_help = format!(
+    "Prints one event per line, oldest first, with its sequence number and reason. The agent \
+     keeps the last {} events across restarts.",
+    limits::TRANSITIONS_KEPT
+))]
+pub(crate) struct Args {
+    /// Keep printing new events
+    #[arg(short, long)]
+    follow: bool,
+    /// Only show events after this sequence number
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, hide_default_value = true)]
+    since: u64,
+}
+
+impl Args {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        let path = format!("/v1/events?follow={}&since={}", self.follow, self.since);
+        let read_error = |error: io::Error| stream_error("the event stream", &error);
+        let mut last_seq = self.since;
+        for line in BufReader::new(cx.stream(Request::get(&path))?).lines() {
+            let line = line.map_err(read_error)?;
+            // Empty lines are keep-alives.
+            if line.is_empty() {
+                continue;
+            }
+            let event: Transition =
+                serde_json::from_str(&line).map_err(|error| read_error(error.into()))?;
+            if last_seq != 0 && event.seq > last_seq + 1 {
+                cx.io.warn(&format!(
+                    "events may be missing after {last_seq}: they expired, or the agent crashed"
+                ));
+            }
+            last_seq = event.seq;
+            match cx.format {
+                Format::Json => cx.io.print(&format!("{line}\n"))?,
+                Format::Yaml => {
+                    cx.io.print(&format!("---\n{}", reformat_json(&line, cx.format)?))?
+                }
+                _ => cx.io.println(&describe(&event))?,
+            }
+        }
+        Ok(())
+    }
+}
+
+fn describe(event: &Transition) -> String {
+    let Transition { seq, key, cause: reason, .. } = event;
+    let time = rfc3339::utc(event.at);
+    let from = if event.from.is_empty() { "new" } else { &event.from };
+    let to = join_nonempty(&[&event.to, &event.health], " ");
+    let summary = format!("{seq}  {time}  {key}  {from} -> {to}  [{reason}]");
+    join_nonempty(&[&summary, &event.info], "  ")
+}

@@ -1,0 +1,200 @@
+//! `bargee exec`.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+
+use crate::api::http::query::encode;
+use crate::api::wire::{ExecBody, ExecControl, ExecEnd, List, Session};
+use crate::cli::client::{Request, stream_error, workload_path};
+use crate::cli::context::Context;
+use crate::cli::error::{CliError, Exit, Result};
+use crate::cli::io::Io;
+use crate::limits;
+use crate::os::http::stdcopy::{self, Frames};
+use crate::os::signal::{self, SIGHUP, SIGINT, SIGTERM, SIGWINCH};
+use crate::os::terminal::{self, RawMode};
+use crate::os::thread;
+
+const USAGE: &str = "\
+bargee exec [OPTIONS] <NAME> [--] <COMMAND>...
+       bargee exec --list <NAME>
+       bargee exec --end <SESSION> <NAME>";
+
+const HELP: &str = "\
+The command runs with the workload's user and environment. When 'bargee exec' exits, the command \
+and its child processes are terminated.
+
+Exits with the command's exit code, with 126 if the command cannot be executed, or with 127 if it \
+is not found.
+
+Examples:
+  bargee exec web -- ls -l /etc
+  bargee exec -it web -- sh";
+
+/// Run a command in a running workload
+#[derive(clap::Args)]
+#[command(override_usage = USAGE, after_help = HELP)]
+pub(crate) struct Args {
+    /// Workload name or UID
+    name: String,
+    /// Command and arguments
+    #[arg(trailing_var_arg = true, required_unless_present = "sessions")]
+    command: Vec<String>,
+    /// Forward stdin to the command
+    #[arg(short, long)]
+    interactive: bool,
+    /// Allocate a pseudo-terminal; with -i, all keys go to the command, including Ctrl-C
+    #[arg(short, long)]
+    tty: bool,
+    /// List the workload's exec sessions
+    #[arg(long, group = "sessions", conflicts_with_all = ["command", "interactive", "tty"])]
+    pub(crate) list: bool,
+    /// Terminate an exec session
+    #[arg(long, value_name = "SESSION", group = "sessions")]
+    #[arg(conflicts_with_all = ["command", "interactive", "tty"])]
+    end: Option<String>,
+}
+
+impl Args {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        let path = format!("{}/exec/sessions", workload_path(&self.name));
+        if self.list {
+            return list_sessions(cx, &path);
+        }
+        if let Some(session) = &self.end {
+            let hint = "run `bargee exec --list NAME` to list sessions, or `bargee ps -a` to list \
+                        workloads";
+            let done = cx.delete(&format!("{path}/{}", encode(session)));
+            return cx.print_done(&done.map_err(|error| error.with_not_found_hint(hint))?);
+        }
+        self.execute(cx, &path)
+    }
+
+    fn execute(self, cx: &mut Context, path: &str) -> Result {
+        let Self { command, interactive, tty, .. } = self;
+        let (cols, rows) = if tty { terminal::size().unwrap_or_default() } else { (0, 0) };
+        let body = ExecBody { command, stdin: interactive, tty, cols, rows };
+        let body = serde_json::to_vec(&body).map_err(io::Error::from)?;
+        if !interactive && !tty {
+            return copy_output(cx.stream(Request::post(path, &body))?, cx.io);
+        }
+
+        let (buffered, stream) = cx.with_retry(|client| client.upgrade(path, &body))?;
+        let attach_error = |error| CliError::failed(format!("failed to forward input: {error}"));
+        let caught_signal = disconnect_on_signal(&stream).map_err(attach_error)?;
+        let _raw_mode = if interactive && tty { RawMode::enable() } else { None };
+        let input = InputSender(Arc::new(Mutex::new(stream.try_clone().map_err(attach_error)?)));
+        if tty {
+            input.clone().forward_resizes().map_err(attach_error)?;
+        }
+        if interactive {
+            thread::spawn("input", move || input.forward_stdin()).map_err(attach_error)?;
+        }
+        let result = copy_output(io::Cursor::new(buffered).chain(stream), cx.io);
+        match caught_signal.get() {
+            Some(signal) => Err(CliError::silent(Exit::from_signal(*signal))),
+            None => result,
+        }
+    }
+}
+
+/// Makes termination signals close the connection instead of killing the process, so that the
+/// terminal mode is restored. The returned cell receives the signal number.
+fn disconnect_on_signal(stream: &UnixStream) -> io::Result<Arc<OnceLock<i32>>> {
+    let stream = stream.try_clone()?;
+    let caught = Arc::new(OnceLock::new());
+    let handler_caught = Arc::clone(&caught);
+    signal::on(&[SIGHUP, SIGINT, SIGTERM], move |signal| {
+        let _ = handler_caught.set(signal);
+        let _ = stream.shutdown(Shutdown::Both);
+    })?;
+    Ok(caught)
+}
+
+/// Sends frames to the agent from several threads. Send errors are not reported, because a broken
+/// connection also ends the output.
+#[derive(Clone)]
+struct InputSender(Arc<Mutex<UnixStream>>);
+
+impl InputSender {
+    fn forward_resizes(self) -> io::Result<()> {
+        signal::on(&[SIGWINCH], move |_| {
+            let (cols, rows) = terminal::size().unwrap_or_default();
+            let _ = self.send_control(&ExecControl { cols, rows, eof: false });
+        })
+    }
+
+    /// Reads the process's real stdin: a blocking read cannot be canceled, so this thread may
+    /// outlive the borrowed `Io`.
+    fn forward_stdin(self) -> io::Result<()> {
+        let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
+        loop {
+            match io::stdin().read(&mut buffer) {
+                Ok(length @ 1..) => self.send(stdcopy::IN, &buffer[..length])?,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                _ => return self.send_control(&ExecControl { cols: 0, rows: 0, eof: true }),
+            }
+        }
+    }
+
+    fn send_control(&self, control: &ExecControl) -> io::Result<()> {
+        self.send(stdcopy::SERVER, &serde_json::to_vec(control)?)
+    }
+
+    fn send(&self, stream: u8, payload: &[u8]) -> io::Result<()> {
+        self.0.lock().write_all(&stdcopy::frame(stream, payload))
+    }
+}
+
+/// Copies the command's output to stdout and stderr until the frame with the exit status.
+fn copy_output(stream: impl Read, io: &mut Io) -> Result {
+    let read_error = |error: io::Error| stream_error("the command's output", &error);
+    let mut frames = Frames::new(stream);
+    let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
+    loop {
+        match frames.next(&mut buffer) {
+            Ok(Some((stdcopy::SERVER, length))) => {
+                let json = frames.read_text(&buffer[..length], limits::LOG_CHUNK_BYTES);
+                let end = json.and_then(|json| Ok(serde_json::from_str(&json)?));
+                return exit_status(&end.map_err(read_error)?);
+            }
+            Ok(Some((stream, length))) => {
+                let writer = if stream == stdcopy::ERR { &mut *io.stderr } else { &mut *io.stdout };
+                writer.write_all(&buffer[..length])?;
+                writer.flush()?;
+            }
+            Ok(None) => return Err(read_error(ErrorKind::UnexpectedEof.into())),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(read_error(error)),
+        }
+    }
+}
+
+fn exit_status(end: &ExecEnd) -> Result {
+    match end.exit_code {
+        Some(0) => Ok(()),
+        Some(code) => Err(CliError::silent(Exit::from_process(code))),
+        None => Err(CliError::failed(format!("the command's exit code is unknown: {}", end.error))),
+    }
+}
+
+fn list_sessions(cx: &mut Context, path: &str) -> Result {
+    let sessions: List<Session> = cx.get(path)?;
+    if cx.format.is_structured() {
+        return cx.print_data(&sessions);
+    }
+    let rows = sessions.items.into_iter().map(|session| {
+        [
+            session.id.to_string(),
+            cx.age(session.started_at),
+            session.caller,
+            if session.tty { "yes" } else { "no" }.to_owned(),
+            session.command.join(" "),
+        ]
+    });
+    cx.print_table(["SESSION", "AGE", "CALLER", "TERMINAL", "COMMAND"], rows.collect())
+}

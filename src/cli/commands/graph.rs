@@ -1,0 +1,154 @@
+//! `bargee graph`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use crate::api::wire::{Dependency, List, Workload};
+use crate::cli::context::Context;
+use crate::cli::error::Result;
+use crate::cli::output::Format;
+use crate::cli::text::{join_nonempty, sanitize};
+
+const HELP: &str = "\
+Lists each workload with its state, and its dependencies below it. A workload that appears more \
+than once is expanded only the first time. Dependencies that do not exist are marked 'missing'.
+
+The output formats are tree (default), dot, json and yaml.
+
+Examples:
+  bargee graph -o dot | dot -Tsvg > graph.svg";
+
+/// Show the dependencies between workloads
+#[derive(clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args;
+
+type WorkloadsByKey = BTreeMap<String, Workload>;
+
+impl Args {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        let mut workloads = WorkloadsByKey::new();
+        for workload in cx.get::<List<Workload>>("/v1/ms")?.items {
+            // A workload that is being removed can share its key with its replacement.
+            if workload.desired_state != "deleted" || !workloads.contains_key(&workload.key()) {
+                workloads.insert(workload.key(), workload);
+            }
+        }
+        match cx.format {
+            Format::Json | Format::Yaml => cx.print_data(&Graph::new(&workloads)),
+            Format::Dot => cx.io.print(&Graph::new(&workloads).to_dot()),
+            Format::Table | Format::Tree => cx.io.print(&Tree::render(&workloads)),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Graph<'a> {
+    workloads: Vec<Node<'a>>,
+    dependencies: Vec<Edge<'a>>,
+}
+
+#[derive(Serialize)]
+struct Node<'a> {
+    name: &'a str,
+    /// `None` for a dependency that does not exist.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<String>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    health: &'a str,
+}
+
+/// `from` depends on `to`.
+#[derive(Serialize)]
+struct Edge<'a> {
+    from: &'a str,
+    to: &'a str,
+    condition: &'a str,
+    met: bool,
+}
+
+impl<'a> Graph<'a> {
+    fn new(workloads: &'a WorkloadsByKey) -> Self {
+        let mut nodes = Vec::new();
+        let mut edges = Vec::new();
+        let mut missing = BTreeSet::new();
+        for (name, workload) in workloads {
+            nodes.push(Node { name, state: Some(workload.full_state()), health: &workload.health });
+            for Dependency { name: to, condition, met, .. } in &workload.dependencies {
+                edges.push(Edge { from: name, to, condition, met: *met });
+                if !workloads.contains_key(to) {
+                    missing.insert(to.as_str());
+                }
+            }
+        }
+        nodes.extend(missing.into_iter().map(|name| Node { name, state: None, health: "" }));
+        Self { workloads: nodes, dependencies: edges }
+    }
+
+    /// Renders the graph for Graphviz. Missing workloads and unmet dependencies are dashed.
+    fn to_dot(&self) -> String {
+        let escape = |text: &str| sanitize(text).replace('\\', "\\\\").replace('"', "\\\"");
+        let mut dot = String::from("digraph bargee {\n  node [shape=box];\n");
+        for Node { name, state, health } in &self.workloads {
+            let style = if state.is_some() { "" } else { ", style=dashed" };
+            let state = join_nonempty(&[state.as_deref().unwrap_or("missing"), health], " ");
+            let (name, state) = (escape(name), escape(&state));
+            dot += &format!("  \"{name}\" [label=\"{name}\\n{state}\"{style}];\n");
+        }
+        for Edge { from, to, condition, met } in &self.dependencies {
+            let style = if *met { "" } else { ", style=dashed" };
+            let (from, to, condition) = (escape(from), escape(to), escape(condition));
+            dot += &format!("  \"{from}\" -> \"{to}\" [label=\"{condition}\"{style}];\n");
+        }
+        dot + "}\n"
+    }
+}
+
+struct Tree<'a> {
+    workloads: &'a WorkloadsByKey,
+    expanded: BTreeSet<&'a str>,
+    text: String,
+}
+
+impl<'a> Tree<'a> {
+    fn render(workloads: &'a WorkloadsByKey) -> String {
+        let dependencies = workloads.values().flat_map(|workload| &workload.dependencies);
+        let depended_on: BTreeSet<_> = dependencies.map(|dependency| &dependency.name).collect();
+        // The agent rejects cycles, but one would have no root, so the other workloads follow.
+        let (roots, others): (Vec<_>, Vec<_>) =
+            workloads.keys().partition(|name| !depended_on.contains(name));
+        let mut tree = Self { workloads, expanded: BTreeSet::new(), text: String::new() };
+        for name in roots.into_iter().chain(others) {
+            if !tree.expanded.contains(name.as_str()) {
+                tree.add(name, "", "");
+            }
+        }
+        tree.text
+    }
+
+    /// Completes the current line with a workload, then adds its dependencies below it.
+    fn add(&mut self, name: &'a str, suffix: &str, indent: &str) {
+        let workload = self.workloads.get(name);
+        let state = workload.map_or_else(|| "missing".to_owned(), Workload::state_and_health);
+        self.text += &sanitize(&format!("{name}  {state}{suffix}"));
+        let dependencies = match workload {
+            Some(workload) if self.expanded.insert(name) => workload.dependencies.as_slice(),
+            Some(_) => {
+                self.text += "  see above";
+                &[]
+            }
+            None => &[],
+        };
+        self.text += "\n";
+        for (index, dependency) in dependencies.iter().enumerate() {
+            let is_last = index + 1 == dependencies.len();
+            let (branch, continuation) =
+                if is_last { ("└─ ", "   ") } else { ("├─ ", "│  ") };
+            let unmet = if dependency.met { "" } else { ", not met" };
+            let suffix = format!("  ({}{unmet})", dependency.condition);
+            self.text += &format!("{indent}{branch}");
+            self.add(&dependency.name, &suffix, &format!("{indent}{continuation}"));
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! `bargee image`.
+
+use std::cmp::Reverse;
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+
+use clap::builder::NonEmptyStringValueParser;
+
+use crate::api::http::query::encode;
+use crate::api::wire::{Accepted, Image, List, Pruned};
+use crate::cli::client::ApiError;
+use crate::cli::context::Context;
+use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
+use crate::cli::output::progress::{Row, TransferProgress};
+use crate::cli::text;
+use crate::cli::wait::task::wait_for_pull;
+use crate::limits;
+
+const SHORT_ID_DIGITS: usize = 12;
+
+const PULL_HELP: &str = "\
+The agent pulls with the registry's credentials, and continues if this command exits or is \
+disconnected. An error starts with its reason; 'bargee registry ls --help' lists the reasons.";
+
+const LOAD_HELP: &str = "\
+Examples:
+  docker save app:1.2 | ssh DEVICE bargee image load -";
+
+const RM_HELP: &str = "\
+Removes each image with all its tags. Fails if a container uses the image, or if a workload needs \
+it for its current revision or for a rollback.";
+
+const PRUNE_HELP: &str = "\
+Keeps images that are needed for a rollback, were pulled by another tool, were loaded from an \
+archive, or have several tags.";
+
+/// Manage images
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// List all images and their users, largest first
+    #[command(after_help = "Shared layers count toward the size of every image that has them.")]
+    Ls,
+    /// Pull an image
+    #[command(after_help = PULL_HELP)]
+    Pull {
+        /// Image reference, such as nginx:1.27
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        image: String,
+        /// Return without waiting for the pull to finish
+        #[arg(long)]
+        no_wait: bool,
+        /// Cancel a pull that was started with this command
+        #[arg(long)]
+        cancel: bool,
+    },
+    /// Load images from a 'docker save' archive
+    #[command(after_help = LOAD_HELP)]
+    Load {
+        /// Archive to read, or '-' for stdin
+        file: PathBuf,
+    },
+    /// Remove images
+    #[command(after_help = RM_HELP)]
+    Rm {
+        /// Image name or ID prefix, as shown by 'bargee image ls'
+        #[arg(value_name = "NAME", required = true)]
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        names: Vec<String>,
+    },
+    /// Remove unused images that bargee pulled
+    #[command(after_help = PRUNE_HELP)]
+    Prune {
+        /// Only show what would be removed
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+impl Command {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        cx.client.set_timeout_ms(limits::CLI_ENGINE_MS);
+        match self {
+            Self::Ls => list(cx),
+            Self::Pull { image, cancel: true, .. } => {
+                let hint = "only pulls started with `bargee image pull` can be canceled";
+                let done = cx.delete(&pull_path(&image));
+                cx.print_done(&done.map_err(|error| error.with_not_found_hint(hint))?)
+            }
+            Self::Pull { image, no_wait, .. } => {
+                let accepted: Accepted = cx.post(&pull_path(&image), b"")?;
+                if no_wait {
+                    let summary = format!("{image}: pull accepted (task {})", accepted.task);
+                    return cx.print_data_or(&accepted, &summary);
+                }
+                let task = wait_for_pull(cx, &image, accepted.task)?;
+                cx.print_data_or(&task, &task.message)
+            }
+            Self::Load { file } => load(cx, &file),
+            Self::Rm { names } => {
+                cx.delete_each("/v1/images", &names, "run `bargee image ls` to list images")
+            }
+            Self::Prune { dry_run } => prune(cx, dry_run),
+        }
+    }
+}
+
+fn pull_path(image: &str) -> String {
+    format!("/v1/images:pull?image={}", encode(image))
+}
+
+fn list(cx: &mut Context) -> Result {
+    let mut images: List<Image> = cx.get("/v1/images")?;
+    images.items.sort_by_key(|image| Reverse(image.size));
+    if cx.format.is_structured() {
+        return cx.print_data(&images);
+    }
+    let rows = images.items.iter().map(|image| {
+        let built = match image.created_at {
+            0 => String::new(),
+            created_at => format!("{} ago", cx.age(created_at)),
+        };
+        [tags(image), short_id(image), text::bytes(image.size), built, image.used_by.join(", ")]
+    });
+    cx.print_table(["IMAGE", "ID", "SIZE", "BUILT", "USED BY"], rows.collect())
+}
+
+fn load(cx: &mut Context, file: &Path) -> Result {
+    let is_stdin = file.as_os_str() == "-";
+    if is_stdin && cx.io.stdin_is_terminal {
+        return Err(CliError::new(Exit::Usage, "cannot read an archive from a terminal")
+            .with_hint("pipe an archive to stdin, or run `bargee image load FILE`"));
+    }
+    let name = if is_stdin { "standard input".to_owned() } else { file.display().to_string() };
+    let read_error =
+        |error: &io::Error| CliError::failed(format!("failed to read {name}: {error}"));
+    let progress = TransferProgress::new(cx.io);
+    let source: &mut dyn Read = if is_stdin {
+        cx.io.stdin
+    } else {
+        &mut File::open(file).map_err(|error| read_error(&error))?
+    };
+    let mut archive = ProgressReader { source, progress, stderr: cx.io.stderr, bytes_read: 0 };
+    let result = cx.client.upload("/v1/images:load", &mut archive, read_error);
+    drop(archive);
+    let loaded: List<Image> = result.map_err(|error| match error {
+        // The default hint blames the engine, but the archive is just as likely to be the cause.
+        ApiError::Rejected(503, detail) => CliError::failed(detail.message),
+        error => error.into(),
+    })?;
+    if cx.format.is_structured() || loaded.items.is_empty() {
+        return cx.print_data_or(&loaded, "the archive was loaded");
+    }
+    for image in &loaded.items {
+        cx.io.println(&format!("{} was loaded ({})", tags(image), short_id(image)))?;
+    }
+    Ok(())
+}
+
+struct ProgressReader<'a> {
+    source: &'a mut dyn Read,
+    progress: TransferProgress<'a>,
+    stderr: &'a mut dyn Write,
+    bytes_read: u64,
+}
+
+impl Read for ProgressReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.source.read(buffer)?;
+        self.bytes_read += length as u64;
+        let text = format!("{} sent", text::bytes(self.bytes_read));
+        self.progress.update(Row { text, pull: None }, self.stderr);
+        Ok(length)
+    }
+}
+
+fn prune(cx: &mut Context, dry_run: bool) -> Result {
+    cx.client.set_timeout_ms(limits::CLI_LOAD_MS);
+    let pruned: Pruned = cx.post(&format!("/v1/images:prune?dryRun={dry_run}"), b"")?;
+    let mut errors = ErrorCollector::default();
+    for message in &pruned.failed {
+        errors.report(&CliError::failed(message), cx.io.stderr);
+    }
+    if cx.format.is_structured() {
+        cx.print_data(&pruned)?;
+    } else if pruned.items.is_empty() && pruned.failed.is_empty() {
+        cx.io.note("no unused images to remove");
+    } else {
+        let result = if dry_run { "would be removed" } else { "was removed" };
+        for image in &pruned.items {
+            let (id, size) = (short_id(image), text::bytes(image.size));
+            cx.io.println(&format!("{} {result} ({id}, {size})", tags(image)))?;
+        }
+    }
+    errors.finish()
+}
+
+fn tags(image: &Image) -> String {
+    if image.tags.is_empty() { "-".to_owned() } else { image.tags.join(", ") }
+}
+
+fn short_id(image: &Image) -> String {
+    let digits = image.id.split_once(':').map_or(image.id.as_str(), |(_, digits)| digits);
+    digits.chars().take(SHORT_ID_DIGITS).collect()
+}

@@ -1,0 +1,131 @@
+//! `bargee journal`.
+
+use crate::api::wire::{Entry, List};
+use crate::cli::client::ApiError;
+use crate::cli::context::Context;
+use crate::cli::error::{CliError, Exit, Result};
+
+const HELP: &str = "\
+The journal records container operations that have started but not finished. Entries on an idle \
+agent were left by a crash. The agent replays them on startup and retries those that fail.";
+
+/// Inspect and repair the journal of unfinished operations
+#[derive(clap::Subcommand)]
+#[command(after_help = HELP)]
+pub(crate) enum Command {
+    /// List the entries
+    Ls,
+    /// Show an entry as YAML or JSON
+    Show {
+        /// Entry number, as shown by 'bargee journal ls'
+        seq: u64,
+    },
+    /// Replay an entry now
+    Replay {
+        /// Entry number [default: all failed entries]
+        seq: Option<u64>,
+    },
+    /// Discard an entry without replaying it
+    Drop {
+        /// Entry number, as shown by 'bargee journal ls'
+        seq: u64,
+        /// Do not ask for confirmation; required without a terminal
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+impl Command {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        match self {
+            Self::Ls => list(cx),
+            Self::Show { seq } => {
+                let entry = fetch(cx, seq)?;
+                cx.print_data(&entry)
+            }
+            Self::Replay { seq } => {
+                let seq = seq.map(|seq| format!("/{seq}")).unwrap_or_default();
+                let done = cx.post(&format!("/v1/journal{seq}/replay"), b"").map_err(with_hint)?;
+                cx.print_done(&done)
+            }
+            Self::Drop { seq, yes } => {
+                if !yes {
+                    confirm_drop(cx, seq)?;
+                }
+                let done = cx.delete(&format!("/v1/journal/{seq}")).map_err(with_hint)?;
+                cx.print_done(&done)
+            }
+        }
+    }
+}
+
+fn list(cx: &mut Context) -> Result {
+    let entries: List<Entry> = cx.get("/v1/journal")?;
+    if cx.format.is_structured() {
+        return cx.print_data(&entries);
+    }
+    let header = ["SEQ", "TYPE", "DIRECTION", "WORKLOAD", "CONTAINER", "AGE", "ATTEMPTS", "ERROR"];
+    let rows = entries.items.iter().map(|entry| {
+        [
+            entry.seq.to_string(),
+            entry.kind.clone(),
+            entry.direction.clone(),
+            workload_name(entry).to_owned(),
+            entry.instance.clone(),
+            cx.age(entry.at),
+            entry.tries.to_string(),
+            entry.error.clone(),
+        ]
+    });
+    cx.print_table(header, rows.collect())?;
+    if entries.items.is_empty() {
+        cx.io.note("the journal is empty");
+    }
+    Ok(())
+}
+
+fn fetch(cx: &mut Context, seq: u64) -> Result<Entry> {
+    cx.get(&format!("/v1/journal/{seq}")).map_err(with_hint)
+}
+
+fn with_hint(error: ApiError) -> CliError {
+    error.with_not_found_hint("run `bargee journal ls` to list the entries")
+}
+
+/// Falls back to the UID if the workload no longer exists.
+fn workload_name(entry: &Entry) -> &str {
+    if entry.workload.is_empty() { &entry.uid } else { &entry.workload }
+}
+
+fn confirm_drop(cx: &mut Context, seq: u64) -> Result {
+    if !(cx.io.stdin_is_terminal && cx.io.stderr_is_terminal) {
+        let hint = format!(
+            "review the entry with `bargee journal show {seq}`, then run \
+             `bargee journal drop {seq} --yes`"
+        );
+        return Err(CliError::new(Exit::Usage, "cannot ask for confirmation without a terminal")
+            .with_hint(hint));
+    }
+    let entry = fetch(cx, seq)?;
+    cx.io.note(&format!("Replaying entry {seq} ({}) would {}.", entry.kind, replay_effect(&entry)));
+    if cx.io.confirm(&format!("Drop entry {seq}?"))? {
+        Ok(())
+    } else {
+        Err(CliError::failed("canceled"))
+    }
+}
+
+fn replay_effect(entry: &Entry) -> String {
+    let Entry { seq, instance: container, new: replacement, .. } = entry;
+    let workload = workload_name(entry);
+    match entry.direction.as_str() {
+        _ if container.is_empty() => format!(
+            "have an unknown effect: this version cannot read it; see `bargee journal show {seq}`"
+        ),
+        "create" => format!("remove container {container}, unless {workload} uses it"),
+        "remove" => format!("remove container {container} of {workload}"),
+        _ => format!(
+            "remove whichever of {container} (old) and {replacement} (new) {workload} does not use"
+        ),
+    }
+}

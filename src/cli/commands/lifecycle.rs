@@ -1,0 +1,231 @@
+//! `bargee start`, `stop`, `restart`, `rebuild`, `kill` and `rm`. Each submits one task per
+//! workload and then waits for all of them.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use serde::Serialize;
+
+use crate::api::http::query::encode;
+use crate::api::wire::{Accepted, List, Task};
+use crate::cli::client::{ApiError, workload_path};
+use crate::cli::context::Context;
+use crate::cli::error::{ErrorCollector, Result};
+use crate::cli::wait::Blocker;
+use crate::cli::wait::task::wait_for_action;
+use crate::limits;
+
+const STOP_HELP: &str = "\
+The workloads stay stopped until 'bargee start', regardless of restart policy and reboots.";
+
+const REBUILD_HELP: &str = "\
+The old container runs until the new one is created, and is restored if the new one fails or exits \
+within 30s. Workloads that are stopped, rejected by the engine, crash-looping or on a failed \
+update get a fresh start, and the restart count is reset. Images with the pull policy 'never' are \
+not pulled.";
+
+const RM_HELP: &str = "\
+Named volumes are kept. If running workloads depend on a workload, its removal is queued until \
+they are gone, and the command exits with code 5.";
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// Start workloads
+    Start(Targets),
+    /// Stop workloads
+    #[command(after_help = STOP_HELP)]
+    Stop {
+        #[command(flatten)]
+        targets: Targets,
+        /// Stop dependent workloads first
+        #[arg(long)]
+        cascade: bool,
+    },
+    /// Restart workloads
+    Restart(Targets),
+    /// Pull the images of workloads and recreate their containers
+    #[command(after_help = REBUILD_HELP)]
+    Rebuild(Targets),
+    /// Send a signal to workloads
+    #[command(after_help = "If a container exits, its restart policy decides what happens next.")]
+    Kill {
+        #[command(flatten)]
+        targets: Targets,
+        /// Signal name or number [default: SIGKILL]
+        #[arg(short, long)]
+        signal: Option<String>,
+    },
+    /// Remove workloads and their containers
+    #[command(after_help = RM_HELP)]
+    Rm {
+        #[command(flatten)]
+        targets: Targets,
+        /// Remove dependent workloads first
+        #[arg(long)]
+        cascade: bool,
+        /// Do not wait for dependent workloads
+        #[arg(short, long)]
+        force: bool,
+    },
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Targets {
+    /// Workload names or UIDs
+    #[arg(value_name = "NAME", required = true)]
+    names: Vec<String>,
+    /// Return as soon as the agent has accepted the request
+    #[arg(long)]
+    no_wait: bool,
+}
+
+impl Command {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        let Targets { names, no_wait } = self.targets();
+        let mut batch = Batch {
+            command: &self,
+            wait: !no_wait,
+            submitted: VecDeque::new(),
+            completed: Vec::new(),
+            errors: ErrorCollector::default(),
+        };
+        // A second request for the same workload would supersede the first.
+        let mut seen = BTreeSet::new();
+        for name in names.iter().filter(|name| seen.insert(*name)) {
+            batch.submit(cx, name)?;
+        }
+        batch.finish(cx)
+    }
+
+    fn targets(&self) -> &Targets {
+        match self {
+            Self::Start(targets) | Self::Restart(targets) | Self::Rebuild(targets) => targets,
+            Self::Stop { targets, .. } | Self::Kill { targets, .. } | Self::Rm { targets, .. } => {
+                targets
+            }
+        }
+    }
+
+    fn action(&self) -> &'static str {
+        match self {
+            Self::Start(_) => "start",
+            Self::Stop { .. } => "stop",
+            Self::Restart(_) => "restart",
+            Self::Rebuild(_) => "rebuild",
+            Self::Kill { .. } => "kill",
+            Self::Rm { .. } => "rm",
+        }
+    }
+
+    fn past_tense(&self) -> &'static str {
+        match self {
+            Self::Start(_) => "started",
+            Self::Stop { .. } => "stopped",
+            Self::Restart(_) => "restarted",
+            Self::Rebuild(_) => "rebuilt",
+            Self::Kill { .. } => "signaled",
+            Self::Rm { .. } => "removed",
+        }
+    }
+
+    fn send(&self, cx: &mut Context, name: &str) -> Result<Accepted, ApiError> {
+        let path = workload_path(name);
+        match self {
+            Self::Rm { cascade, force, .. } => {
+                cx.delete(&format!("{path}?cascade={cascade}&force={force}"))
+            }
+            Self::Stop { cascade, .. } => cx.post(&format!("{path}/stop?cascade={cascade}"), b""),
+            Self::Kill { signal: Some(signal), .. } => {
+                cx.post(&format!("{path}/kill?signal={}", encode(signal)), b"")
+            }
+            _ => cx.post(&format!("{path}/{}", self.action()), b""),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct SubmittedTask<'a> {
+    name: &'a str,
+    task: u64,
+    revision: u64,
+    #[serde(skip)]
+    accepted_ms: u64,
+}
+
+/// The tasks of one command. A failure for one workload does not stop the others.
+struct Batch<'a> {
+    command: &'a Command,
+    wait: bool,
+    /// Tasks that have not been waited for yet, oldest first.
+    submitted: VecDeque<SubmittedTask<'a>>,
+    /// Collected only for JSON and YAML output.
+    completed: Vec<Task>,
+    errors: ErrorCollector,
+}
+
+impl<'a> Batch<'a> {
+    /// Submits the action for one workload, retrying while the agent's task queue is full.
+    fn submit(&mut self, cx: &mut Context, name: &'a str) -> Result {
+        // The agent remembers a limited number of finished tasks, so collect results in time.
+        if self.wait && self.submitted.len() >= limits::TASK_QUEUE {
+            self.wait_for_oldest(cx)?;
+        }
+        let deadline_ms = cx.io.clock.now_ms() + limits::TASK_WAIT_MS;
+        let error = loop {
+            match self.command.send(cx, name) {
+                Ok(Accepted { task, revision }) => {
+                    let accepted_ms = cx.io.clock.now_ms();
+                    self.submitted.push_back(SubmittedTask { name, task, revision, accepted_ms });
+                    return Ok(());
+                }
+                Err(ApiError::Rejected(429, detail)) if cx.io.clock.now_ms() < deadline_ms => {
+                    if let Some(blocker) = Blocker::current(cx) {
+                        let (action, reason) = (self.command.action(), detail.message);
+                        break blocker.error(&format!("{name}: {action} was rejected ({reason})"));
+                    }
+                }
+                Err(error) => break error.into(),
+            }
+            if self.wait && !self.submitted.is_empty() {
+                self.wait_for_oldest(cx)?;
+            } else {
+                cx.io.clock.sleep_ms(limits::RETRY_AFTER_S * 1_000);
+            }
+        };
+        self.errors.report(&error, cx.io.stderr);
+        Ok(())
+    }
+
+    fn wait_for_oldest(&mut self, cx: &mut Context) -> Result {
+        let Some(oldest) = self.submitted.pop_front() else { return Ok(()) };
+        match wait_for_action(cx, oldest.name, oldest.task, oldest.accepted_ms) {
+            Ok(task) if cx.format.is_structured() => self.completed.push(task),
+            Ok(task) => {
+                cx.io.println(&format!("{} {}", task.key, self.command.past_tense()))?;
+                if !task.message.is_empty() {
+                    cx.io.note(&format!("{}: {}", task.key, task.message));
+                }
+            }
+            Err(error) => self.errors.report(&error, cx.io.stderr),
+        }
+        Ok(())
+    }
+
+    fn finish(mut self, cx: &mut Context) -> Result {
+        if self.wait {
+            while !self.submitted.is_empty() {
+                self.wait_for_oldest(cx)?;
+            }
+            if cx.format.is_structured() {
+                cx.print_data(&List { items: self.completed })?;
+            }
+        } else if cx.format.is_structured() {
+            cx.print_data(&List { items: self.submitted.into() })?;
+        } else {
+            let action = self.command.action();
+            for SubmittedTask { name, task, .. } in self.submitted {
+                cx.io.println(&format!("{name}: {action} accepted (task {task})"))?;
+            }
+        }
+        self.errors.finish()
+    }
+}

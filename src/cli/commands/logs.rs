@@ -1,0 +1,96 @@
+//! `bargee logs`.
+
+use std::io::{ErrorKind, Read};
+
+use crate::cli::client::{Request, stream_error, workload_path};
+use crate::cli::context::Context;
+use crate::cli::error::Result;
+use crate::domain::time::{Millis, rfc3339};
+use crate::limits;
+
+const HELP: &str = "\
+With --follow, the output continues across restarts and updates until the workload is stopped, \
+finishes or is removed. Lines like '[bargee: ...]' mark a new container or a possible gap.
+
+Examples:
+  bargee logs web --tail 100
+  bargee logs -f --since 10m shop/web";
+
+/// Show the logs of a workload
+#[derive(clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// Workload name or UID
+    name: String,
+    /// Keep printing new output
+    #[arg(short, long)]
+    follow: bool,
+    /// Number of lines to show from the end of the log
+    #[arg(short = 'n', long, value_name = "LINES", default_value = "all")]
+    #[arg(value_parser = parse_tail)]
+    tail: Tail,
+    /// Show logs since a relative time (10m) or a timestamp (2026-11-30T12:00:00Z)
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
+    since: Option<Since>,
+    /// Prefix each line with its timestamp
+    #[arg(short, long)]
+    timestamps: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Tail {
+    All,
+    Lines(u64),
+}
+
+#[derive(Clone, Copy)]
+enum Since {
+    Ago(Millis),
+    UnixMs(u64),
+}
+
+fn parse_tail(text: &str) -> Result<Tail, &'static str> {
+    match text {
+        "all" => Ok(Tail::All),
+        _ => text.parse().map(Tail::Lines).map_err(|_| "expected a number or 'all'"),
+    }
+}
+
+fn parse_since(text: &str) -> Result<Since, &'static str> {
+    Millis::parse(text)
+        .map(Since::Ago)
+        .or_else(|| rfc3339::unix_ns(text).map(|ns| Since::UnixMs(ns / 1_000_000)))
+        .ok_or("expected a duration such as 10m, or a timestamp such as 2026-11-30T12:00:00Z")
+}
+
+impl Args {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        let Self { name, follow, tail, since, timestamps } = self;
+        let mut path =
+            format!("{}/logs?follow={follow}&timestamps={timestamps}", workload_path(&name));
+        if let Tail::Lines(lines) = tail {
+            path += &format!("&tail={lines}");
+        }
+        if let Some(since) = since {
+            let unix_ms = match since {
+                Since::Ago(duration) => cx.io.clock.wall_ms().saturating_sub(duration.0),
+                Since::UnixMs(unix_ms) => unix_ms,
+            };
+            path += &format!("&since={unix_ms}");
+        }
+        // Not `io::copy`: each chunk must be flushed, and read and write errors differ.
+        let mut log = cx.stream(Request::get(&path))?;
+        let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
+        loop {
+            match log.read(&mut buffer) {
+                Ok(0) => return Ok(()),
+                Ok(length) => {
+                    cx.io.stdout.write_all(&buffer[..length])?;
+                    cx.io.stdout.flush()?;
+                }
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(stream_error("the log", &error)),
+            }
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! One module per command, with its arguments, help text and `run`. Doc comments on clap types
+//! are the help text. Commands do not import each other.
+
+pub(crate) mod adopt;
+pub(crate) mod agent;
+pub(crate) mod completion;
+pub(crate) mod config;
+pub(crate) mod confirm;
+pub(crate) mod debug;
+pub(crate) mod deploy;
+pub(crate) mod events;
+pub(crate) mod exec;
+pub(crate) mod graph;
+pub(crate) mod image;
+pub(crate) mod inspect;
+pub(crate) mod journal;
+pub(crate) mod lifecycle;
+pub(crate) mod logs;
+pub(crate) mod node;
+pub(crate) mod ps;
+pub(crate) mod quiesce;
+pub(crate) mod registry;
+pub(crate) mod run;
+pub(crate) mod set;
+pub(crate) mod status;
+pub(crate) mod token;
+pub(crate) mod version;
+pub(crate) mod volume;

@@ -1,0 +1,291 @@
+//! `bargee run`: creates a one-off workload, streams its output and exits with its exit code. The
+//! command survives agent restarts by retrying and reconnecting.
+
+mod output;
+
+use std::io;
+use std::sync::{Arc, OnceLock};
+
+use crossbeam_channel::Receiver;
+use serde::de::IgnoredAny;
+use serde_json::{Map, Value, json};
+
+use self::output::OutputCopier;
+use crate::api::wire::{Applied, ApplyBody, ApplyFile, OutputEvent};
+use crate::cli::client::{ApiError, Client, Request, workload_path};
+use crate::cli::context::Context;
+use crate::cli::error::{CliError, Exit, Result};
+use crate::cli::global::parse_duration;
+use crate::cli::io::{Clock, Io, SystemClock};
+use crate::cli::manifest_files;
+use crate::cli::output::diagnostics;
+use crate::domain::time::Millis;
+use crate::limits;
+use crate::os::{random, signal, thread};
+
+/// The exit code for a failure of `bargee run` itself, as in `docker run`.
+const RUN_FAILED: Exit = Exit::Process(125);
+
+const HELP: &str = "\
+Creates a workload with the restart policy 'never', streams its output, and waits for it to exit. \
+The run continues if the agent restarts. It starts again from the beginning after a power loss, an \
+engine restart, or an agent shutdown with 'shutdown.policy: drain'.
+
+Ctrl-C stops the workload; a second Ctrl-C exits without waiting. Stdin and terminals (-i, -t) are \
+not supported yet.
+
+Exits with the command's exit code, or with:
+  124  The timeout expired
+  125  The container could not be run
+  126  The command could not be executed
+  127  The command was not found
+  141  The output pipe was closed, as by '| head', and the workload was stopped
+
+Examples:
+  bargee run --rm busybox -- echo hello
+  bargee run --rm -v data:/data --timeout 10m busybox -- du -sh /data";
+
+/// Run a command in a new container and wait for it to exit
+#[derive(clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// Image to run
+    image: String,
+    /// Command and arguments [default: the image's command]
+    #[arg(trailing_var_arg = true)]
+    command: Vec<String>,
+    /// Remove the workload when it exits (10 minutes later if this command was killed)
+    #[arg(long)]
+    rm: bool,
+    /// Workload name [default: 'run-' and six random characters]
+    #[arg(long)]
+    name: Option<String>,
+    /// Application of the workload [default: default]
+    #[arg(long, value_name = "NAME")]
+    application: Option<String>,
+    /// Set an environment variable (repeatable)
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = parse_env)]
+    env: Vec<(String, String)>,
+    /// Mount an existing host path or a named volume (repeatable)
+    #[arg(short, long = "volume", value_name = "SRC:DST[:ro]")]
+    volumes: Vec<String>,
+    /// Stop the workload after this time, even if this command has exited
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    timeout: Option<Millis>,
+    // Accepted only to give Docker users a clear error.
+    #[arg(short, long, hide = true)]
+    interactive: bool,
+    #[arg(short, long, hide = true)]
+    tty: bool,
+}
+
+fn parse_env(text: &str) -> Result<(String, String), &'static str> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        _ => Err("expected NAME=VALUE"),
+    }
+}
+
+impl Args {
+    pub(crate) fn validate(&self) -> Result<(), &'static str> {
+        if self.interactive || self.tty {
+            return Err("'--interactive' and '--tty' are not supported yet");
+        }
+        Ok(())
+    }
+
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        self.run_workload(cx).map_err(|error| match error.exit {
+            Exit::Process(_) => error,
+            // A closed output pipe counts as success in other commands.
+            Exit::Success => CliError::silent(Exit::from_signal(libc::SIGPIPE)),
+            _ => CliError { exit: RUN_FAILED, ..error },
+        })
+    }
+
+    fn run_workload(&self, cx: &mut Context) -> Result {
+        let signals = signal::first_stop_signal()?;
+        let uid = self.create(cx, &signals)?;
+        let cleanup = self.cleanup(cx, &uid);
+        let caught_signal = clean_up_on_signal(signals, cleanup.clone())?;
+        let end = follow_output(cx, &uid, &cleanup)?;
+        if let Some(signal) = caught_signal.get() {
+            return Err(CliError::silent(Exit::from_signal(*signal)));
+        }
+        // Without an exit code, a deploy may have taken over the workload, so it must not be
+        // removed here. If it is still a one-off run, the agent removes it later.
+        let Some(code) = end.exit_code else { return Err(CliError::new(RUN_FAILED, end.error)) };
+        if self.rm {
+            cleanup.run(cx.io.clock);
+        }
+        if code == 0 { Ok(()) } else { Err(CliError::new(Exit::from_process(code), end.error)) }
+    }
+
+    /// Creates the workload and returns its UID. A random ID makes the request safe to retry.
+    fn create(&self, cx: &mut Context, signals: &Receiver<i32>) -> Result<String> {
+        let mut id = [0; 16];
+        random::fill(&mut id)?;
+        let id = u128::from_be_bytes(id);
+        let mut path = format!("/v1/deploy/microservices:run?id={id:x}&rm={}", self.rm);
+        if let Some(timeout) = self.timeout {
+            path += &format!("&timeout={}ms", timeout.0);
+        }
+        let file = ApplyFile { name: "bargee run".to_owned(), text: self.manifest(id).to_string() };
+        let body = manifest_files::encode(&ApplyBody { files: vec![file] })?;
+        let mut reconnect = Reconnect::default();
+        loop {
+            match cx.post::<Applied>(&path, &body) {
+                Ok(mut applied) => {
+                    return Ok(applied.items.pop().map(|item| item.uid).unwrap_or_default());
+                }
+                Err(ApiError::Rejected(422, detail)) => {
+                    return Err(diagnostics::report(&detail, &[], cx.io));
+                }
+                Err(error) => reconnect.wait(error, cx.io)?,
+            }
+            if let Ok(signal) = signals.try_recv() {
+                // The workload may exist even though the response was lost. Its UID starts with
+                // the ID.
+                let uid_prefix = format!("{:08x}-{:04x}", id >> 96, (id >> 80) as u16);
+                self.cleanup(cx, &uid_prefix).run(cx.io.clock);
+                return Err(CliError::silent(Exit::from_signal(signal)));
+            }
+        }
+    }
+
+    fn manifest(&self, id: u128) -> Value {
+        let name = self.name.clone().unwrap_or_else(|| {
+            let base32_digit = |index: u32| char::from_digit((id >> (5 * index)) as u32 & 31, 32);
+            format!("run-{}", (0..6).filter_map(base32_digit).collect::<String>())
+        });
+        let env: Map<_, _> =
+            self.env.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
+        let mut manifest = json!({
+            "apiVersion": "bargee/v1",
+            "kind": "Workload",
+            "metadata": {"name": name},
+            "spec": {
+                "image": self.image,
+                "env": env,
+                "volumes": self.volumes,
+                "restart": {"policy": "never"},
+            },
+        });
+        if let Some(application) = &self.application {
+            manifest["metadata"]["application"] = json!(application);
+        }
+        if !self.command.is_empty() {
+            manifest["spec"]["command"] = json!(self.command);
+        }
+        manifest
+    }
+
+    fn cleanup(&self, cx: &Context, uid: &str) -> Cleanup {
+        Cleanup { client: cx.client.clone(), path: workload_path(uid), remove: self.rm }
+    }
+}
+
+/// Copies the workload's output until it exits, reconnecting as needed. Returns the final event.
+fn follow_output(cx: &mut Context, uid: &str, cleanup: &Cleanup) -> Result<OutputEvent> {
+    let path = format!("{}/output?run=true", workload_path(uid));
+    let mut copier = OutputCopier::default();
+    let mut reconnect = Reconnect::default();
+    loop {
+        match cx.stream(Request::get(&path)) {
+            Ok(stream) => match copier.copy(stream, cx.io) {
+                Ok(Some(end)) => return Ok(end),
+                Ok(None) => {}
+                Err(write_error) => {
+                    cleanup.run(cx.io.clock);
+                    return Err(write_error.into());
+                }
+            },
+            // The workload exists, so wait without a limit as long as the agent responds.
+            Err(error) if is_temporary_rejection(&error) => {}
+            Err(error) => {
+                reconnect.wait(error, cx.io)?;
+                continue;
+            }
+        }
+        reconnect = Reconnect::default();
+        cx.io.clock.sleep_ms(limits::TASK_POLL_MS);
+    }
+}
+
+/// Returns true if the agent is busy, shutting down, or unable to write to its store.
+fn is_temporary_rejection(error: &ApiError) -> bool {
+    matches!(error, ApiError::Rejected(429 | 503 | 504, _))
+}
+
+/// Limits how long requests are retried while the agent is unavailable.
+#[derive(Default)]
+struct Reconnect {
+    first_failure_ms: Option<u64>,
+}
+
+impl Reconnect {
+    /// Sleeps before the next attempt, or returns `error` if it is permanent or time has run out.
+    fn wait(&mut self, error: ApiError, io: &mut Io) -> Result {
+        let is_temporary = is_temporary_rejection(&error);
+        let error = CliError::from(error);
+        if !is_temporary && error.exit != Exit::Unreachable {
+            return Err(error);
+        }
+        let now_ms = io.clock.now_ms();
+        let first_failure_ms = *self.first_failure_ms.get_or_insert_with(|| {
+            io.note(&format!("{}; retrying for {}", error.message, Millis(limits::CLI_AGAIN_MS)));
+            now_ms
+        });
+        if now_ms - first_failure_ms >= limits::CLI_AGAIN_MS {
+            return Err(error);
+        }
+        io.clock.sleep_ms(limits::TASK_POLL_MS);
+        Ok(())
+    }
+}
+
+/// Stops the workload, or removes it for `--rm`.
+#[derive(Clone)]
+struct Cleanup {
+    client: Client,
+    path: String,
+    remove: bool,
+}
+
+impl Cleanup {
+    /// Sends the request, on a best-effort basis. A busy agent is retried until it would remove the
+    /// workload itself, so that a script of consecutive runs does not pile up exited workloads.
+    fn run(&self, clock: &dyn Clock) {
+        let stop_path = format!("{}/stop", self.path);
+        let request =
+            if self.remove { Request::delete(&self.path) } else { Request::post(&stop_path, b"") };
+        let mut unavailable_ms = 0;
+        for _ in 0..limits::ONE_OFF_RETENTION_MS / limits::TASK_POLL_MS {
+            match self.client.call::<IgnoredAny>(request) {
+                Err(ApiError::Rejected(429, _)) => unavailable_ms = 0,
+                Err(ApiError::NoResponse(_) | ApiError::Rejected(503 | 504, _)) => {
+                    unavailable_ms += limits::TASK_POLL_MS;
+                }
+                _ => return,
+            }
+            if unavailable_ms >= limits::CLI_AGAIN_MS {
+                return;
+            }
+            clock.sleep_ms(limits::TASK_POLL_MS);
+        }
+    }
+}
+
+/// Runs `cleanup` in the background on the first SIGINT or SIGTERM, while the caller keeps copying
+/// output. The returned cell receives the signal number.
+fn clean_up_on_signal(signals: Receiver<i32>, cleanup: Cleanup) -> io::Result<Arc<OnceLock<i32>>> {
+    let caught = Arc::new(OnceLock::new());
+    let thread_caught = Arc::clone(&caught);
+    thread::spawn("signals-run", move || {
+        if let Ok(signal) = signals.recv() {
+            let _ = thread_caught.set(signal);
+            cleanup.run(&SystemClock);
+        }
+    })?;
+    Ok(caught)
+}

@@ -1,0 +1,153 @@
+//! Copies the output of `bargee run` without duplicates.
+//!
+//! After every reconnect, the agent sends the container's log again from the beginning, so the
+//! bytes that were already printed are skipped. If the engine rotated the log in between, that
+//! offset is meaningless; printing too much is then better than losing output.
+
+use std::io::{self, ErrorKind, Read};
+
+use crate::api::wire::OutputEvent;
+use crate::cli::io::Io;
+use crate::limits;
+use crate::os::http::stdcopy::{self, Frames};
+
+const ROTATION_WARNING: &str = "the log was rotated; output may be missing or duplicated";
+
+#[derive(Default)]
+pub(crate) struct OutputCopier {
+    container_id: String,
+    stdout: StreamCursor,
+    stderr: StreamCursor,
+    /// Why the workload is not running yet.
+    waiting_message: String,
+    /// When `waiting_message` first arrived; `None` once it has been printed.
+    waiting_since_ms: Option<u64>,
+}
+
+impl OutputCopier {
+    /// Copies one response stream. Returns the final event, or `None` if the caller must reconnect.
+    /// Only write errors are returned.
+    pub(crate) fn copy(
+        &mut self,
+        stream: impl Read,
+        io: &mut Io,
+    ) -> io::Result<Option<OutputEvent>> {
+        let mut frames = Frames::new(stream);
+        let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
+        loop {
+            match frames.next(&mut buffer) {
+                Ok(Some((stdcopy::SERVER, length))) => {
+                    let Some(event) = read_event(&mut frames, &buffer[..length]) else {
+                        return Ok(None);
+                    };
+                    if event.exit_code.is_some() || !event.error.is_empty() {
+                        return Ok(self.finish(event, io));
+                    }
+                    self.handle_event(event, io);
+                }
+                Ok(Some((stream, length))) => self.write(stream, &buffer[..length], io)?,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Ok(None) | Err(_) => return Ok(None),
+            }
+        }
+    }
+
+    fn write(&mut self, stream: u8, bytes: &[u8], io: &mut Io) -> io::Result<()> {
+        let is_stderr = stream == stdcopy::ERR;
+        let cursor = if is_stderr { &mut self.stderr } else { &mut self.stdout };
+        if cursor.prefix_differs(bytes) {
+            io.warn(ROTATION_WARNING);
+            cursor.stop_skipping();
+        }
+        let writer = if is_stderr { &mut *io.stderr } else { &mut *io.stdout };
+        writer.write_all(cursor.advance(bytes))?;
+        writer.flush()
+    }
+
+    fn handle_event(&mut self, event: OutputEvent, io: &mut Io) {
+        let now_ms = io.clock.now_ms();
+        if event.gap {
+            io.warn("lines may be missing here: the log was rotated before they were read");
+        } else if event.container_id.is_empty() {
+            self.report_long_wait(event.state_info, now_ms, io);
+        } else if event.container_id == self.container_id {
+            self.stdout.position = 0;
+            self.stderr.position = 0;
+        } else {
+            self.container_id = event.container_id;
+            self.stdout = StreamCursor::default();
+            self.stderr = StreamCursor::default();
+        }
+    }
+
+    /// Prints `message` once if it stays the same for several seconds.
+    fn report_long_wait(&mut self, message: String, now_ms: u64, io: &mut Io) {
+        if message != self.waiting_message {
+            self.waiting_message = message;
+            self.waiting_since_ms = Some(now_ms);
+        } else if !message.is_empty()
+            && self.waiting_since_ms.is_some_and(|since| now_ms - since >= limits::TASK_TELL_MS)
+        {
+            self.waiting_since_ms = None;
+            io.note(&message);
+        }
+    }
+
+    /// Returns `end` unless the log has to be read again. A log that is shorter than what was
+    /// printed has been rotated even though its prefix matched, so new output was skipped.
+    fn finish(&mut self, end: OutputEvent, io: &mut Io) -> Option<OutputEvent> {
+        let mut rotated = false;
+        for cursor in [&mut self.stdout, &mut self.stderr] {
+            if cursor.position < cursor.printed {
+                *cursor = StreamCursor::default();
+                rotated = true;
+            }
+        }
+        if rotated {
+            io.warn(ROTATION_WARNING);
+            return None;
+        }
+        Some(end)
+    }
+}
+
+fn read_event(frames: &mut Frames<impl Read>, first_chunk: &[u8]) -> Option<OutputEvent> {
+    let json = frames.read_text(first_chunk, limits::LOG_CHUNK_BYTES).ok()?;
+    serde_json::from_str(&json).ok()
+}
+
+/// The position in a container's stdout or stderr.
+#[derive(Default)]
+struct StreamCursor {
+    /// Bytes received since the agent last started from the beginning. At most `printed`.
+    position: u64,
+    printed: u64,
+    /// The first bytes of the stream, used to detect rotation.
+    prefix: Vec<u8>,
+}
+
+impl StreamCursor {
+    /// Returns true if `bytes` differ from what was printed at the same position.
+    fn prefix_differs(&self, bytes: &[u8]) -> bool {
+        let expected = self.prefix.iter().skip(saturating_usize(self.position));
+        expected.zip(bytes).any(|(expected, actual)| expected != actual)
+    }
+
+    fn stop_skipping(&mut self) {
+        self.printed = self.position;
+        self.prefix.truncate(saturating_usize(self.position));
+    }
+
+    /// Consumes `bytes` and returns the part that has not been printed yet.
+    fn advance<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
+        let new = &bytes[saturating_usize(self.printed - self.position).min(bytes.len())..];
+        self.position += bytes.len() as u64;
+        self.printed += new.len() as u64;
+        self.prefix.extend(new.iter().take(limits::RUN_BEGIN_BYTES - self.prefix.len()));
+        new
+    }
+}
+
+fn saturating_usize(offset: u64) -> usize {
+    usize::try_from(offset).unwrap_or(usize::MAX)
+}

@@ -1,0 +1,147 @@
+//! `bargee set`.
+
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::api::wire::{Applied, AppliedItem, ErrorDetail, Problem, Workload};
+use crate::cli::client::{ApiError, workload_path};
+use crate::cli::context::Context;
+use crate::cli::error::{CliError, Result};
+use crate::cli::wait::Blocker;
+use crate::domain::time::Millis;
+use crate::limits;
+
+const HELP: &str = "\
+The container keeps running, and the command waits until it has the new limits. If the engine \
+rejects them, for example because more memory is in use, the old limits stay. The next 'bargee \
+deploy' restores the limits in the manifest.
+
+The value 'none' removes a limit.
+
+Examples:
+  bargee set web --cpus 0.5 --memory 64Mi
+  bargee set web --pids none";
+
+/// Change the resource limits of a workload
+#[derive(clap::Args)]
+#[command(after_help = HELP, override_usage = "bargee set <NAME> <OPTIONS>")]
+pub(crate) struct Args {
+    /// Workload name or UID
+    name: String,
+    #[command(flatten)]
+    resources: Resources,
+}
+
+// Serializes as a patch of `spec.resources`, in which `null` removes a limit.
+#[derive(clap::Args, Serialize)]
+#[group(required = true, multiple = true)]
+#[serde(rename_all = "camelCase")]
+struct Resources {
+    /// CPU limit in cores, such as 0.5
+    #[arg(long, value_name = "N", value_parser = parse_limit)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cpus: Option<Value>,
+    /// Memory limit, such as 64Mi
+    #[arg(long, value_name = "SIZE", value_parser = parse_limit)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory: Option<Value>,
+    /// Memory reserved for the workload when the device runs low
+    #[arg(long, value_name = "SIZE", value_parser = parse_limit)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory_reservation: Option<Value>,
+    /// Limit for memory plus swap
+    #[arg(long, value_name = "SIZE", value_parser = parse_limit)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory_swap: Option<Value>,
+    /// CPUs the workload may run on, such as 0-1,3
+    #[arg(long, value_name = "CPUS", value_parser = parse_limit)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cpuset: Option<Value>,
+    /// Maximum number of processes and threads
+    #[arg(long, value_name = "N", value_parser = parse_limit)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pids: Option<Value>,
+}
+
+/// Converts a value to the type that it would have in a manifest. The agent validates it.
+fn parse_limit(text: &str) -> Result<Value, std::convert::Infallible> {
+    Ok(match text {
+        "none" => Value::Null,
+        _ => text.parse().map_or_else(|_| text.into(), Value::Number),
+    })
+}
+
+impl Args {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        let body = serde_json::to_vec(&self.resources).map_err(std::io::Error::from)?;
+        let result = cx.post(&format!("{}/set", workload_path(&self.name)), &body);
+        let applied: Applied = result.map_err(|error| match error {
+            ApiError::Rejected(422, detail) => validation_error(detail),
+            error => error.into(),
+        })?;
+        for warning in &applied.warnings {
+            cx.io.warn(warning);
+        }
+        for item in &applied.items {
+            wait_for_resize(cx, item)?;
+            let AppliedItem { key, change, generation, .. } = item;
+            cx.print_data_or(&applied, &format!("{key} {change} (generation {generation})"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Omits file and line, which refer to a manifest that the agent generated.
+fn validation_error(detail: ErrorDetail) -> CliError {
+    let problems: Vec<Problem> = detail.read().unwrap_or_default();
+    let messages: Vec<_> =
+        problems.iter().map(|problem| format!("{}: {}", problem.field, problem.message)).collect();
+    CliError::failed(if messages.is_empty() { detail.message } else { messages.join("; ") })
+}
+
+/// Waits until the running container has the limits of `item`'s generation.
+fn wait_for_resize(cx: &mut Context, item: &AppliedItem) -> Result {
+    let key = &item.key;
+    let start_ms = cx.io.clock.now_ms();
+    loop {
+        let workload: Workload = cx.get(&workload_path(&item.uid))?;
+        // The agent undoes a rejected resize by creating another generation.
+        if workload.generation > item.generation {
+            return Err(match resize_rejection(&workload, item.generation) {
+                Some(reason) => CliError::failed(format!("{key}: failed to set limits: {reason}")),
+                None => CliError::failed(format!("{key}: the workload was changed concurrently"))
+                    .with_hint("run `bargee node resources` to see the current limits"),
+            });
+        }
+        if workload.observed_generation >= item.generation {
+            return Ok(());
+        }
+        if workload.state != "Running" {
+            cx.io.note(&format!(
+                "{key} is not running; the limits apply when it starts, and `bargee inspect` will \
+                 show if the engine rejects them"
+            ));
+            return Ok(());
+        }
+        let elapsed_ms = cx.io.clock.now_ms() - start_ms;
+        if elapsed_ms >= limits::ENGINE_POLL_INTERVAL_MS
+            && let Some(blocker) = Blocker::current(cx)
+        {
+            return Err(blocker.error(&format!("{key}: the new limits are queued")));
+        }
+        if elapsed_ms >= limits::TASK_WAIT_MS {
+            let timeout = Millis(limits::TASK_WAIT_MS);
+            let message = format!("{key}: timed out after {timeout} waiting for the new limits");
+            return Err(CliError::failed(message).with_hint("the agent keeps trying"));
+        }
+        cx.io.clock.sleep_ms(limits::SET_POLL_MS);
+    }
+}
+
+/// Returns why the engine rejected the limits of `generation`, if it did.
+fn resize_rejection(workload: &Workload, generation: u64) -> Option<&str> {
+    let error = workload.last_error.as_str();
+    // If restoring the old limits fails too, that error replaces the first one.
+    let restore_error = error.starts_with("limit container").then_some(error);
+    error.strip_prefix(&format!("generation {generation} was refused: ")).or(restore_error)
+}

@@ -1,0 +1,93 @@
+//! `bargee status`.
+
+use crate::api::wire::{Engine, Manifests, Status};
+use crate::cli::context::Context;
+use crate::cli::error::Result;
+use crate::cli::text;
+use crate::domain::time::rfc3339::utc;
+
+/// Show the status of the agent and the container engine
+#[derive(clap::Args)]
+pub(crate) struct Args;
+
+impl Args {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        let status = cx.status()?;
+        if cx.format.is_structured() {
+            return cx.print_data(&status);
+        }
+        for (label, value) in rows(&status) {
+            cx.io.println(&format!("{label:<14}{value}"))?;
+        }
+        Ok(())
+    }
+}
+
+fn rows(status: &Status) -> Vec<(&'static str, String)> {
+    let mut rows = vec![
+        ("node", status.node.clone()),
+        ("version", status.version.clone()),
+        ("store", status.store_id.clone()),
+        ("ready", if status.ready { "yes" } else { "no" }.to_owned()),
+        ("engine", describe_engine(&status.engine)),
+        ("event stream", status.stream.clone()),
+        ("workloads", describe_workloads(status)),
+        ("tasks", format!("{} of at most {}", status.queue.tasks, status.queue.limit)),
+    ];
+    if !status.deploying.is_empty() {
+        let counts = status.deploying.iter().map(|(name, count)| format!("{count} in {name}"));
+        rows.push(("deploying", counts.collect::<Vec<_>>().join(", ")));
+    }
+    if status.journal.entries > 0 {
+        let entries = text::count(status.journal.entries, "entry", "entries");
+        rows.push(("journal", format!("{entries}, {} failing", status.journal.failing)));
+    }
+    if let Some(manifests) = &status.manifests {
+        rows.push(("manifests", describe_manifests(manifests)));
+    }
+    if let Some(pause) = status.quiesced {
+        rows.push(("quiesced", format!("since {}, until {}", utc(pause.since), utc(pause.until))));
+    }
+    if !status.recovering.is_empty() {
+        rows.push(("recovering", status.recovering.clone()));
+    }
+    for condition in &status.conditions {
+        rows.push(("condition", format!("{}: {}", condition.kind, condition.message)));
+    }
+    rows
+}
+
+fn describe_engine(engine: &Engine) -> String {
+    let mut summary = match engine.name.as_str() {
+        "" => "not connected yet".to_owned(),
+        name => format!("{name} {} (API {})", engine.version, engine.api_version),
+    };
+    if !engine.up {
+        summary += ", unreachable";
+    }
+    text::join_nonempty(&[&summary, &engine.error], ": ")
+}
+
+fn describe_workloads(status: &Status) -> String {
+    if status.counts.is_empty() {
+        return "none".to_owned();
+    }
+    let total: usize = status.counts.values().sum();
+    let counts = status.counts.iter().map(|(state, count)| format!("{count} {state}"));
+    format!("{total}: {}", counts.collect::<Vec<_>>().join(", "))
+}
+
+fn describe_manifests(manifests: &Manifests) -> String {
+    let Manifests { directory, files, settling: changing, ignored, ignored_count } = manifests;
+    let mut summary = format!("{files} in {directory}");
+    if *changing > 0 {
+        summary += &format!(", {changing} being written");
+    }
+    if !ignored.is_empty() {
+        summary += &format!("; ignored: {}", ignored.join(", "));
+    }
+    if *ignored_count > ignored.len() {
+        summary += &format!(" and {} more", ignored_count - ignored.len());
+    }
+    summary
+}

@@ -1,0 +1,36 @@
+//! `bargee version`.
+
+use serde::Serialize;
+
+use crate::api::wire::Version;
+use crate::cli::context::Context;
+use crate::cli::error::{CliError, Exit, Result};
+
+const CLIENT_VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Show the client version, and the agent version if the agent is reachable
+#[derive(clap::Args)]
+pub(crate) struct Args;
+
+#[derive(Serialize)]
+struct Versions {
+    client: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    agent: Option<String>,
+}
+
+impl Args {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        let agent = cx.get("/v1/system/version").map(|agent: Version| agent.version);
+        if cx.format.is_structured() {
+            return cx.print_data(&Versions { client: CLIENT_VERSION, agent: agent.ok() });
+        }
+        let agent = match agent.map_err(CliError::from) {
+            Ok(version) => version,
+            Err(error) if error.exit == Exit::Unreachable => "not reachable".to_owned(),
+            Err(error) => error.message,
+        };
+        cx.io.println(&format!("client  {CLIENT_VERSION}"))?;
+        cx.io.println(&format!("agent   {agent}"))
+    }
+}

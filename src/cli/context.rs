@@ -1,0 +1,112 @@
+//! The state that every client command works with: API client, output format and I/O.
+
+use std::io::Read;
+use std::path::Path;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::client::{ApiError, Client, RecoveryRetry, Request};
+use super::error::{ErrorCollector, Result};
+use super::io::Io;
+use super::output::{self, Format};
+use super::text;
+use crate::api::http::query::encode;
+use crate::api::wire::{Done, List, Status};
+
+/// Passed to each command's `run`. Requests made through it are retried while the agent replays
+/// its journal; requests made directly on `client` are not.
+pub(crate) struct Context<'a, 'io> {
+    pub(crate) client: Client,
+    pub(crate) format: Format,
+    pub(crate) io: &'a mut Io<'io>,
+    retry: RecoveryRetry,
+}
+
+impl<'a, 'io> Context<'a, 'io> {
+    pub(crate) fn new(socket: &Path, format: Format, io: &'a mut Io<'io>) -> Self {
+        Self { client: Client::new(socket), format, io, retry: RecoveryRetry::default() }
+    }
+
+    pub(crate) fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, ApiError> {
+        self.with_retry(|client| client.call(Request::get(path)))
+    }
+
+    pub(crate) fn post<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        body: &[u8],
+    ) -> Result<T, ApiError> {
+        self.with_retry(|client| client.call(Request::post(path, body)))
+    }
+
+    pub(crate) fn delete<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, ApiError> {
+        self.with_retry(|client| client.call(Request::delete(path)))
+    }
+
+    pub(crate) fn stream(&mut self, request: Request) -> Result<impl Read + use<>, ApiError> {
+        self.with_retry(|client| client.stream(request))
+    }
+
+    pub(crate) fn with_retry<T>(
+        &mut self,
+        send: impl Fn(&Client) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        self.retry.run(self.io, || send(&self.client))
+    }
+
+    /// Deletes `<collection>/<name>` for each name and prints the results. Continues after errors.
+    pub(crate) fn delete_each(
+        &mut self,
+        collection: &str,
+        names: &[String],
+        not_found_hint: &str,
+    ) -> Result {
+        let mut deleted = Vec::new();
+        let mut errors = ErrorCollector::default();
+        for name in names {
+            match self.delete::<Done>(&format!("{collection}/{}", encode(name))) {
+                Ok(done) if self.format.is_structured() => deleted.push(done),
+                Ok(done) => self.io.println(&done.message)?,
+                Err(error) => {
+                    errors.report(&error.with_not_found_hint(not_found_hint), self.io.stderr)
+                }
+            }
+        }
+        if self.format.is_structured() {
+            self.print_data(&List { items: deleted })?;
+        }
+        errors.finish()
+    }
+
+    pub(crate) fn status(&mut self) -> Result<Status, ApiError> {
+        self.get("/v1/system/status")
+    }
+
+    /// Formats the time since `unix_ms`, such as `7m`.
+    pub(crate) fn age(&self, unix_ms: u64) -> String {
+        text::duration(self.io.clock.wall_ms().saturating_sub(unix_ms))
+    }
+
+    /// Prints `data` as JSON if `-o json` was given, and as YAML otherwise.
+    pub(crate) fn print_data(&mut self, data: &impl Serialize) -> Result {
+        output::print_data(self.io, self.format, data)
+    }
+
+    /// Prints `data` for `-o json` and `-o yaml`, and `summary` otherwise.
+    pub(crate) fn print_data_or(&mut self, data: &impl Serialize, summary: &str) -> Result {
+        if self.format.is_structured() { self.print_data(data) } else { self.io.println(summary) }
+    }
+
+    pub(crate) fn print_done(&mut self, done: &Done) -> Result {
+        self.print_data_or(done, &done.message)
+    }
+
+    pub(crate) fn print_table<const N: usize>(
+        &mut self,
+        header: [&str; N],
+        rows: Vec<[String; N]>,
+    ) -> Result {
+        output::print_table(self.io, header, rows)
+    }
+}

@@ -1,0 +1,120 @@
+//! Command errors and exit codes.
+
+use std::io::{self, ErrorKind, Write};
+
+use super::text::sanitize;
+
+pub(crate) type Result<T = (), E = CliError> = std::result::Result<T, E>;
+
+/// The exit status of a command. Scripts depend on the numeric codes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Exit {
+    /// Exit code 0.
+    Success,
+    /// Exit code 1: any failure without a more specific code.
+    Failure,
+    /// Exit code 2: invalid command line.
+    Usage,
+    /// Exit code 3: no access to the socket, a file or an API route.
+    PermissionDenied,
+    /// Exit code 4: no such workload, image, volume, registry or journal entry.
+    NotFound,
+    /// Exit code 5: the request conflicts with the current state, or is queued but blocked.
+    Conflict,
+    /// Exit code 10: no connection to the agent.
+    Unreachable,
+    /// The exit code of the process that `exec` or `run` started.
+    Process(u8),
+}
+
+impl Exit {
+    /// Returns the numeric exit code.
+    pub fn code(self) -> u8 {
+        match self {
+            Self::Success => 0,
+            Self::Failure => 1,
+            Self::Usage => 2,
+            Self::PermissionDenied => 3,
+            Self::NotFound => 4,
+            Self::Conflict => 5,
+            Self::Unreachable => 10,
+            Self::Process(code) => code,
+        }
+    }
+
+    pub(crate) fn from_process(code: i32) -> Self {
+        Self::Process(u8::try_from(code).unwrap_or(u8::MAX))
+    }
+
+    /// Returns the code that a shell reports for a process killed by `signal`.
+    pub(crate) fn from_signal(signal: i32) -> Self {
+        Self::from_process(128 + signal)
+    }
+}
+
+/// An error that ends a command.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CliError {
+    pub(crate) exit: Exit,
+    /// Empty if the error has been printed already.
+    pub(crate) message: String,
+    pub(crate) hint: Option<String>,
+}
+
+impl CliError {
+    /// Creates an error with exit code 1.
+    pub fn failed(message: impl Into<String>) -> Self {
+        Self::new(Exit::Failure, message)
+    }
+
+    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
+        Self { exit, message: message.into(), hint: None }
+    }
+
+    /// Creates an error that only sets the exit code.
+    pub(crate) fn silent(exit: Exit) -> Self {
+        Self::new(exit, "")
+    }
+
+    pub(crate) fn with_hint(self, hint: impl Into<String>) -> Self {
+        Self { hint: Some(hint.into()), ..self }
+    }
+
+    /// Prints the message and the hint. Write errors are ignored: the exit code still signals the
+    /// failure.
+    pub fn report(&self, stderr: &mut dyn Write) {
+        if !self.message.is_empty() {
+            let _ = writeln!(stderr, "error: {}", sanitize(&self.message));
+        }
+        if let Some(hint) = &self.hint {
+            let _ = writeln!(stderr, "hint: {}", sanitize(hint));
+        }
+    }
+}
+
+impl From<io::Error> for CliError {
+    /// Converts an output error. A closed pipe, as in `bargee ps | head`, is not a failure.
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            ErrorKind::BrokenPipe => Self::silent(Exit::Success),
+            _ => Self::failed(format!("failed to write output: {error}")),
+        }
+    }
+}
+
+/// Lets a command with several targets continue after an error. The first error sets the exit code.
+#[derive(Default)]
+pub(crate) struct ErrorCollector {
+    first: Option<Exit>,
+}
+
+impl ErrorCollector {
+    pub(crate) fn report(&mut self, error: &CliError, stderr: &mut dyn Write) {
+        error.report(stderr);
+        self.first.get_or_insert(error.exit);
+    }
+
+    pub(crate) fn finish(self) -> Result {
+        self.first.map_or(Ok(()), |exit| Err(CliError::silent(exit)))
+    }
+}

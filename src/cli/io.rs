@@ -1,0 +1,128 @@
+//! The streams, environment, clock and configuration that `main` or a test gives to a command.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::error::{CliError, Result};
+use super::text::sanitize;
+use crate::limits;
+use crate::os::clock;
+
+/// Everything a command uses from the process that runs it.
+pub struct Io<'a> {
+    /// Source of manifests, image archives and answers to prompts.
+    pub stdin: &'a mut dyn Read,
+    /// Receives data only.
+    pub stdout: &'a mut dyn Write,
+    /// Receives errors, warnings and progress.
+    pub stderr: &'a mut dyn Write,
+    /// Whether a user can answer prompts.
+    pub stdin_is_terminal: bool,
+    /// The terminal's width in columns, or `None` if stdout is not a terminal.
+    pub stdout_width: Option<u16>,
+    /// Whether progress bars can be drawn.
+    pub stderr_is_terminal: bool,
+    /// The `BARGEE_*` environment variables.
+    pub env: Vec<(String, String)>,
+    /// Used for all timeouts and polling.
+    pub clock: &'a dyn Clock,
+    /// Loads the given or the default config file, or returns every error in it.
+    pub load_config: &'a LoadConfig<'a>,
+}
+
+type LoadConfig<'a> = dyn Fn(Option<&Path>) -> Result<LoadedConfig, Vec<String>> + 'a;
+
+impl Io<'_> {
+    /// Returns the value of an environment variable. An empty value counts as unset.
+    pub(crate) fn env_var(&self, name: &str) -> Option<&str> {
+        let (_, value) = self.env.iter().find(|(key, value)| key == name && !value.is_empty())?;
+        Some(value)
+    }
+
+    /// Writes `text` to stdout without sanitizing it.
+    pub(crate) fn print(&mut self, text: &str) -> Result {
+        self.stdout.write_all(text.as_bytes())?;
+        Ok(self.stdout.flush()?)
+    }
+
+    /// Writes one sanitized line to stdout.
+    pub(crate) fn println(&mut self, line: &str) -> Result {
+        self.print(&(sanitize(line) + "\n"))
+    }
+
+    /// Writes one sanitized line to stderr. A write error does not fail the command.
+    pub(crate) fn note(&mut self, line: &str) {
+        let _ = writeln!(self.stderr, "{}", sanitize(line));
+    }
+
+    pub(crate) fn warn(&mut self, line: &str) {
+        self.note(&format!("warning: {line}"));
+    }
+
+    /// Asks a yes-or-no question. The default is no.
+    pub(crate) fn confirm(&mut self, question: &str) -> Result<bool> {
+        write!(self.stderr, "{} [y/N] ", sanitize(question))?;
+        self.stderr.flush()?;
+        let mut answer = String::new();
+        BufReader::new((&mut self.stdin).take(limits::CLI_REPLY_BYTES))
+            .read_line(&mut answer)
+            .map_err(|error| CliError::failed(format!("failed to read the answer: {error}")))?;
+        if !answer.ends_with('\n') {
+            // After Ctrl-D the cursor is still on the prompt's line.
+            writeln!(self.stderr)?;
+        }
+        Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
+    }
+}
+
+/// The agent's configuration, after applying environment variables and defaults.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct LoadedConfig {
+    /// The path on which the agent listens.
+    pub socket: PathBuf,
+    /// All settings, in the order of the documentation.
+    pub settings: Vec<Setting>,
+    /// Problems that do not prevent the agent from starting.
+    pub warnings: Vec<String>,
+}
+
+/// One row of `bargee config show`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Setting {
+    /// The dotted path in the config file, such as `api.socket`.
+    pub key: String,
+    /// The effective value.
+    pub value: String,
+    /// The file, variable, flag or default that set the value.
+    pub source: String,
+}
+
+/// A source of time that tests can replace.
+pub trait Clock {
+    /// Returns monotonic time in milliseconds.
+    fn now_ms(&self) -> u64;
+    /// Returns Unix time in milliseconds.
+    fn wall_ms(&self) -> u64;
+    /// Blocks the calling thread.
+    fn sleep_ms(&self, ms: u64);
+}
+
+/// The real clock.
+#[derive(Clone, Copy, Debug)]
+pub struct SystemClock;
+
+impl Clock for SystemClock {
+    fn now_ms(&self) -> u64 {
+        clock::boot_ms()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        clock::wall_ms()
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "a signal ends the whole CLI process")]
+    fn sleep_ms(&self, ms: u64) {
+        std::thread::sleep(Duration::from_millis(ms));
+    }
+}

@@ -1,0 +1,53 @@
+//! Prints manifest validation errors together with the offending source line.
+
+use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
+
+use crate::api::wire::{ApplyFile, ErrorDetail, Problem};
+use crate::cli::error::CliError;
+use crate::cli::io::Io;
+use crate::cli::text::{self, sanitize};
+
+/// Longer lines are probably minified or generated, so showing them would not help.
+const MAX_SOURCE_LINE_BYTES: usize = 200;
+
+/// Prints each problem of a 422 response and returns a summary error. `files` supplies the source
+/// lines.
+pub(crate) fn report(detail: &ErrorDetail, files: &[ApplyFile], io: &mut Io) -> CliError {
+    let problems: Vec<Problem> = detail.read().unwrap_or_default();
+    if problems.is_empty() {
+        return CliError::failed(&detail.message);
+    }
+    for problem in &problems {
+        let file = files.iter().find(|file| file.name == problem.file);
+        let source_line = file.and_then(|file| source_line(problem, &file.text));
+        let _ = writeln!(io.stderr, "{}", render(problem, source_line));
+    }
+    let count = text::count(problems.len(), "error", "errors");
+    CliError::failed(format!("nothing was applied: {count}"))
+}
+
+fn render(problem: &Problem, source_line: Option<&str>) -> String {
+    let Problem { file, line, field, message } = problem;
+    let location = if *line > 0 { format!("{file}:{line}") } else { file.clone() };
+    let title = sanitize(&text::join_nonempty(&[&location, field, message], ": "));
+    // The agent reports no column, so the whole line is underlined.
+    let snippet = source_line.map(sanitize).map(|source| {
+        let span = source.len() - source.trim_start().len()..source.trim_end().len();
+        Snippet::source(source).line_start(*line).annotation(AnnotationKind::Primary.span(span))
+    });
+    Renderer::plain().render(&[Level::ERROR.primary_title(title).elements(snippet)])
+}
+
+fn source_line<'a>(problem: &Problem, source: &'a str) -> Option<&'a str> {
+    let line = source.lines().nth(problem.line.checked_sub(1)?)?;
+    let is_useful = !sanitize(line).trim().is_empty() && line.len() <= MAX_SOURCE_LINE_BYTES;
+    (is_useful && !may_contain_secret(problem, line, source)).then_some(line)
+}
+
+/// Errors end up in CI logs, so registry credentials and environment values are never shown.
+fn may_contain_secret(problem: &Problem, line: &str, source: &str) -> bool {
+    // A syntax error has no field, so it could be anywhere in the file.
+    let context = if problem.field.is_empty() { source } else { &problem.field };
+    source.contains("Registry")
+        || [line, context].iter().any(|text| text.contains("env") || text.contains("password"))
+}

@@ -1,0 +1,138 @@
+//! Renders results as tables, JSON or YAML, and displays progress and manifest errors.
+
+pub(crate) mod diagnostics;
+pub(crate) mod progress;
+
+use std::{fmt, io};
+
+use clap::ValueEnum;
+use comfy_table::{Cell, ColumnConstraint, ContentArrangement, Table, Width, presets};
+use serde::Serialize;
+use serde_transcode::Transcoder;
+
+use super::error::Result;
+use super::io::Io;
+use super::text::sanitize;
+
+const COLUMN_GAP: u16 = 2;
+
+/// The value of `--output`. Only `graph` supports `Tree` and `Dot`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum Format {
+    Table,
+    Json,
+    Yaml,
+    #[value(hide = true)]
+    Tree,
+    #[value(hide = true)]
+    Dot,
+}
+
+impl Format {
+    pub(crate) fn is_structured(self) -> bool {
+        matches!(self, Self::Json | Self::Yaml)
+    }
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |value| f.write_str(value.get_name()))
+    }
+}
+
+/// Prints `data` as JSON if `format` says so, and as YAML otherwise.
+pub(crate) fn print_data(io: &mut Io, format: Format, data: &impl Serialize) -> Result {
+    // Serializing `data` directly would leave a workload's manifest, a `RawValue`, unformatted.
+    let json = serde_json::to_string(data).map_err(io::Error::from)?;
+    io.print(&reformat_json(&json, format)?)
+}
+
+/// Converts `json` to indented JSON or to YAML, keeping the order of keys.
+pub(crate) fn reformat_json(json: &str, format: Format) -> io::Result<String> {
+    let mut deserializer = serde_json::Deserializer::from_str(json);
+    let data = Transcoder::new(&mut deserializer);
+    if format == Format::Json {
+        return Ok(serde_json::to_string_pretty(&data)? + "\n");
+    }
+    // One line per value, so that the output can be searched with grep.
+    let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
+    serde_saphyr::to_string_with_options(&data, options).map_err(io::Error::other)
+}
+
+/// Prints a borderless table like `docker ps`. Cells wrap to fit a terminal, but never in a pipe.
+pub(crate) fn print_table<const N: usize>(
+    io: &mut Io,
+    header: [&str; N],
+    rows: Vec<[String; N]>,
+) -> Result {
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING).set_header(header);
+    table.add_rows(rows.into_iter().map(|row| row.map(|cell| sanitize(&cell))));
+    for column in table.column_iter_mut() {
+        column.set_padding((0, COLUMN_GAP));
+    }
+    if let Some(width) = io.stdout_width {
+        fit_to_width(&mut table, width);
+    }
+    io.print(&(table.trim_fmt() + "\n"))
+}
+
+/// Wraps cells between words if possible, and otherwise within words. The first column is never
+/// wrapped, because it has the names that users copy into the next command.
+fn fit_to_width(table: &mut Table, width: u16) {
+    table.set_width(width).set_content_arrangement(ContentArrangement::Dynamic);
+    let longest_word = |column| {
+        let cells = table.column_cells_with_header_iter(column).flatten().map(Cell::content);
+        let longest = cells.filter_map(|cell| cell.split(' ').map(str::len).max()).max();
+        u16::try_from(longest.unwrap_or(0)).unwrap_or(u16::MAX).saturating_add(COLUMN_GAP)
+    };
+    let minimums: Vec<u16> = (0..table.column_iter().count()).map(longest_word).collect();
+    if minimums.iter().map(|minimum| u32::from(*minimum)).sum::<u32>() <= width.into() {
+        let bounds = minimums.into_iter().map(Width::Fixed).map(ColumnConstraint::LowerBoundary);
+        table.set_constraints(bounds);
+    }
+    table.set_constraints([ColumnConstraint::ContentWidth]);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn yaml(json: &str) -> String {
+        reformat_json(json, Format::Yaml).unwrap()
+    }
+
+    #[test]
+    fn yaml_keeps_key_order_and_empty_collections() {
+        let json = r#"{"z":1.5,"items":[{"b":null,"a":[]},{}],"empty":{},"list":[[1],[]]}"#;
+        let expected = "z: 1.5\nitems:\n- b: null\n  a: []\n- {}\nempty: {}\nlist:\n- - 1\n- []\n";
+        assert_eq!(yaml(json), expected);
+    }
+
+    #[test]
+    fn yaml_quotes_strings_that_a_parser_would_read_as_another_type() {
+        let ambiguous = [
+            "",
+            "no",
+            "OFF",
+            "y",
+            "null",
+            "~",
+            "012",
+            "1e3",
+            "12:30",
+            "0x1f",
+            "2026-11-30",
+            "a: b",
+        ];
+        for text in ambiguous {
+            assert!(yaml(&format!("\"{text}\"")).starts_with(['"', '\'']), "{text}");
+        }
+    }
+
+    #[test]
+    fn yaml_escapes_control_characters() {
+        let output = yaml(r#""a\n\u001b[2J\u009b""#);
+        assert!(!output.trim_end().contains(char::is_control), "{output:?}");
+    }
+}

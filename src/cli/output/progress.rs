@@ -1,0 +1,109 @@
+//! Progress on stderr: redrawn in place on a terminal, and printed line by line otherwise.
+
+use std::io::Write;
+
+use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
+
+use crate::api::wire::PullProgress;
+use crate::cli::io::{Clock, Io};
+use crate::cli::text::{self, sanitize};
+use crate::limits;
+
+/// Describes an image pull, such as `1.5 MiB of 4.0 MiB pulled`.
+pub(crate) fn describe_pull(pull: PullProgress) -> String {
+    let done = text::bytes(pull.done_bytes);
+    let amount = match (pull.done_bytes, pull.total_bytes) {
+        (0, 0) => "no data received yet".to_owned(),
+        (_, 0) => format!("{done} pulled"),
+        (_, total) => format!("{done} of {} pulled", text::bytes(total)),
+    };
+    match pull.quiet_ms {
+        0 => amount,
+        stalled_ms => format!("{amount}, stalled for {}", text::duration(stalled_ms)),
+    }
+}
+
+/// One line of a [`LiveDisplay`]. A pull of known size gets a progress bar.
+pub(crate) struct Row {
+    pub(crate) text: String,
+    pub(crate) pull: Option<PullProgress>,
+}
+
+/// Lines that are redrawn in place and erased on drop. Draws on the process's real stderr.
+pub(crate) struct LiveDisplay {
+    target: MultiProgress,
+    bars: Vec<ProgressBar>,
+}
+
+impl LiveDisplay {
+    /// Returns `None` unless stderr is a terminal that supports cursor movement.
+    pub(crate) fn new(io: &Io) -> Option<Self> {
+        let target = MultiProgress::new();
+        (io.stderr_is_terminal && !target.is_hidden()).then(|| Self { target, bars: Vec::new() })
+    }
+
+    pub(crate) fn draw(&mut self, rows: &[Row]) {
+        // Dropping a bar erases its line.
+        self.bars.resize_with(rows.len(), || self.target.add(ProgressBar::no_length()));
+        for (bar, row) in self.bars.iter().zip(rows) {
+            let pull = row.pull.unwrap_or_default();
+            let template =
+                if pull.total_bytes > 0 { "[{bar:20}] {wide_msg}" } else { "{wide_msg}" };
+            if let Ok(style) = ProgressStyle::with_template(template) {
+                bar.set_style(style.progress_chars("=> "));
+            }
+            bar.set_message(sanitize(&row.text));
+            bar.update(|state| {
+                state.set_len(pull.total_bytes);
+                state.set_pos(pull.done_bytes);
+            });
+        }
+    }
+}
+
+/// The progress of a single transfer. Without a terminal, prints at most one line every few
+/// seconds, because the user may be on a slow link.
+pub(crate) struct TransferProgress<'a> {
+    display: Option<LiveDisplay>,
+    clock: &'a dyn Clock,
+    next_line_ms: u64,
+    last_line: String,
+}
+
+impl<'a> TransferProgress<'a> {
+    pub(crate) fn new(io: &Io<'a>) -> Self {
+        Self {
+            display: LiveDisplay::new(io),
+            clock: io.clock,
+            next_line_ms: io.clock.now_ms() + limits::PULL_TELL_MS,
+            last_line: String::new(),
+        }
+    }
+
+    pub(crate) fn update(&mut self, row: Row, stderr: &mut dyn Write) {
+        let now = self.clock.now_ms();
+        if let Some(display) = &mut self.display {
+            display.draw(&[row]);
+        } else if now >= self.next_line_ms && row.text != self.last_line {
+            let _ = writeln!(stderr, "{}", sanitize(&row.text));
+            self.next_line_ms = now + limits::PULL_TELL_MS;
+            self.last_line = row.text;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pull_description_shows_amount_and_stall() {
+        let describe = |done_bytes, total_bytes, quiet_ms| {
+            describe_pull(PullProgress { done_bytes, total_bytes, quiet_ms })
+        };
+        assert_eq!(describe(0, 0, 0), "no data received yet");
+        assert_eq!(describe(0, 0, 25_000), "no data received yet, stalled for 25s");
+        assert_eq!(describe(1_024, 2_048, 0), "1.0 KiB of 2.0 KiB pulled");
+        assert_eq!(describe(1_024, 0, 25_000), "1.0 KiB pulled, stalled for 25s");
+    }
+}

@@ -1,0 +1,51 @@
+//! Polls the agent until an accepted request has taken effect.
+
+pub(crate) mod deploy;
+mod rollout;
+pub(crate) mod task;
+
+use super::context::Context;
+use super::error::{CliError, Exit};
+
+/// A node-wide condition that stops the agent from making progress for an unknown time.
+#[derive(Clone, Copy)]
+pub(crate) enum Blocker {
+    Quiesced,
+    EngineUnreachable,
+}
+
+impl Blocker {
+    /// Returns the current blocker, or `None` if there is none or the status is unavailable.
+    pub(crate) fn current(cx: &mut Context) -> Option<Self> {
+        let status = cx.status().ok()?;
+        if status.quiesced.is_some() {
+            return Some(Self::Quiesced);
+        }
+        (!status.engine.up).then_some(Self::EngineUnreachable)
+    }
+
+    pub(crate) fn reason(self) -> &'static str {
+        match self {
+            Self::Quiesced => "reconciliation is paused",
+            Self::EngineUnreachable => "the container engine is unreachable",
+        }
+    }
+
+    pub(crate) fn hint(self) -> &'static str {
+        match self {
+            Self::Quiesced => "run `bargee resume` to resume reconciliation now",
+            Self::EngineUnreachable => "run `bargee status` to check the container engine",
+        }
+    }
+
+    /// Returns an error that reads `<consequence>: <reason>`.
+    pub(crate) fn error(self, consequence: &str) -> CliError {
+        CliError::new(Exit::Conflict, format!("{consequence}: {}", self.reason()))
+            .with_hint(self.hint())
+    }
+}
+
+/// Returns the error for a request that the agent has stored but cannot execute yet.
+fn queued_error(target: &str, action: &str, reason: &str) -> CliError {
+    CliError::new(Exit::Conflict, format!("{target}: {action} is queued: {reason}"))
+}

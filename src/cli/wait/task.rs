@@ -1,0 +1,142 @@
+//! Waits for background tasks: workload actions such as `stop`, and image pulls.
+
+use super::{Blocker, queued_error};
+use crate::api::wire::{Task, Workload};
+use crate::cli::client::{ApiError, workload_path};
+use crate::cli::context::Context;
+use crate::cli::error::{CliError, Exit, Result};
+use crate::cli::output::progress::{Row, TransferProgress, describe_pull};
+use crate::cli::text::join_nonempty;
+use crate::domain::time::Millis;
+use crate::limits;
+
+/// Waits until the task for the workload `name` has succeeded. Returns early if the task is
+/// blocked, because that can last indefinitely. The timeout counts from `accepted_ms`.
+pub(crate) fn wait_for_action(
+    cx: &mut Context,
+    name: &str,
+    id: u64,
+    accepted_ms: u64,
+) -> Result<Task> {
+    let mut backoff = Backoff::new();
+    let mut engine_checks = 0;
+    loop {
+        let task: Task = cx.get(&format!("/v1/tasks/{id}")).map_err(|error| match error {
+            ApiError::Rejected(404, detail) => {
+                CliError::failed(format!("{name}: the result is unknown: {}", detail.message))
+                    .with_hint("run `bargee ps -a` to see the current state")
+            }
+            error => error.into(),
+        })?;
+        if task.state == "done" {
+            return Ok(task);
+        }
+        check_can_succeed(&task)?;
+        let elapsed_ms = cx.io.clock.now_ms() - accepted_ms;
+        if elapsed_ms >= limits::TASK_WAIT_MS {
+            return Err(timeout_error(&task));
+        }
+        if elapsed_ms >= (engine_checks + 1) * limits::TASK_TELL_MS {
+            check_engine(cx, &task)?;
+            if engine_checks == 0 {
+                print_current_state(cx, &task);
+            }
+            engine_checks += 1;
+        }
+        backoff.sleep(cx);
+    }
+}
+
+/// Waits without a timeout until the pull of `image` has succeeded, and shows its progress.
+pub(crate) fn wait_for_pull(cx: &mut Context, image: &str, id: u64) -> Result<Task> {
+    let mut backoff = Backoff::new();
+    let mut progress = TransferProgress::new(cx.io);
+    loop {
+        let task = match cx.get::<Task>(&format!("/v1/tasks/{id}")) {
+            // A restarted agent reuses task IDs.
+            Ok(task) if task.verb == "pull" && task.key == image => task,
+            Ok(_) | Err(ApiError::Rejected(404, _)) => {
+                let message = format!("{image}: the pull was interrupted by an agent restart");
+                return Err(CliError::failed(message)
+                    .with_hint(format!("run `bargee image pull {image}` to try again")));
+            }
+            Err(error) => return Err(error.into()),
+        };
+        match task.state.as_str() {
+            "done" => return Ok(task),
+            "pending" | "running" if task.held => return Err(quiesced_error(&task)),
+            "pending" | "running" => {}
+            _ => {
+                let reason = if task.pull_error.is_empty() { "failed" } else { &task.pull_error };
+                return Err(CliError::failed(format!("{reason}: {}", task.message)));
+            }
+        }
+        let state = task.pull_progress.map_or_else(|| "queued".to_owned(), describe_pull);
+        let row = Row { text: format!("{image}: {state}"), pull: task.pull_progress };
+        progress.update(row, cx.io.stderr);
+        backoff.sleep(cx);
+    }
+}
+
+/// Polls quickly at first, because most tasks finish within milliseconds.
+struct Backoff {
+    delay_ms: u64,
+}
+
+impl Backoff {
+    fn new() -> Self {
+        Self { delay_ms: limits::TASK_POLL_FIRST_MS }
+    }
+
+    fn sleep(&mut self, cx: &Context) {
+        cx.io.clock.sleep_ms(self.delay_ms);
+        self.delay_ms = (self.delay_ms * 2).min(limits::TASK_POLL_MS);
+    }
+}
+
+fn check_can_succeed(task: &Task) -> Result {
+    let Task { key, verb: action, message, .. } = task;
+    match task.state.as_str() {
+        "failed" => Err(CliError::failed(format!("{key}: {action} failed: {message}"))
+            .with_hint(format!("run `bargee inspect {key}` for details"))),
+        "superseded" => {
+            let cause = if message.is_empty() { "the workload's removal" } else { message };
+            Err(CliError::new(Exit::Conflict, format!("{key}: {action} was superseded by {cause}")))
+        }
+        _ if !task.held_by.is_empty() => Err(queued_error(key, action, message).with_hint(
+            "the removal continues once the dependents are gone; use `bargee rm --cascade` to \
+             remove them first, or `bargee rm --force` to ignore them",
+        )),
+        _ if task.held => Err(quiesced_error(task)),
+        _ => Ok(()),
+    }
+}
+
+fn check_engine(cx: &mut Context, task: &Task) -> Result {
+    match cx.status() {
+        Ok(status) if !status.engine.up => {
+            let blocker = Blocker::EngineUnreachable;
+            let reason = format!("{}: {}", blocker.reason(), status.engine.error);
+            Err(queued_error(&task.key, &task.verb, &reason).with_hint(blocker.hint()))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn print_current_state(cx: &mut Context, task: &Task) {
+    if let Ok(workload) = cx.get::<Workload>(&workload_path(&task.uid)) {
+        let state = join_nonempty(&[&workload.full_state(), &workload.state_info], ": ");
+        cx.io.note(&format!("{}: {} in progress: {state}", task.key, task.verb));
+    }
+}
+
+fn quiesced_error(task: &Task) -> CliError {
+    queued_error(&task.key, &task.verb, &task.message).with_hint(Blocker::Quiesced.hint())
+}
+
+fn timeout_error(task: &Task) -> CliError {
+    let Task { key, verb: action, .. } = task;
+    let timeout = Millis(limits::TASK_WAIT_MS);
+    CliError::failed(format!("{key}: timed out after {timeout} waiting for {action}"))
+        .with_hint(format!("the agent keeps trying; run `bargee inspect {key}` to see its state"))
+}

@@ -1,0 +1,101 @@
+//! `bargee ps` and `bargee inspect`.
+
+use bargee::domain::record::Desired;
+use bargee::domain::runtime::health::Health;
+use bargee::domain::status::state::{RuntimeState, State};
+use bargee::domain::status::workload::{PullProgress, WorkloadStatus};
+use bargee::domain::time::{BootInstant, Millis};
+use insta::assert_snapshot;
+
+use crate::cli::terminal::Terminal;
+use crate::support::fake_backend::{
+    DB, FakeBackend, JOB, NOW, TestServer, WEB, serve, stopped, view,
+};
+
+/// Serves one running, one stopped and one pulling workload.
+fn agent() -> TestServer {
+    let pulling = WorkloadStatus {
+        state: State::PendingStarting,
+        runtime_state: RuntimeState::Pulling,
+        message: "pulling nginx:1.27".into(),
+        pull: Some(PullProgress { done_bytes: 1_536 << 10, total_bytes: 4 << 20 }),
+        pull_progress_at: Some(BootInstant(NOW.instant.0 - 25_000)),
+        desired: Desired::Running,
+        restart_count: 4,
+        ..stopped("shop", "job", JOB)
+    };
+    serve(FakeBackend::new().with([view("shop", "web", WEB), stopped("shop", "db", DB), pulling]))
+}
+
+#[test]
+fn hides_stopped_workloads_unless_all_is_given() {
+    assert_snapshot!(Terminal::of(&agent()).transcript(&["ps", "ms ps -a"]));
+}
+
+#[test]
+fn mentions_hidden_workloads_when_the_list_is_empty() {
+    let server = serve(FakeBackend::new().with([stopped("shop", "db", DB)]));
+    assert_snapshot!(Terminal::of(&server).transcript(&["ps", "ps -o yaml"]));
+}
+
+#[test]
+fn table_wraps_to_the_terminal() {
+    let server = agent();
+    let tables = [110, 80].map(|width| {
+        let table = Terminal { stdout_width: Some(width), ..Terminal::of(&server) }.run("ps").out;
+        assert!(table.lines().all(|line| line.len() <= width.into()), "{table}");
+        table
+    });
+    assert_snapshot!(tables.join("\n"));
+}
+
+#[test]
+fn shows_health_and_the_next_attempt() {
+    let healthy = WorkloadStatus { health: Some(Health::Healthy), ..view("shop", "web", WEB) };
+    let unhealthy = WorkloadStatus {
+        health: Some(Health::Unhealthy),
+        message: "unhealthy: exitCode=1".into(),
+        ..view("shop", "db", DB)
+    };
+    let backing_off = WorkloadStatus {
+        state: State::PendingStarting,
+        message: "exitCode=1; restart 3".into(),
+        next_attempt: Some(NOW.instant + Millis::seconds(32)),
+        ..view("shop", "job", JOB)
+    };
+    let server = serve(FakeBackend::new().with([healthy, unhealthy, backing_off]));
+    assert_snapshot!(Terminal::of(&server).transcript(&["ps"]));
+    assert_eq!(Terminal::of(&server).run("inspect db -o json").json()["health"], "unhealthy");
+}
+
+#[test]
+fn json_output_lists_the_same_workloads() {
+    let server = agent();
+    for (command, expected) in
+        [("ps -o json", &["web", "job"][..]), ("ps -a -o json", &["web", "db", "job"])]
+    {
+        let list = Terminal::of(&server).run(command).json();
+        let names: Vec<_> =
+            list["items"].as_array().unwrap().iter().map(|item| item["name"].clone()).collect();
+        assert_eq!(names, expected);
+    }
+}
+
+#[test]
+fn control_characters_are_replaced() {
+    let hostile = WorkloadStatus { message: "a\x1b[2Jb\nc".into(), ..view("shop", "web", WEB) };
+    let output = Terminal::of(&serve(FakeBackend::new().with([hostile]))).run("ps");
+    assert!(output.out.ends_with("a?[2Jb c\n"), "{}", output.out);
+}
+
+#[test]
+fn inspect_keeps_the_field_order_and_formats_the_manifest() {
+    assert_snapshot!(Terminal::of(&agent()).transcript(&["inspect db", "inspect db -o json"]));
+}
+
+#[test]
+fn inspect_continues_after_an_unknown_name() {
+    let output = Terminal::of(&agent()).run("inspect web unknown db -o json");
+    assert_eq!((output.exit, output.json().as_array().unwrap().len()), (4, 2));
+    assert!(output.err.contains("'unknown'"), "{}", output.err);
+}

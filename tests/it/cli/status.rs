@@ -1,0 +1,54 @@
+//! `bargee status`, `bargee version` and `bargee node resources`.
+
+use std::sync::Arc;
+
+use bargee::domain::status::node::ManifestDirStatus;
+use bargee::domain::status::workload::WorkloadStatus;
+use insta::assert_snapshot;
+use serde_json::json;
+
+use crate::cli::terminal::{CommandOutput, Terminal};
+use crate::support::fake_backend::{DB, FakeBackend, WEB, serve, stopped, view};
+
+#[test]
+fn status_of_a_healthy_agent() {
+    let server =
+        serve(FakeBackend::new().with([view("shop", "web", WEB), stopped("shop", "db", DB)]));
+    assert_snapshot!(Terminal::of(&server).transcript(&["status", "node resources"]));
+}
+
+#[test]
+fn status_of_a_degraded_agent() {
+    let outdated = WorkloadStatus { generation: 2, ..view("shop", "web", WEB) };
+    let server = serve(FakeBackend::new().with([outdated]));
+    server.fake.set(|state| {
+        state.status.engine_up = false;
+        state.status.engine_error = "connection refused".into();
+        state.status.stream_up = false;
+        state.status.tasks = 2;
+        state.status.journal = (4, 2);
+        state.status.manifests = Some(Arc::new(ManifestDirStatus {
+            path: "/m".into(),
+            files: 3,
+            changing: 1,
+            ignored: vec!["a.yaml~".into()],
+            ignored_count: 2,
+        }));
+        state.status.conditions.insert("storeMissing", "3 containers need adoption".into());
+    });
+    assert_snapshot!(Terminal::of(&server).transcript(&["status"]));
+    let status = Terminal::of(&server).run("status -o json").json();
+    assert_eq!(status["stream"], "down");
+    assert_eq!(status["journal"], json!({"entries": 4, "failing": 2}));
+    assert_eq!((status.get("recovering"), status.get("quiesced")), (None, None));
+}
+
+#[test]
+fn version_works_with_and_without_an_agent() {
+    let client = env!("CARGO_PKG_VERSION");
+    let expected =
+        |agent| CommandOutput::new(0, &format!("client  {client}\nagent   {agent}\n"), "");
+    assert_eq!(Terminal::of(&serve(FakeBackend::new())).run("version"), expected("9.9.9"));
+    assert_eq!(Terminal::without_agent().run("version"), expected("not reachable"));
+    assert_eq!(Terminal::without_agent().run("version -o json").json(), json!({"client": client}));
+}
