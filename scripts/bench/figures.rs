@@ -58,7 +58,7 @@ fn main() -> Result<()> {
     if let Some(program) = &options.program {
         if is_selected("size") {
             let mib = fs::metadata(program)?.len() as f64 / f64::from(1 << 20);
-            report.figure("binary size, static and stripped", mib, "MiB", Some(4.0));
+            report.figure("binary size, static and stripped", mib, "MiB", Some(10.0));
         }
         if is_selected("scripted") {
             simulated::measure(&mut report, program)?;

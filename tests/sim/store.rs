@@ -1,5 +1,5 @@
 //! The simulated store. Its contents survive agent restarts, and it enforces the rules for commits
-//! that `docs/recovery.md` describes for the real store.
+//! that `docs/reference/recovery.md` describes for the real store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

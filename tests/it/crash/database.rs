@@ -1,5 +1,5 @@
-//! Reads and writes the SQLite database of a stopped agent directly. `docs/recovery.md` describes
-//! the format.
+//! Reads and writes the SQLite database of a stopped agent directly. `docs/reference/recovery.md`
+//! describes the format.
 
 use std::fs;
 use std::path::Path;

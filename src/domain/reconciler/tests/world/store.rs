@@ -1,5 +1,5 @@
 //! An in-memory fake of the store. Its contents survive agent crashes, and it enforces the rules
-//! that `docs/recovery.md` specifies for commits to the real store.
+//! that `docs/reference/recovery.md` specifies for commits to the real store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
