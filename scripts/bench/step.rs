@@ -17,7 +17,7 @@ use bargee::domain::reconciler::{InitialState, Reconciler};
 use bargee::domain::record::container::{ContainerRecord, Run};
 use bargee::domain::record::journal_entry::Seq;
 use bargee::domain::record::resources::AppliedResources;
-use bargee::domain::record::{BootScopedInstant, WorkloadRecord};
+use bargee::domain::record::{BootScopedInstant, RunHistory, WorkloadRecord};
 use bargee::domain::runtime::capabilities::EngineInfo;
 use bargee::domain::runtime::container::{
     ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
@@ -369,7 +369,7 @@ fn record(n: usize) -> Result<WorkloadRecord> {
     Ok(WorkloadRecord {
         observed_generation: 1,
         current: Some(current),
-        boot: Some(BootId::new("boot")),
+        runs: RunHistory { boot: Some(BootId::new("boot")), ..RunHistory::default() },
         ..WorkloadRecord::new(uid, Source::Local, manifest, 1)
     })
 }

@@ -564,7 +564,7 @@ impl World {
             // counts like a crash of the process.
             let records = &self.store.durable.records;
             let recorded = records.values().any(|record| {
-                record.stop_request.as_ref().is_some_and(|stop| stop.container == *id)
+                record.requests.stop.as_ref().is_some_and(|stop| stop.container == *id)
             });
             let cause = match awaited {
                 true if recorded || signal != "SIGKILL" => ExitCause::Signal,
@@ -644,7 +644,7 @@ impl World {
             // that was started externally was not meant to run.
             let records_container = |record: &WorkloadRecord| {
                 let current = record.current.as_ref().and_then(|c| c.id.as_ref());
-                record.boot.is_some() && current == Some(id)
+                record.runs.boot.is_some() && current == Some(id)
             };
             let known =
                 run.started_by_agent && records.values().any(|record| records_container(record));

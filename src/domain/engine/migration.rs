@@ -212,7 +212,7 @@ impl WorkloadRecord {
         self.next = None;
         self.previous = None;
         self.retired.clear();
-        self.stop_request = None;
+        self.requests.stop = None;
         self.engine_lost_since = None;
     }
 }

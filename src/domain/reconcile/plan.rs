@@ -362,7 +362,7 @@ fn plan_stopped(workload: &Workload, now: BootInstant) -> Decision {
             }
         }
     }
-    if workload.record().restarts_requested != workload.record().restarts_completed {
+    if workload.record().requests.restart.is_pending() {
         return Decision::RestartDone;
     }
     Decision::Nothing
@@ -485,7 +485,7 @@ fn plan_update(workload: &Workload, now: BootInstant) -> Decision {
 const RELEASE_RESERVED_NAME: Decision = Decision::Retire(Slot::Next);
 
 fn plan_first_container(workload: &Workload, inputs: &PlanContext) -> Decision {
-    if workload.record().restarts_requested != workload.record().restarts_completed {
+    if workload.record().requests.restart.is_pending() {
         // The restart has no container to stop, and one is about to be started anyway.
         return Decision::RestartDone;
     }
@@ -501,8 +501,7 @@ fn plan_first_container(workload: &Workload, inputs: &PlanContext) -> Decision {
 
 fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
     let now = inputs.context.now.instant;
-    let restart_requested =
-        workload.record().restarts_requested != workload.record().restarts_completed;
+    let restart_requested = workload.record().requests.restart.is_pending();
     // Finish a stop whose signal was sent, even if the workload should run again by now, because
     // the process may already be exiting.
     if restart_requested

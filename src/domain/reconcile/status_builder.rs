@@ -105,13 +105,18 @@ pub fn build_status(
         image: record.current.as_ref().and_then(|c| c.image.clone()),
         image_id: run.map(|r| r.image_id.clone()).unwrap_or_default(),
         created_at_ms: record.created_at_ms,
-        exit_code: record.last_exit.as_ref().and_then(|e| e.code).filter(|_| live.is_none()),
-        exit_error: record.last_exit.as_ref().map(|e| e.error.clone()).unwrap_or_default(),
-        error_message: record.error_message.clone(),
-        last_error: record.last_error.clone(),
-        last_error_at_ms: record.last_error_at_ms,
-        restart_count: record.restart_count,
-        failure_count: record.failure_count,
+        exit_code: record.runs.last_exit.as_ref().and_then(|e| e.code()).filter(|_| live.is_none()),
+        exit_error: record
+            .runs
+            .last_exit
+            .as_ref()
+            .map(|e| e.error().to_owned())
+            .unwrap_or_default(),
+        error_message: record.errors.current.clone(),
+        last_error: record.errors.last.clone(),
+        last_error_at_ms: record.errors.last_at_ms,
+        restart_count: record.runs.restart_count,
+        failure_count: record.backoff.failures,
         is_verifying_rollout: record.previous.is_some(),
         failed_update: workload.failed_update().map(|f| (f.generation, f.reason.clone())),
         failed_output: workload.failed_update().map_or_else(Arc::default, |f| f.output.text()),
@@ -128,7 +133,7 @@ fn state_since(workload: &Workload, state: State, context: Context) -> BootInsta
 }
 
 fn is_failing(workload: &Workload) -> bool {
-    !workload.record().error_message.is_empty() || workload.failed_update().is_some()
+    !workload.record().errors.current.is_empty() || workload.failed_update().is_some()
 }
 
 fn first_observed_at(run: &Run) -> Option<Now> {
@@ -287,7 +292,7 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
         );
         return new_summary(State::RunningOk, RuntimeState::Running, message);
     }
-    let crash_loop = workload.record().crash_looping.then(|| {
+    let crash_loop = workload.record().runs.crash_looping.then(|| {
         format!(
             "{}; still counts as a crash loop until it has run for {} minutes",
             crash_loop::crash_loop_description(),
@@ -305,7 +310,7 @@ fn unhealthy_message(workload: &Workload) -> Option<String> {
 
 fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary {
     // If the engine rejected the container, show that error instead of the wait for dependencies.
-    if !workload.dependencies.unmet.is_empty() && workload.record().rejections == 0 {
+    if !workload.dependencies.unmet.is_empty() && workload.record().backoff.rejections == 0 {
         let pulls = workload.pull.active && workload.pull.phase != PullPhase::Queued;
         let runtime = if pulls { RuntimeState::Pulling } else { idle_runtime_state(workload) };
         let message = dependency::unmet_message(&workload.dependencies.unmet);
@@ -384,7 +389,7 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
         let message = format!(
             "rejected by the engine {} times; not retrying until the manifest changes or a \
              restart or rebuild is requested: {}",
-            record.rejections, record.error_message
+            record.backoff.rejections, record.errors.current
         );
         return new_summary(State::PendingStartingFailed, RuntimeState::Failed, message);
     }
@@ -392,17 +397,17 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
     // Failed attempts are not shown once the workload has finished, because they will not be
     // retried.
     let is_done = record.current.is_some() && workload.has_finished();
-    if !is_done && (record.rejections > 0 || record.failure_count > 0) {
-        let rejected = record.rejections > 0;
+    if !is_done && (record.backoff.rejections > 0 || record.backoff.failures > 0) {
+        let rejected = record.backoff.rejections > 0;
         let state = if rejected { State::PendingStartingFailed } else { State::PendingStarting };
-        let message = format!("{}; attempt {}", record.error_message, record.failure_count + 1);
+        let message = format!("{}; attempt {}", record.errors.current, record.backoff.failures + 1);
         return StatusSummary {
             deadline: at,
             ..new_summary(state, idle_runtime_state(workload), message)
         };
     }
-    let Some(exit) = &record.last_exit else {
-        return match record.boot {
+    let Some(exit) = &record.runs.last_exit else {
+        return match record.runs.boot {
             None => new_summary(State::PendingInitial, idle_runtime_state(workload), "accepted"),
             Some(_) => {
                 new_summary(State::PendingStarting, idle_runtime_state(workload), "about to start")
@@ -410,7 +415,7 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
         };
     };
     if policy::should_restart(record.manifest.spec.restart.policy, exit) {
-        if record.crash_looping && !exit.interrupted {
+        if record.runs.crash_looping && !exit.forces_restart() {
             return summarize_crash_loop(workload, exit, context);
         }
         return StatusSummary {
@@ -422,16 +427,16 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
             )
         };
     }
-    match exit.code {
+    match exit.code() {
         Some(0) if !exit.unhealthy => new_summary(State::SucceededOk, RuntimeState::Stopped, ""),
         Some(_) => {
             let text = policy::crash_message(exit).unwrap_or_default();
             new_summary(State::FailedExecFailed, RuntimeState::Failed, text)
         }
-        None if exit.error.is_empty() => {
+        None if exit.error().is_empty() => {
             new_summary(State::FailedLost, RuntimeState::Failed, "the container vanished")
         }
-        None => new_summary(State::FailedLost, RuntimeState::Failed, exit.error.clone()),
+        None => new_summary(State::FailedLost, RuntimeState::Failed, exit.error().to_owned()),
     }
 }
 
@@ -446,7 +451,7 @@ fn summarize_crash_loop(workload: &Workload, exit: &Exit, context: Context) -> S
             "not restarting until the manifest changes or a start, restart or rebuild is requested";
         return new_summary(state, runtime, format!("{description}; {until}"));
     }
-    let message = format!("{description}; restart {}", workload.record().restart_count + 1);
+    let message = format!("{description}; restart {}", workload.record().runs.restart_count + 1);
     StatusSummary {
         deadline: workload.backoff_deadline(context),
         ..new_summary(state, runtime, message)
@@ -454,18 +459,18 @@ fn summarize_crash_loop(workload: &Workload, exit: &Exit, context: Context) -> S
 }
 
 fn restart_message(workload: &Workload, exit: &Exit) -> String {
-    if exit.interrupted {
+    if exit.forces_restart() {
         return "interrupted; about to start again".to_owned();
     }
-    format!("{}; restart {}", describe_exit(exit), workload.record().restart_count + 1)
+    format!("{}; restart {}", describe_exit(exit), workload.record().runs.restart_count + 1)
 }
 
 fn describe_exit(exit: &Exit) -> String {
-    match exit.code {
+    match exit.code() {
         _ if exit.unhealthy => "unhealthy".to_owned(),
         Some(code) => format!("exitCode={code}"),
-        None if exit.error.is_empty() => "vanished".to_owned(),
-        None => exit.error.clone(),
+        None if exit.error().is_empty() => "vanished".to_owned(),
+        None => exit.error().to_owned(),
     }
 }
 
@@ -491,13 +496,13 @@ fn pull_message(workload: &Workload) -> String {
     let image = &workload.record().manifest.spec.image;
     match workload.pull.phase {
         PullPhase::Queued => format!("waiting for other pulls to finish before pulling {image}"),
-        PullPhase::Downloading if workload.record().failure_count > 0 => {
+        PullPhase::Downloading if workload.record().backoff.failures > 0 => {
             let before = workload
                 .pull
                 .error_reason
                 .map(|reason| format!(" (last failure: {})", reason.as_str()));
             let before = before.unwrap_or_default();
-            format!("pulling {image}, attempt {}{before}", workload.record().failure_count + 1)
+            format!("pulling {image}, attempt {}{before}", workload.record().backoff.failures + 1)
         }
         PullPhase::Downloading => format!("pulling {image}"),
         PullPhase::Syncing => format!("pulled {image}, syncing it to disk"),

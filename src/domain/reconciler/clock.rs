@@ -36,10 +36,10 @@ impl Reconciler {
         let mut due: Vec<Uid> = Vec::new();
         for (uid, workload) in &mut self.workloads {
             let is_retrying =
-                workload.record().failure_count > 0 && workload.record().rejections == 0;
+                workload.record().backoff.failures > 0 && workload.record().backoff.rejections == 0;
             if is_retrying
                 && is_affected(workload)
-                && workload.committed_record_mut().backoff_until.take().is_some()
+                && workload.committed_record_mut().backoff.until.take().is_some()
             {
                 workload.persist.dirty = true;
                 due.push(uid.clone());

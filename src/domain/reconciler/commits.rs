@@ -145,7 +145,7 @@ impl Reconciler {
                 // The stop signal was never sent, so clear the stop request. An exit from now on is
                 // the container's own, and a container that becomes healthy before the retry is not
                 // stopped.
-                workload.committed_record_mut().stop_request = None;
+                workload.committed_record_mut().requests.stop = None;
             }
             workload.stop.deadline = None;
             workload.persist.dirty = true;

@@ -51,7 +51,7 @@ impl Reconciler {
             Decision::Retire(slot) => self.modify_workload(uid, |workload| {
                 if slot == Slot::Current && workload.needs_update() {
                     // The old revision's restart backoff does not apply to the new revision.
-                    workload.committed_record_mut().backoff_until = None;
+                    workload.committed_record_mut().backoff.until = None;
                 }
                 workload.retire_slot(slot);
                 workload.promote_if_created();
@@ -71,8 +71,7 @@ impl Reconciler {
                 workload.persist.dirty = true;
             }),
             Decision::RestartDone => self.modify_workload(uid, |workload| {
-                workload.committed_record_mut().restarts_completed =
-                    workload.record().restarts_requested;
+                workload.committed_record_mut().requests.restart.complete();
                 workload.persist.dirty = true;
             }),
             Decision::RemoveNetwork => self.remove_network(uid),
@@ -175,8 +174,8 @@ impl Reconciler {
             workload.new_container_record(name.clone());
         let record = workload.committed_record_mut();
         let Some(next) = &mut record.next else { return };
-        let changed = record.boot.as_ref() != Some(&boot) || next.generation != generation;
-        record.boot = Some(boot);
+        let changed = record.runs.boot.as_ref() != Some(&boot) || next.generation != generation;
+        record.runs.boot = Some(boot);
         (next.generation, next.image_id, next.resources) =
             (generation, image_id.clone(), resources);
         workload.persist.dirty |= changed;
@@ -233,8 +232,8 @@ impl Reconciler {
         } else {
             Some(workload.record().manifest.clone())
         };
-        if workload.record().boot.as_ref() != Some(&boot) {
-            workload.committed_record_mut().boot = Some(boot);
+        if workload.record().runs.boot.as_ref() != Some(&boot) {
+            workload.committed_record_mut().runs.boot = Some(boot);
             workload.persist.dirty = true;
         }
         workload.observed.start_event_received = false;
@@ -274,7 +273,7 @@ impl Reconciler {
         let grace = drain.map_or(stop_spec.grace, |drain| drain.grace(stop_spec.grace));
         workload.stop.deadline = Some(now + grace);
         workload.stop.is_repeated = workload.stop_is_recorded(slot);
-        workload.committed_record_mut().stop_request = Some(stop_request);
+        workload.committed_record_mut().requests.stop = Some(stop_request);
         workload.committed_record_mut().removal_unblocked =
             workload.record().desired == Desired::Deleted;
         self.send_operation(
@@ -319,7 +318,7 @@ impl Reconciler {
             Slot::Previous => workload.stop.previous_deadline = Some(next_kill_at),
             _ => {
                 workload.stop.deadline = Some(next_kill_at);
-                workload.stop.killed = workload.record().stop_request.clone();
+                workload.stop.killed = workload.record().requests.stop.clone();
             }
         }
         let op = OperationKind::Signal(id, Signal::Kill);

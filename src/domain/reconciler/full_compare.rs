@@ -230,9 +230,9 @@ impl Reconciler {
             } else {
                 // If the workload's recorded container was stopped by an engine outage, assume that
                 // this one was too.
-                let exit = workload.record().last_exit.as_ref();
+                let exit = workload.record().runs.last_exit.as_ref();
                 workload.observed.missed_events |=
-                    exit.is_some_and(|exit| exit.interrupted && exit.code.is_none());
+                    exit.is_some_and(|exit| exit.forces_restart() && exit.code().is_none());
                 workload.adopt_as_current(record_from_summary(&best));
             }
             workload.persist.dirty = true;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use super::Reconciler;
 use super::start_limiter::QueueKey;
 use crate::domain::ids::ContainerId;
+use crate::domain::record::container::ExitReason;
 use crate::domain::runtime::container::{ContainerDetails, ContainerState};
 use crate::domain::workload::{Slot, Workload};
 
@@ -42,13 +43,7 @@ pub(super) fn is_reported_alive(state: &ContainerState) -> bool {
 /// Returns true if the workload's last recorded exit says that the process of this run was lost,
 /// possibly as detected by an earlier agent process.
 fn is_recorded_as_lost(workload: &Workload, details: &ContainerDetails) -> bool {
-    workload.record().last_exit.as_ref().is_some_and(|exit| {
-        let is_same_run =
-            exit.container == details.id && exit.started_at_ns == details.started_at_ns;
-        // A lost process is recorded with an error message but no exit code. A container that
-        // vanished entirely has neither.
-        is_same_run && exit.code.is_none() && !exit.error.is_empty()
-    })
+    workload.exit_of(details).is_some_and(|exit| exit.reason == ExitReason::ProcessLost)
 }
 
 impl Workload {

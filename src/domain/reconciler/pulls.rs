@@ -317,7 +317,7 @@ impl Reconciler {
                     Ok(()) => {
                         workload.pull.active = false;
                         workload.pull.pulled_generation = workload.record().generation;
-                        workload.pull.pulled_rebuild = workload.record().rebuilds_requested;
+                        workload.pull.pulled_rebuild = workload.record().requests.rebuild.requested;
                     }
                     Err(error) if error.kind == EngineErrorKind::Unreachable => {
                         workload.pull.active = false;

@@ -132,7 +132,7 @@ impl Reconciler {
         let mut due = Vec::new();
         for (uid, workload) in &mut self.workloads {
             let is_affected = hosts.contains(host_of(&workload.record().manifest.spec.image));
-            if let Some(failed) = &mut workload.committed_record_mut().failed_update
+            if let Some(failed) = &mut workload.committed_record_mut().errors.failed_update
                 && matches!(failed.retry, Retry::At(_))
                 && is_affected
             {

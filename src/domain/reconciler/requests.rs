@@ -15,7 +15,7 @@ use crate::domain::protocol::effect::{Effect, Level};
 use crate::domain::protocol::request::{Apply, Request, WorkloadAction};
 use crate::domain::protocol::response::{Applied, Change, Rejection, Response};
 use crate::domain::record::container::NextStart;
-use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::record::{Backoff, Desired, WorkloadRecord};
 use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::registry::Registries;
 use crate::domain::spec::workload::WorkloadManifest;
@@ -355,16 +355,11 @@ impl Reconciler {
     ) -> TaskId {
         let (key, failures, count) = match self.workloads.get(uid) {
             Some(workload) => {
-                let WorkloadRecord {
-                    manifest,
-                    restarts_requested: restarts_asked,
-                    rebuilds_requested: rebuilds_asked,
-                    ..
-                } = workload.record();
+                let WorkloadRecord { manifest, requests, .. } = workload.record();
                 let count = if *action == WorkloadAction::Rebuild {
-                    rebuilds_asked
+                    &requests.rebuild.requested
                 } else {
-                    restarts_asked
+                    &requests.restart.requested
                 };
                 (manifest.key.to_string(), workload.restart.failures, *count)
             }
@@ -596,22 +591,22 @@ fn change_record(record: &mut WorkloadRecord, change: &PendingChange) {
             WorkloadAction::Start => set_desired_running(record),
             WorkloadAction::Restart => {
                 set_desired_running(record);
-                record.restarts_requested += 1;
+                record.requests.restart.requested += 1;
             }
             WorkloadAction::Rebuild => {
                 // A rebuild is not a start request: a workload that has exited stays that way if
                 // the rebuild fails.
                 record.desired = Desired::Running;
-                record.next_start = NextStart::Fresh;
+                record.runs.next_start = NextStart::Fresh;
                 reset_backoff(record);
                 reset_one_off_timeout(record);
-                record.rebuilds_requested += 1;
-                record.restart_count = 0;
-                record.failed_update = None;
+                record.requests.rebuild.requested += 1;
+                record.runs.restart_count = 0;
+                record.errors.failed_update = None;
             }
             WorkloadAction::Stop => {
                 record.desired = Desired::Stopped;
-                record.rebuilds_completed = record.rebuilds_requested;
+                record.requests.rebuild.complete();
                 reset_backoff(record);
             }
             WorkloadAction::Remove => record.desired = Desired::Deleted,
@@ -632,20 +627,18 @@ fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
         // The resize backoff applied to the old limits, so clear it for the new spec.
         current.resources.retry_at = None;
     }
-    record.failed_update = None;
-    record.error_message.clear();
+    record.errors.failed_update = None;
+    record.errors.current.clear();
     reset_backoff(record);
 }
 
 fn set_desired_running(record: &mut WorkloadRecord) {
     record.desired = Desired::Running;
-    record.next_start = NextStart::Fresh;
+    record.runs.next_start = NextStart::Fresh;
     reset_backoff(record);
     reset_one_off_timeout(record);
-    // Mark the last exit as an interruption, so that the restart policy does not prevent the start
-    // that the user requested.
-    if let Some(exit) = &mut record.last_exit {
-        exit.interrupted = true;
+    if let Some(exit) = &mut record.runs.last_exit {
+        exit.start_requested = true;
     }
 }
 
@@ -657,9 +650,6 @@ fn reset_one_off_timeout(record: &mut WorkloadRecord) {
 }
 
 fn reset_backoff(record: &mut WorkloadRecord) {
-    record.backoff_until = None;
-    record.backoff_exponent = 0;
-    record.rejections = 0;
-    record.failure_count = 0;
-    record.clear_crash_loop();
+    record.backoff = Backoff::default();
+    record.runs.clear_crash_loop();
 }

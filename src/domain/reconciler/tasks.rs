@@ -204,11 +204,11 @@ fn task_outcome(
     let done = Some((TaskState::Done, String::new()));
     match open.task.action {
         "stop" if status.state == State::StoppedOk => done,
-        "restart" if workload.record().restarts_completed < open.target_count => None,
+        "restart" if workload.record().requests.restart.completed < open.target_count => None,
         "rebuild" if workload.rollout.rebuild_failed >= open.target_count => {
             Some((TaskState::Failed, status.last_error.clone()))
         }
-        "rebuild" if workload.record().rebuilds_completed < open.target_count => None,
+        "rebuild" if workload.record().requests.rebuild.completed < open.target_count => None,
         "start" | "restart" | "rebuild" => match status.state {
             State::RunningOk | State::SucceededOk if open.task.action == "rebuild" => {
                 Some((TaskState::Done, workload.rebuild_message(open.target_count)))

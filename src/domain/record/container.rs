@@ -1,5 +1,6 @@
 //! The persisted record of one container: its name, its current run and its last exit.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerId, ContainerName, SpecHash};
@@ -112,17 +113,12 @@ pub enum NextStart {
 /// A container exit that the agent has classified.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Exit {
-    pub container: ContainerId,
-    /// Start time of the run that exited, in Unix nanoseconds, or 0 if the container never ran.
-    pub started_at_ns: u64,
-    /// The exit code, or `None` if the container vanished.
-    pub code: Option<i32>,
-    /// True if the kernel's OOM killer killed the container.
-    pub oom_killed: bool,
-    /// The engine's error message, if any.
-    pub error: String,
-    /// True if the container was stopped by something like a reboot or a requested stop. Such an
-    /// exit is not a failure, and the workload runs again.
+    /// The container that exited. `None` if a one-off run failed before it had a container.
+    pub container: Option<ContainerId>,
+    /// Start time of the run that exited, in Unix nanoseconds. `None` if the container never ran.
+    pub started_at_ns: Option<NonZeroU64>,
+    pub reason: ExitReason,
+    /// True if the container was stopped by something like a reboot or a requested stop.
     pub interrupted: bool,
     /// True if the agent stopped the container because it was unhealthy.
     pub unhealthy: bool,
@@ -130,6 +126,77 @@ pub struct Exit {
     /// may have caused it. The exit counts as an interruption if the next agent finds that the
     /// device rebooted.
     pub maybe_shutdown: bool,
+    /// True if the user or `rerun: boot` has requested a start since this exit.
+    pub start_requested: bool,
+}
+
+/// How a container's run ended.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ExitReason {
+    /// The run has an exit code. A one-off run that timed out or failed to start gets one too.
+    Exited {
+        code: i32,
+        /// True if the kernel's OOM killer killed the container.
+        oom_killed: bool,
+        /// The error message of the engine or the agent. Empty if there is none.
+        error: String,
+    },
+    /// The container no longer exists, although the agent did not remove it.
+    Vanished,
+    /// The container's process is gone, although the engine reports it as running.
+    ProcessLost,
+}
+
+impl Exit {
+    /// Returns an exit that the restart policy applies to. `started_at_ns` is the engine's value,
+    /// which is 0 for a container that never ran.
+    pub fn new(container: Option<ContainerId>, started_at_ns: u64, reason: ExitReason) -> Self {
+        Self {
+            container,
+            started_at_ns: NonZeroU64::new(started_at_ns),
+            reason,
+            interrupted: false,
+            unhealthy: false,
+            maybe_shutdown: false,
+            start_requested: false,
+        }
+    }
+
+    /// Returns true if this exit ended the given run of a container.
+    pub fn is_of(&self, container: &ContainerId, started_at_ns: u64) -> bool {
+        self.container.as_ref() == Some(container)
+            && self.started_at_ns == NonZeroU64::new(started_at_ns)
+    }
+
+    /// Returns true if the exit is not a failure, and the workload runs again under every restart
+    /// policy.
+    pub fn forces_restart(&self) -> bool {
+        self.interrupted || self.start_requested
+    }
+
+    /// Returns true if the container exited with code 0 and was not stopped for being unhealthy.
+    pub fn succeeded(&self) -> bool {
+        self.code() == Some(0) && !self.unhealthy
+    }
+
+    /// Returns the exit code, unless the container vanished or lost its process.
+    pub fn code(&self) -> Option<i32> {
+        match self.reason {
+            ExitReason::Exited { code, .. } => Some(code),
+            ExitReason::Vanished | ExitReason::ProcessLost => None,
+        }
+    }
+
+    /// Returns the exit's error message, or an empty string if there is none.
+    pub fn error(&self) -> &str {
+        match &self.reason {
+            ExitReason::Exited { error, .. } => error,
+            ExitReason::Vanished => "",
+            ExitReason::ProcessLost => {
+                "the container's process is gone, although the engine reports it as running"
+            }
+        }
+    }
 }
 
 /// The health of one run of a container. Times are on the boot clock of the boot in which the run

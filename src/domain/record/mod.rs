@@ -19,7 +19,8 @@ use crate::domain::record::container::{
 use crate::domain::record::one_off::OneOffRun;
 use crate::domain::record::restart_history::RestartHistory;
 use crate::domain::spec::workload::WorkloadManifest;
-use crate::domain::time::BootInstant;
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::timing::Context;
 
 /// The desired state of a workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,46 +87,10 @@ pub struct WorkloadRecord {
     /// Containers awaiting removal: replaced containers, containers of failed updates, and
     /// duplicates.
     pub retired: Vec<ContainerRecord>,
-    /// The last failed update. It is kept until there is a newer generation or a retry succeeds.
-    pub failed_update: Option<FailedUpdate>,
-
-    /// A stop initiated by the agent, persisted before the signal is sent.
-    pub stop_request: Option<StopRequest>,
-    /// The last exit of the current container that the agent has handled.
-    pub last_exit: Option<Exit>,
-    /// Whether the workload's next start counts as a restart.
-    pub next_start: NextStart,
-    /// Number of `restart` requests accepted.
-    pub restarts_requested: u64,
-    /// Number of `restart` requests completed.
-    pub restarts_completed: u64,
-    /// Number of `rebuild` requests accepted.
-    pub rebuilds_requested: u64,
-    /// Number of `rebuild` requests that completed or failed.
-    pub rebuilds_completed: u64,
-
-    /// Number of automatic restarts after an exit, reported as `restartCount`.
-    pub restart_count: u64,
-    /// Number of consecutive start attempts that did not result in a running container.
-    pub failure_count: u32,
-    /// Number of consecutive short runs and failed starts. The restart delay doubles with each one.
-    pub backoff_exponent: u32,
-    /// Number of consecutive times that the engine rejected the container's spec as invalid.
-    pub rejections: u32,
-    /// The times of the most recent automatic restarts, used to detect a crash loop.
-    pub restart_history: RestartHistory,
-    /// True if the workload restarted too often in a short time, reported as `STUCK_IN_RESTART`.
-    pub crash_looping: bool,
-    /// No start is attempted before this time.
-    pub backoff_until: Option<BootScopedInstant>,
-    /// The workload's current error, or an empty string if there is none.
-    pub error_message: String,
-    /// The workload's most recent error, kept after it has recovered.
-    pub last_error: String,
-    /// When `last_error` occurred, in Unix milliseconds, or 0 if there was no error.
-    pub last_error_at_ms: u64,
-    /// The boot during which the workload was last started.
-    pub boot: Option<BootId>,
+    pub requests: Requests,
+    pub runs: RunHistory,
+    pub backoff: Backoff,
+    pub errors: Errors,
     /// Since when the workload's containers have been missing because a different engine is
     /// responding.
     pub engine_lost_since: Option<BootScopedInstant>,
@@ -164,28 +129,94 @@ impl WorkloadRecord {
             pre_resize_manifest: None,
             previous: None,
             retired: Vec::new(),
-            failed_update: None,
-            stop_request: None,
-            last_exit: None,
-            next_start: NextStart::Fresh,
-            restarts_requested: 0,
-            restarts_completed: 0,
-            rebuilds_requested: 0,
-            rebuilds_completed: 0,
-            restart_count: 0,
-            failure_count: 0,
-            backoff_exponent: 0,
-            rejections: 0,
-            restart_history: RestartHistory::default(),
-            crash_looping: false,
-            backoff_until: None,
-            error_message: String::new(),
-            last_error: String::new(),
-            last_error_at_ms: 0,
-            boot: None,
+            requests: Requests::default(),
+            runs: RunHistory::default(),
+            backoff: Backoff::default(),
+            errors: Errors::default(),
             engine_lost_since: None,
         }
     }
+}
+
+/// The stops, restarts and rebuilds that have been requested for a workload.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Requests {
+    /// A stop initiated by the agent, persisted before the signal is sent.
+    pub stop: Option<StopRequest>,
+    pub restart: RequestCount,
+    pub rebuild: RequestCount,
+}
+
+/// Counts the requests of one kind. Requests are numbered from 1.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RequestCount {
+    /// The number of the last request that was accepted.
+    pub requested: u64,
+    /// The number of the last request that completed or failed.
+    pub completed: u64,
+}
+
+impl RequestCount {
+    /// Returns true if a request was accepted and has not completed.
+    pub fn is_pending(self) -> bool {
+        self.requested != self.completed
+    }
+
+    /// Marks all accepted requests as completed.
+    pub fn complete(&mut self) {
+        self.completed = self.requested;
+    }
+}
+
+/// How a workload's earlier runs ended, and how often it was restarted.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RunHistory {
+    /// The boot during which the workload was last started.
+    pub boot: Option<BootId>,
+    /// The last exit of the current container that the agent has handled.
+    pub last_exit: Option<Exit>,
+    /// Whether the workload's next start counts as a restart.
+    pub next_start: NextStart,
+    /// Number of automatic restarts after an exit, reported as `restartCount`.
+    pub restart_count: u64,
+    /// The times of the most recent automatic restarts, used to detect a crash loop.
+    pub restart_history: RestartHistory,
+    /// True if the workload restarted too often in a short time, reported as `STUCK_IN_RESTART`.
+    pub crash_looping: bool,
+}
+
+impl RunHistory {
+    /// Clears the crash-loop flag and the restart history.
+    pub fn clear_crash_loop(&mut self) {
+        self.crash_looping = false;
+        self.restart_history = RestartHistory::default();
+    }
+}
+
+/// The consecutive failures of a workload, and the delay that they cause.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Backoff {
+    /// No start is attempted before this time.
+    pub until: Option<BootScopedInstant>,
+    /// Number of consecutive short runs and failed starts. The restart delay doubles with each one.
+    pub exponent: u32,
+    /// Number of consecutive start attempts that did not result in a running container.
+    pub failures: u32,
+    /// Number of consecutive times that the engine rejected the container's spec as invalid.
+    pub rejections: u32,
+}
+
+/// The errors that a workload's status reports.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Errors {
+    /// The current error, or an empty string if there is none.
+    pub current: String,
+    /// The most recent error, kept after the workload has recovered.
+    pub last: String,
+    /// When the most recent error occurred, in Unix milliseconds, or 0 if there was none.
+    pub last_at_ms: u64,
+    /// The last failed update. It is kept until there is a newer generation or a retry succeeds.
+    pub failed_update: Option<FailedUpdate>,
 }
 
 /// A boot-clock time together with its boot ID. Such times are only comparable within the same
@@ -194,6 +225,13 @@ impl WorkloadRecord {
 pub struct BootScopedInstant {
     pub boot: BootId,
     pub instant: BootInstant,
+}
+
+impl BootScopedInstant {
+    /// Returns the time that is `delay` from now.
+    pub fn after(delay: Millis, context: Context) -> Self {
+        Self { boot: context.boot.clone(), instant: context.now.instant + delay }
+    }
 }
 
 /// A failed update of a workload, and its retry state.

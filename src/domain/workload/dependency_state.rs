@@ -178,9 +178,10 @@ impl Workload {
     pub fn is_being_replaced(&self) -> bool {
         let is_due = self.needs_update() || self.record.current.is_none();
         let survived_sigkill =
-            self.stop.killed.is_some() && self.stop.killed == self.record.stop_request;
-        let is_failing =
-            self.record.failure_count > 0 || self.operation.unknown_results > 0 || survived_sigkill;
+            self.stop.killed.is_some() && self.stop.killed == self.record.requests.stop;
+        let is_failing = self.record.backoff.failures > 0
+            || self.operation.unknown_results > 0
+            || survived_sigkill;
         let is_waiting = self.pull.active || self.blocked_on.is_some() || self.is_engine_lost();
         self.record.desired == Desired::Running && is_due && !is_failing && !is_waiting
     }

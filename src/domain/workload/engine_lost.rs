@@ -24,7 +24,11 @@ impl Workload {
     /// a completed job.
     pub fn has_finished(&self) -> bool {
         let policy = self.record.manifest.spec.restart.policy;
-        self.record.last_exit.as_ref().is_some_and(|exit| !policy::should_restart(policy, exit))
+        self.record
+            .runs
+            .last_exit
+            .as_ref()
+            .is_some_and(|exit| !policy::should_restart(policy, exit))
     }
 
     /// Returns when the workload stops waiting for the lost engine. Returns `None` if it has named
@@ -45,7 +49,7 @@ impl Workload {
     /// Records that a different engine is responding, and discards everything that was observed on
     /// the previous one.
     pub fn mark_engine_lost(&mut self, context: Context) {
-        let since = BootScopedInstant { boot: context.boot.clone(), instant: context.now.instant };
+        let since = BootScopedInstant::after(Millis(0), context);
         self.record.engine_lost_since = Some(since);
         self.persist.dirty = true;
         for slot in [Slot::Current, Slot::Next, Slot::Previous, Slot::Retired] {

@@ -46,11 +46,11 @@ impl Workload {
                 } else if self.recreate_on_restart {
                     self.set_observation(slot, Observation::Absent);
                     self.retire_for_restart();
-                    self.record.stop_request = None;
+                    self.record.requests.stop = None;
                     self.stop.deadline = None;
                 } else {
                     self.record.current = None;
-                    self.record.stop_request = None;
+                    self.record.requests.stop = None;
                     self.stop.deadline = None;
                     self.persist.dirty = true;
                 }

@@ -30,7 +30,7 @@ impl Workload {
     pub fn take_log_lines(&mut self, context: Context) -> Vec<(Level, String)> {
         let now = LoggedState {
             failures: self.restart.failures,
-            crash_looping: self.record.crash_looping,
+            crash_looping: self.record.runs.crash_looping,
         };
         let before = std::mem::replace(&mut self.restart.logged, now);
         let mut lines = Vec::new();
@@ -46,7 +46,7 @@ impl Workload {
 
     fn failure_log_line(&self, context: Context) -> String {
         let key = &self.record.manifest.key;
-        let error = &self.record.last_error;
+        let error = &self.record.errors.last;
         let Some(failed) = self.failed_update().filter(|failed| failed.reason == *error) else {
             return format!("{key}: {error}");
         };
@@ -68,7 +68,7 @@ impl Workload {
 
     fn crash_loop_log_line(&self) -> String {
         let key = &self.record.manifest.key;
-        if !self.record.crash_looping {
+        if !self.record.runs.crash_looping {
             return format!("{key}: no longer STUCK_IN_RESTART");
         }
         let restart = self.record.manifest.spec.restart;

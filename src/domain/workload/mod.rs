@@ -1,7 +1,7 @@
 //! The reconciler's in-memory state of one workload.
 //!
 //! The desired state (`record.desired`), the observed state (`observed`) and the agent's own
-//! pending actions (`in_flight`, `record.stop_request`) are kept separate. Otherwise a requested
+//! pending actions (`in_flight`, `record.requests.stop`) are kept separate. Otherwise a requested
 //! stop could not be told apart from a crash.
 
 pub mod dependency_state;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, OperationId, SpecHash, TaskId};
 use crate::domain::record::container::{ContainerRecord, NextStart, Run, RunHealth, StopRequest};
 use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::record::{BootScopedInstant, Desired, WorkloadRecord};
+use crate::domain::record::{Backoff, BootScopedInstant, Desired, WorkloadRecord};
 use crate::domain::runtime::container::{
     ContainerDetails, ContainerState, ContainerSummary, Observation,
 };
@@ -364,7 +364,7 @@ impl Workload {
         Self {
             desired_hash: record.drop_unrecoverable_revisions(),
             restart: RestartState {
-                logged: LoggedState::new(record.crash_looping),
+                logged: LoggedState::new(record.runs.crash_looping),
                 ..RestartState::default()
             },
             record,
@@ -523,13 +523,13 @@ impl Workload {
     /// Returns true if the engine has rejected the container five times in a row, after which the
     /// agent stops retrying.
     pub fn retries_exhausted(&self) -> bool {
-        self.record.rejections >= limits::MAX_REJECTIONS
+        self.record.backoff.rejections >= limits::MAX_REJECTIONS
     }
 
     /// Returns when the workload's backoff ends, if that is in the future and the backoff began in
     /// this boot.
     pub fn backoff_deadline(&self, context: Context) -> Option<BootInstant> {
-        let wait = self.record.backoff_until.as_ref()?;
+        let wait = self.record.backoff.until.as_ref()?;
         (wait.boot == *context.boot && wait.instant > context.now.instant).then_some(wait.instant)
     }
 
@@ -624,7 +624,7 @@ impl Workload {
     /// Records the container's run, which is identified by container ID and start time. A run is
     /// counted the first time it is observed, even if it has already exited.
     fn record_run(&mut self, slot: Slot, details: &ContainerDetails, context: Context) {
-        let since = BootScopedInstant { boot: context.boot.clone(), instant: context.now.instant };
+        let since = BootScopedInstant::after(Millis(0), context);
         let Some(container) = self.container_mut(slot) else { return };
         let known = container.run.as_ref().filter(|r| r.started_at_ns == details.started_at_ns);
         let health = known.and_then(|run| run.health.as_ref());
@@ -654,13 +654,12 @@ impl Workload {
             self.persist.dirty = true;
         }
         if is_new {
-            if slot == Slot::Current && self.record.next_start == NextStart::Restart {
+            if slot == Slot::Current && self.record.runs.next_start == NextStart::Restart {
                 self.count_restart(context);
             }
-            self.record.next_start = NextStart::Fresh;
-            self.record.failure_count = 0;
-            self.record.rejections = 0;
-            self.record.backoff_until = None;
+            self.record.runs.next_start = NextStart::Fresh;
+            self.record.backoff =
+                Backoff { exponent: self.record.backoff.exponent, ..Backoff::default() };
             self.blocked_on = None;
         }
     }

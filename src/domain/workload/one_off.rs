@@ -2,9 +2,8 @@
 //! job that cannot be started finishes with an exit code that says so, and a job that exceeds its
 //! timeout is stopped.
 
-use crate::domain::ids::ContainerId;
 use crate::domain::record::Desired;
-use crate::domain::record::container::Exit;
+use crate::domain::record::container::{Exit, ExitReason};
 use crate::domain::runtime::container::ContainerState;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::status::state::State;
@@ -26,7 +25,7 @@ impl Workload {
         let one_off = self.record.one_off.filter(|one_off| !one_off.timed_out)?;
         let is_stopping = self.stop_is_recorded(Slot::Current)
             || self.rebuild_pending()
-            || self.record.restarts_requested != self.record.restarts_completed;
+            || self.record.requests.restart.is_pending();
         Some(self.running_since(context)? + one_off.timeout.filter(|_| !is_stopping)?)
     }
 
@@ -57,14 +56,17 @@ impl Workload {
         let one_off = self.record.one_off.filter(|one_off| one_off.timed_out);
         let Some(timeout) = one_off.and_then(|one_off| one_off.timeout) else { return exit };
         let error = format!("timed out after {timeout} and was stopped");
-        Exit { code: Some(EXIT_TIMED_OUT), error, interrupted: false, ..exit }
+        let oom_killed = matches!(exit.reason, ExitReason::Exited { oom_killed: true, .. });
+        let reason = ExitReason::Exited { code: EXIT_TIMED_OUT, oom_killed, error };
+        Exit { reason, interrupted: false, ..exit }
     }
 
     /// Returns true if the workload has run before, which shows that its prerequisites existed and
     /// can be expected to return.
     pub(crate) fn ran_before(&self) -> bool {
         let run = self.record.current.as_ref().and_then(|current| current.run.as_ref());
-        run.is_some() || self.record.last_exit.as_ref().is_some_and(|exit| exit.started_at_ns != 0)
+        run.is_some()
+            || self.record.runs.last_exit.as_ref().is_some_and(|exit| exit.started_at_ns.is_some())
     }
 
     /// Finishes a one-off run with a failure exit code if `error` is permanent or no attempts are
@@ -74,23 +76,16 @@ impl Workload {
             error.kind,
             EngineErrorKind::InvalidSpec | EngineErrorKind::Pull(_) | EngineErrorKind::HostPath
         );
-        let is_last = is_final || self.record.failure_count >= limits::MAX_ONE_OFF_ATTEMPTS;
+        let is_last = is_final || self.record.backoff.failures >= limits::MAX_ONE_OFF_ATTEMPTS;
         if self.record.one_off.is_none() || !is_last {
             return false;
         }
         let container = self.container(slot).and_then(|record| record.id.clone());
-        self.record.last_exit = Some(Exit {
-            container: container.unwrap_or_else(|| ContainerId::new("")),
-            started_at_ns: 0,
-            code: Some(if error.exit_code == 0 { EXIT_NOT_STARTED } else { error.exit_code }),
-            oom_killed: false,
-            error: error.to_string(),
-            interrupted: false,
-            unhealthy: false,
-            maybe_shutdown: false,
-        });
-        self.record.failure_count = 0;
-        self.record.rejections = 0;
+        let code = if error.exit_code == 0 { EXIT_NOT_STARTED } else { error.exit_code };
+        let reason = ExitReason::Exited { code, oom_killed: false, error: error.to_string() };
+        self.record.runs.last_exit = Some(Exit::new(container, 0, reason));
+        self.record.backoff.failures = 0;
+        self.record.backoff.rejections = 0;
         self.persist.flush_now = true;
         self.persist.dirty = true;
         true

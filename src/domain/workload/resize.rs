@@ -131,8 +131,8 @@ impl Workload {
         if uses_desired_spec && self.failed_update().is_some() && !self.update_in_backoff() {
             // The recorded failed update was an earlier rejection of these same limits, which have
             // now been applied.
-            self.record.failed_update = None;
-            self.record.error_message.clear();
+            self.record.errors.failed_update = None;
+            self.record.errors.current.clear();
         }
         self.persist.dirty = true;
         self.update_observed_generation();
@@ -178,11 +178,11 @@ impl Workload {
         // `last_error` survives when the rejected limits are rolled back, and `bargee set` uses
         // this prefix to recognize that its request failed.
         let generation = self.record.generation;
-        self.record.last_error = format!("generation {generation} was refused: {cause}");
+        self.record.errors.last = format!("generation {generation} was refused: {cause}");
         let attempts = self.failed_update().map_or(0, |failed| failed.attempts).saturating_add(1);
         let instant = context.now.instant + backoff::update_delay(attempts);
         let at = BootScopedInstant { boot: context.boot.clone(), instant };
-        self.record.failed_update = Some(FailedUpdate {
+        self.record.errors.failed_update = Some(FailedUpdate {
             generation,
             reason: cause,
             at_ms: context.now.wall_ms,

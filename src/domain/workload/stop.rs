@@ -20,7 +20,7 @@ impl Workload {
     /// Returns true if the record has a stop request for exactly the container run that was last
     /// observed in `slot`.
     pub fn stop_is_recorded(&self, slot: Slot) -> bool {
-        let stop = self.record.stop_request.as_ref().zip(self.observation(slot).details());
+        let stop = self.record.requests.stop.as_ref().zip(self.observation(slot).details());
         stop.is_some_and(|(stop, run)| {
             stop.container == run.id && stop.started_at_ns == run.started_at_ns
         })
@@ -36,7 +36,7 @@ impl Workload {
     /// and what happens at the deadline.
     pub fn stop_message(&self) -> &'static str {
         // A process that is blocked on a missing disk or network server survives even SIGKILL.
-        if self.stop.killed.is_some() && self.stop.killed == self.record.stop_request {
+        if self.stop.killed.is_some() && self.stop.killed == self.record.requests.stop {
             "still running after SIGKILL, sending it again"
         } else {
             "stop signal sent, SIGKILL follows"
@@ -60,7 +60,7 @@ impl Workload {
         let until = *self.stop.unconfirmed_until.get_or_insert(until);
         if until <= context.now.instant {
             self.stop.unconfirmed_until = None;
-            self.record.stop_request = None;
+            self.record.requests.stop = None;
             self.persist.dirty = true;
         }
     }

@@ -8,11 +8,12 @@ use serde_json::value::RawValue;
 
 use crate::domain::ids::{BootId, ContainerId, ContainerName, SpecHash, Uid};
 use crate::domain::record::container::{
-    ContainerRecord, Exit, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
+    ContainerRecord, Exit, ExitReason, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
 };
 use crate::domain::record::restart_history::RestartHistory;
 use crate::domain::record::{
-    BootScopedInstant, FailedUpdate, FailureOutput, Retry, WorkloadRecord,
+    Backoff, BootScopedInstant, Errors, FailedUpdate, FailureOutput, RequestCount, Requests, Retry,
+    RunHistory, WorkloadRecord,
 };
 use crate::domain::runtime::health::Health;
 use crate::domain::time::BootInstant;
@@ -309,25 +310,25 @@ impl<'a> RecordRow<'a> {
                 .iter()
                 .map(ContainerRow::from_domain)
                 .collect::<Result<_, _>>()?,
-            failed_update: record.failed_update.as_ref().map(FailedUpdateRow::from_domain),
-            own_stop: record.stop_request.as_ref().map(StopRequestRow::from_domain),
-            last_exit: record.last_exit.as_ref().map(ExitRow::from_domain),
-            owes_restart: record.next_start == NextStart::Restart,
-            restarts_asked: record.restarts_requested,
-            restarts_done: record.restarts_completed,
-            rebuilds_asked: record.rebuilds_requested,
-            rebuilds_done: record.rebuilds_completed,
-            restart_count: record.restart_count,
-            failure_count: record.failure_count,
-            streak: record.backoff_exponent,
-            refusals: record.rejections,
-            diary: RestartHistoryRow::from_domain(&record.restart_history),
-            stuck: record.crash_looping,
-            wait: record.backoff_until.as_ref().map(BootScopedInstantRow::from_domain),
-            error_message: record.error_message.as_str().into(),
-            last_error: record.last_error.as_str().into(),
-            last_error_at_ms: record.last_error_at_ms,
-            boot: record.boot.as_ref().map(|boot| boot.as_str().into()),
+            failed_update: record.errors.failed_update.as_ref().map(FailedUpdateRow::from_domain),
+            own_stop: record.requests.stop.as_ref().map(StopRequestRow::from_domain),
+            last_exit: record.runs.last_exit.as_ref().map(ExitRow::from_domain),
+            owes_restart: record.runs.next_start == NextStart::Restart,
+            restarts_asked: record.requests.restart.requested,
+            restarts_done: record.requests.restart.completed,
+            rebuilds_asked: record.requests.rebuild.requested,
+            rebuilds_done: record.requests.rebuild.completed,
+            restart_count: record.runs.restart_count,
+            failure_count: record.backoff.failures,
+            streak: record.backoff.exponent,
+            refusals: record.backoff.rejections,
+            diary: RestartHistoryRow::from_domain(&record.runs.restart_history),
+            stuck: record.runs.crash_looping,
+            wait: record.backoff.until.as_ref().map(BootScopedInstantRow::from_domain),
+            error_message: record.errors.current.as_str().into(),
+            last_error: record.errors.last.as_str().into(),
+            last_error_at_ms: record.errors.last_at_ms,
+            boot: record.runs.boot.as_ref().map(|boot| boot.as_str().into()),
             elsewhere: record.engine_lost_since.as_ref().map(BootScopedInstantRow::from_domain),
         })
     }
@@ -358,25 +359,37 @@ impl<'a> RecordRow<'a> {
             next: self.next.map(|row| row.into_domain(parse)),
             previous: self.previous.map(|row| row.into_domain(parse)),
             retired: self.discards.into_iter().map(|row| row.into_domain(parse)).collect(),
-            failed_update: self.failed_update.map(FailedUpdateRow::into_domain),
-            stop_request: self.own_stop.map(StopRequestRow::into_domain),
-            last_exit: self.last_exit.map(ExitRow::into_domain),
-            next_start: if self.owes_restart { NextStart::Restart } else { NextStart::Fresh },
-            restarts_requested: self.restarts_asked,
-            restarts_completed: self.restarts_done,
-            rebuilds_requested: self.rebuilds_asked,
-            rebuilds_completed: self.rebuilds_done,
-            restart_count: self.restart_count,
-            failure_count: self.failure_count,
-            backoff_exponent: self.streak,
-            rejections: self.refusals,
-            restart_history: self.diary.map(RestartHistoryRow::into_domain).unwrap_or_default(),
-            crash_looping: self.stuck,
-            backoff_until: self.wait.map(BootScopedInstantRow::into_domain),
-            error_message: self.error_message.into_owned(),
-            last_error: self.last_error.into_owned(),
-            last_error_at_ms: self.last_error_at_ms,
-            boot: self.boot.map(BootId::new),
+            requests: Requests {
+                stop: self.own_stop.map(StopRequestRow::into_domain),
+                restart: RequestCount {
+                    requested: self.restarts_asked,
+                    completed: self.restarts_done,
+                },
+                rebuild: RequestCount {
+                    requested: self.rebuilds_asked,
+                    completed: self.rebuilds_done,
+                },
+            },
+            runs: RunHistory {
+                boot: self.boot.map(BootId::new),
+                last_exit: self.last_exit.map(ExitRow::into_domain),
+                next_start: if self.owes_restart { NextStart::Restart } else { NextStart::Fresh },
+                restart_count: self.restart_count,
+                restart_history: self.diary.map(RestartHistoryRow::into_domain).unwrap_or_default(),
+                crash_looping: self.stuck,
+            },
+            backoff: Backoff {
+                until: self.wait.map(BootScopedInstantRow::into_domain),
+                exponent: self.streak,
+                failures: self.failure_count,
+                rejections: self.refusals,
+            },
+            errors: Errors {
+                current: self.error_message.into_owned(),
+                last: self.last_error.into_owned(),
+                last_at_ms: self.last_error_at_ms,
+                failed_update: self.failed_update.map(FailedUpdateRow::into_domain),
+            },
             engine_lost_since: self.elsewhere.map(BootScopedInstantRow::into_domain),
         })
     }
@@ -530,27 +543,34 @@ impl<'a> StopRequestRow<'a> {
 impl<'a> ExitRow<'a> {
     fn from_domain(exit: &'a Exit) -> Self {
         Self {
-            container: exit.container.as_str().into(),
-            started_at_ns: exit.started_at_ns,
-            code: exit.code,
-            oom_killed: exit.oom_killed,
-            error: exit.error.as_str().into(),
-            interrupted: exit.interrupted,
+            container: exit.container.as_ref().map_or("", ContainerId::as_str).into(),
+            started_at_ns: exit.started_at_ns.map_or(0, u64::from),
+            code: exit.code(),
+            oom_killed: matches!(exit.reason, ExitReason::Exited { oom_killed: true, .. }),
+            error: exit.error().into(),
+            // The row has one flag for both an interruption and a requested start.
+            interrupted: exit.forces_restart(),
             unhealthy: exit.unhealthy,
             in_doubt: exit.maybe_shutdown,
         }
     }
 
     fn into_domain(self) -> Exit {
+        let reason = match self.code {
+            Some(code) => ExitReason::Exited {
+                code,
+                oom_killed: self.oom_killed,
+                error: self.error.into_owned(),
+            },
+            None if self.error.is_empty() => ExitReason::Vanished,
+            None => ExitReason::ProcessLost,
+        };
+        let container = (!self.container.is_empty()).then(|| ContainerId::new(self.container));
         Exit {
-            container: ContainerId::new(self.container),
-            started_at_ns: self.started_at_ns,
-            code: self.code,
-            oom_killed: self.oom_killed,
-            error: self.error.into_owned(),
             interrupted: self.interrupted,
             unhealthy: self.unhealthy,
             maybe_shutdown: self.in_doubt,
+            ..Exit::new(container, self.started_at_ns, reason)
         }
     }
 }

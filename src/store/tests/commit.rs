@@ -56,7 +56,8 @@ fn random_record() -> impl Strategy<Value = WorkloadRecord> {
             true => FailureOutput::Pending(ContainerId::new(texts.1.as_str())),
             false => FailureOutput::Captured(texts.1.as_str().into()),
         };
-        let failed = record.failed_update.map(|failed| FailedUpdate { retry, output, ..failed });
+        let failed =
+            record.errors.failed_update.map(|failed| FailedUpdate { retry, output, ..failed });
         instance.id = parts[0].then(|| ContainerId::new(texts.0.as_str()));
         if let Some(run) = &mut instance.run {
             run.ip = texts.2.clone();
@@ -78,19 +79,29 @@ fn random_record() -> impl Strategy<Value = WorkloadRecord> {
                 observed_generation: large[7],
             }),
             retired: vec![instance; usize::from(parts[4])],
-            failed_update: failed.filter(|_| parts[5]),
-            stop_request: record.stop_request.filter(|_| parts[6]),
-            last_exit: record.last_exit.filter(|_| parts[7]),
-            next_start: if parts[8] { NextStart::Restart } else { NextStart::Fresh },
-            restarts_requested: large[6],
-            restarts_completed: large[7],
-            failure_count: small[1],
-            backoff_exponent: small[2],
-            rejections: small[3],
-            backoff_until: record.backoff_until.filter(|_| parts[9]),
-            error_message: texts.0,
-            last_error: texts.1,
-            boot: texts.2.map(BootId::new),
+            requests: Requests {
+                stop: record.requests.stop.filter(|_| parts[6]),
+                restart: RequestCount { requested: large[6], completed: large[7] },
+                ..record.requests
+            },
+            runs: RunHistory {
+                boot: texts.2.map(BootId::new),
+                last_exit: record.runs.last_exit.filter(|_| parts[7]),
+                next_start: if parts[8] { NextStart::Restart } else { NextStart::Fresh },
+                ..record.runs
+            },
+            backoff: Backoff {
+                until: record.backoff.until.filter(|_| parts[9]),
+                exponent: small[2],
+                failures: small[1],
+                rejections: small[3],
+            },
+            errors: Errors {
+                current: texts.0,
+                last: texts.1,
+                failed_update: failed.filter(|_| parts[5]),
+                ..record.errors
+            },
             ..record
         }
     })
@@ -161,10 +172,12 @@ fn unencodable_record_fails_with_row_error() {
 
 #[test]
 fn update_ignores_missing_row_and_older_generation() {
-    let newer = WorkloadRecord { generation: 5, error_message: "new".into(), ..minimal_record(1) };
+    let newer =
+        WorkloadRecord { generation: 5, errors: last_error("new".into()), ..minimal_record(1) };
     let test_dir = store_with(std::slice::from_ref(&newer));
     let mut opened = test_dir.open();
-    let older = WorkloadRecord { generation: 4, error_message: "old".into(), ..minimal_record(1) };
+    let older =
+        WorkloadRecord { generation: 4, errors: last_error("old".into()), ..minimal_record(1) };
     commit_ok(
         &mut opened.store,
         true,
@@ -173,7 +186,7 @@ fn update_ignores_missing_row_and_older_generation() {
     drop(opened);
     assert_eq!(test_dir.open().records, std::slice::from_ref(&newer));
     let mut opened = test_dir.open();
-    let same = WorkloadRecord { error_message: "later".into(), ..newer };
+    let same = WorkloadRecord { errors: last_error("later".into()), ..newer };
     commit_ok(&mut opened.store, false, vec![update(&same)]);
     drop(opened);
     assert_eq!(test_dir.open().records, std::slice::from_ref(&same));
@@ -251,7 +264,11 @@ fn only_desired_state_changes_rewrite_snapshot() {
     let test_dir = store_with(&[minimal_record(1)]);
     let mut opened = test_dir.open();
     let first = snapshot_inode(&test_dir);
-    let observed = WorkloadRecord { observed_generation: 1, restart_count: 4, ..minimal_record(1) };
+    let observed = WorkloadRecord {
+        observed_generation: 1,
+        runs: RunHistory { restart_count: 4, ..RunHistory::default() },
+        ..minimal_record(1)
+    };
     commit_ok(&mut opened.store, false, vec![update(&observed)]);
     commit_ok(&mut opened.store, true, vec![update(&observed)]);
     assert_eq!(snapshot_inode(&test_dir), first, "the desired state did not change");
@@ -327,9 +344,9 @@ fn b08_thousands_of_restarts_do_not_grow_the_files() {
     let mut max_size = [0; 2];
     for number in 0..10_000_u64 {
         let looping = WorkloadRecord {
-            restart_count: number,
+            runs: RunHistory { restart_count: number, ..RunHistory::default() },
             current: Some(container_record(number)),
-            last_error: format!("exitCode={number} oomKilled=false"),
+            errors: last_error(format!("exitCode={number} oomKilled=false")),
             ..minimal_record(1)
         };
         commit_ok(store, false, vec![update(&looping)]);
@@ -349,7 +366,7 @@ fn commit_on_full_disk_fails_and_changes_nothing() {
     // page.
     limit_pages(&opened.store, 1);
     let text = "x".repeat(20_000);
-    let large = WorkloadRecord { last_error: text, ..minimal_record(2) };
+    let large = WorkloadRecord { errors: last_error(text), ..minimal_record(2) };
     let group = [commit(true, vec![insert(&large)]), commit(false, vec![insert(&large)])];
     let before = fs::read(test_dir.file("workloads.json")).unwrap();
     for result in opened.store.commit(&group, 0) {

@@ -52,7 +52,8 @@ impl Drop for Disk {
 /// Commits large rows that do not touch the journal until one fails, and returns that error.
 fn commit_until_full(store: &mut Store) -> StoreError {
     for number in 1_000..2_000 {
-        let large = WorkloadRecord { last_error: "x".repeat(20_000), ..minimal_record(number) };
+        let large =
+            WorkloadRecord { errors: last_error("x".repeat(20_000)), ..minimal_record(number) };
         let results = store.commit(&[commit(false, vec![insert(&large)])], 0);
         if let Some(Err(error)) = results.into_iter().next() {
             return error;
@@ -75,7 +76,7 @@ fn reserve_is_released_only_for_journal_writes_and_recreated() {
 
     // Within one group, the journal write succeeds by using the reserved space, while the new
     // workload is rejected.
-    let large = WorkloadRecord { last_error: "x".repeat(20_000), ..minimal_record(2) };
+    let large = WorkloadRecord { errors: last_error("x".repeat(20_000)), ..minimal_record(2) };
     let group = [commit(true, vec![insert(&large)]), commit(false, vec![append_entry(1)])];
     let results = opened.store.commit(&group, 0);
     assert!(results[0].as_ref().is_err_and(StoreError::is_full), "{results:?}");

@@ -16,14 +16,15 @@ use crate::domain::ids::{
 };
 use crate::domain::protocol::commit::{Commit, Write};
 use crate::domain::record::container::{
-    ContainerRecord, Exit, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
+    ContainerRecord, Exit, ExitReason, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
 };
 use crate::domain::record::journal_entry::{Entry as JournalEntry, Intent, Seq};
 use crate::domain::record::one_off::OneOffRun;
 use crate::domain::record::resources::AppliedResources;
 use crate::domain::record::restart_history::RestartHistory;
 use crate::domain::record::{
-    BootScopedInstant, Desired, FailedUpdate, FailureOutput, Retry, WorkloadRecord,
+    Backoff, BootScopedInstant, Desired, Errors, FailedUpdate, FailureOutput, RequestCount,
+    Requests, Retry, RunHistory, WorkloadRecord,
 };
 use crate::domain::runtime::health::Health;
 use crate::domain::spec::workload::{EnvFile, Resources, Spec, WorkloadManifest};
@@ -223,54 +224,61 @@ fn full_record(number: u64) -> WorkloadRecord {
             observed_generation: 1,
         }),
         retired: vec![container_record(number + 2), container_record(number + 3)],
-        failed_update: Some(FailedUpdate {
-            output: FailureOutput::Captured("one\ntwo".into()),
-            generation: 3,
-            reason: "no image".into(),
-            at_ms: 12,
-            attempts: 2,
-            retry: Retry::At(boot_scoped_instant()),
-        }),
-        stop_request: Some(StopRequest {
-            container: ContainerId::new("c1"),
-            started_at_ns: 5,
-            unhealthy: true,
-        }),
-        last_exit: Some(exit()),
-        next_start: NextStart::Restart,
-        restarts_requested: 7,
-        restarts_completed: 8,
-        rebuilds_requested: 9,
-        rebuilds_completed: 10,
-        restart_count: u64::MAX,
-        failure_count: 9,
-        backoff_exponent: 10,
-        rejections: 11,
-        restart_history: RestartHistory::from_stored(
-            BootId::new("boot-1"),
-            vec![BootInstant(1), BootInstant(2)],
-        ),
-        crash_looping: true,
-        backoff_until: Some(boot_scoped_instant()),
-        error_message: "exitCode=1 \u{0}\u{7f} \"end\"".into(),
-        last_error: "läst".into(),
-        last_error_at_ms: 13,
-        boot: Some(BootId::new("boot-1")),
+        requests: Requests {
+            stop: Some(StopRequest {
+                container: ContainerId::new("c1"),
+                started_at_ns: 5,
+                unhealthy: true,
+            }),
+            restart: RequestCount { requested: 7, completed: 8 },
+            rebuild: RequestCount { requested: 9, completed: 10 },
+        },
+        runs: RunHistory {
+            boot: Some(BootId::new("boot-1")),
+            last_exit: Some(exit()),
+            next_start: NextStart::Restart,
+            restart_count: u64::MAX,
+            restart_history: RestartHistory::from_stored(
+                BootId::new("boot-1"),
+                vec![BootInstant(1), BootInstant(2)],
+            ),
+            crash_looping: true,
+        },
+        backoff: Backoff {
+            until: Some(boot_scoped_instant()),
+            exponent: 10,
+            failures: 9,
+            rejections: 11,
+        },
+        errors: Errors {
+            current: "exitCode=1 \u{0}\u{7f} \"end\"".into(),
+            last: "läst".into(),
+            last_at_ms: 13,
+            failed_update: Some(FailedUpdate {
+                output: FailureOutput::Captured("one\ntwo".into()),
+                generation: 3,
+                reason: "no image".into(),
+                at_ms: 12,
+                attempts: 2,
+                retry: Retry::At(boot_scoped_instant()),
+            }),
+        },
         engine_lost_since: Some(boot_scoped_instant()),
         ..minimal_record(number)
     }
 }
 
+fn last_error(last: String) -> Errors {
+    Errors { last, ..Errors::default() }
+}
+
 fn exit() -> Exit {
+    let reason = ExitReason::Exited { code: -137, oom_killed: true, error: "killed".into() };
     Exit {
-        container: ContainerId::new("c2"),
-        started_at_ns: 6,
-        code: Some(-137),
-        oom_killed: true,
-        error: "killed".into(),
         interrupted: true,
         unhealthy: true,
         maybe_shutdown: true,
+        ..Exit::new(Some(ContainerId::new("c2")), 6, reason)
     }
 }
 

@@ -171,7 +171,10 @@ fn next_commit_undoes_commit_with_unknown_outcome() {
         Write::JournalResolve(Seq(1)),
     ];
     commit_with_unknown_outcome(&test_dir, &mut opened, &[commit(true, both)], true);
-    let observed = WorkloadRecord { restart_count: 7, ..minimal_record(3) };
+    let observed = WorkloadRecord {
+        runs: RunHistory { restart_count: 7, ..RunHistory::default() },
+        ..minimal_record(3)
+    };
     commit_ok(
         &mut opened.store,
         false,

@@ -137,19 +137,19 @@ fn container_and_restart_state_is_loaded() {
     let directory = DataDir::from_fixture();
     let opened = directory.open();
     let run = |key| record(&opened, key).current.clone().unwrap().run.unwrap();
-    let exit_code = |key| record(&opened, key).last_exit.as_ref().unwrap().code;
+    let exit_code = |key| record(&opened, key).runs.last_exit.as_ref().unwrap().code();
 
     assert_eq!(run("shop/web").pid, 27_516);
     assert_eq!(run("shop/web").ports, ["127.0.0.1:18081->8080/tcp"]);
     assert_eq!(run("shop/db").health.unwrap().health, Health::Healthy);
     assert_eq!(run("shop/unhealthy").health.unwrap().health, Health::Unhealthy);
     assert_eq!((exit_code("shop/migrate"), exit_code("shop/failed-job")), (Some(0), Some(3)));
-    assert!(record(&opened, "shop/stopped").last_exit.as_ref().unwrap().interrupted);
+    assert!(record(&opened, "shop/stopped").runs.last_exit.as_ref().unwrap().interrupted);
 
     let crash_loop = record(&opened, "shop/crash-loop");
-    assert!(crash_loop.crash_looping);
-    assert_eq!((crash_loop.restart_count, crash_loop.backoff_exponent), (10, 11));
-    assert_eq!(crash_loop.next_start, NextStart::Restart);
+    assert!(crash_loop.runs.crash_looping);
+    assert_eq!((crash_loop.runs.restart_count, crash_loop.backoff.exponent), (10, 11));
+    assert_eq!(crash_loop.runs.next_start, NextStart::Restart);
 
     let timed_out = record(&opened, "shop/timed-out").one_off.unwrap();
     assert!(timed_out.timed_out && !timed_out.auto_remove);
@@ -169,7 +169,7 @@ fn update_and_resize_state_is_loaded() {
         (2, false)
     );
 
-    let failed = record(&opened, "shop/rolled-back").failed_update.as_ref().unwrap();
+    let failed = record(&opened, "shop/rolled-back").errors.failed_update.as_ref().unwrap();
     assert_eq!((failed.generation, current("shop/rolled-back").generation), (2, 1));
     assert_eq!(failed.output, FailureOutput::Captured("cannot start".into()));
     assert!(matches!(&failed.retry, Retry::At(at) if at.instant.0 == 928_613));

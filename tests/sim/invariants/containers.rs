@@ -31,7 +31,7 @@ pub fn is_ours(container: &FakeContainer) -> bool {
 
 /// Returns true if the last exit in the workload's record belongs to the container `id`.
 fn records_exit_of(record: &WorkloadRecord, id: &ContainerId) -> bool {
-    record.last_exit.as_ref().is_some_and(|exit| exit.container == *id)
+    record.runs.last_exit.as_ref().is_some_and(|exit| exit.container.as_ref() == Some(id))
 }
 
 impl World {
@@ -308,7 +308,7 @@ impl World {
                 let status = self.agent.as_ref()?.statuses.get(container.owner()?)?;
                 let is_current = status.container.as_ref() == Some(target);
                 let recorded =
-                    record.stop_request.as_ref().is_some_and(|stop| stop.container == *target);
+                    record.requests.stop.as_ref().is_some_and(|stop| stop.container == *target);
                 (is_current && !recorded).then(|| {
                     (
                         "intents",

@@ -43,7 +43,7 @@ impl World {
             status.container.as_ref()?;
             // Skip records without a boot ID: the agent cannot tell that the exit of such a run
             // happened in an earlier boot.
-            self.store.durable.records.get(&status.uid)?.boot.as_ref()?;
+            self.store.durable.records.get(&status.uid)?.runs.boot.as_ref()?;
             Some(BeforeReboot {
                 uid: status.uid.clone(),
                 runs: self.total_runs(&status.uid),

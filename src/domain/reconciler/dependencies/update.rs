@@ -24,8 +24,8 @@ fn replaces_running_revision(workload: &Workload, decision: &Decision) -> bool {
     // A container that goes down regardless (restart, rebuild or failed health check) is back
     // soonest without waiting. A rollback must not be delayed either.
     let has_exited = !workload.may_be_running(Slot::Current);
-    let is_requested = workload.rebuild_pending()
-        || workload.record().restarts_requested != workload.record().restarts_completed;
+    let is_requested =
+        workload.rebuild_pending() || workload.record().requests.restart.is_pending();
     let is_urgent = has_exited
         || is_requested
         || workload.must_stop_for_health()

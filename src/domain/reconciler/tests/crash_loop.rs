@@ -55,7 +55,7 @@ fn restarted_ten_times(loop_policy: CrashLoopPolicy) -> World {
     let mut world = World::new();
     world.apply(&[&with_restart_delays(1, 30, loop_policy)]);
     while world.status_of("web").restart_count < 10 {
-        assert!(!world.stored_record("web").crash_looping);
+        assert!(!world.stored_record("web").runs.crash_looping);
         world.exit("web", 1);
         let next = world.status_of("web").next_attempt.expect("a restart should be scheduled");
         world.advance(next.0 - world.now);
@@ -99,7 +99,7 @@ fn default_delays_never_reach_crash_loop_limit() {
     let mut expected = vec![10, 30, 70, 150, 310];
     expected.extend((610..=3_600).step_by(300));
     assert_eq!(attempts, expected);
-    assert!(!world.stored_record("web").crash_looping);
+    assert!(!world.stored_record("web").runs.crash_looping);
     assert_eq!(crash_loop_logs(&world), [""; 0]);
 }
 
@@ -109,10 +109,10 @@ fn short_delays_reach_crash_loop_limit_at_tenth_restart() {
     world.apply(&[&with_restart_delays(1, 30, CrashLoopPolicy::Retry)]);
     let begin = world.now;
     assert_eq!(crash_until(&mut world, begin, 180), FIRST_NINE_RESTARTS);
-    assert!(!world.stored_record("web").crash_looping);
+    assert!(!world.stored_record("web").runs.crash_looping);
     assert_eq!(crash_loop_logs(&world), [""; 0]);
     assert_eq!(crash_until(&mut world, begin, 181), [181]);
-    assert!(world.stored_record("web").crash_looping);
+    assert!(world.stored_record("web").runs.crash_looping);
     let line = "default/web: STUCK_IN_RESTART, restarted 10 times in 10 minutes; waiting 30s before \
              each further restart";
     assert_eq!(crash_loop_logs(&world), [line]);
@@ -150,7 +150,7 @@ fn crash_loop_restarts_wait_for_max_delay() {
         world.exit("web", 1);
         assert_eq!(world.status_of("web").restart_count, restarts);
         assert_eq!(world.state("web"), State::RunningOk);
-        assert_eq!(world.stored_record("web").crash_looping, restarts == 10);
+        assert_eq!(world.stored_record("web").runs.crash_looping, restarts == 10);
     }
     assert!(world.status_of("web").message.contains("10 times in 10 minutes"));
     assert_eq!(next_restart_delays(&mut world), [300; 4]);
@@ -193,7 +193,7 @@ fn ten_minutes_of_running_clear_crash_loop() {
     for loop_policy in [CrashLoopPolicy::Retry, CrashLoopPolicy::GiveUp] {
         let mut world = restarted_ten_times(loop_policy);
         world.advance(10 * MINUTE - 1);
-        assert!(world.stored_record("web").crash_looping);
+        assert!(world.stored_record("web").runs.crash_looping);
         assert!(
             world.status_of("web").message.contains("10 times"),
             "{}",
@@ -284,9 +284,9 @@ fn restart_schedule_starts_over_after_crash_loop_is_cleared() {
                 FIRST_NINE_RESTARTS.into_iter().chain([181]).filter(|&at| at <= tenth).collect();
             let (last, before) = all.split_last().unwrap();
             assert_eq!(crash_until(&mut world, begin, last - 1), before, "{name} {loop_policy:?}");
-            assert!(!world.stored_record("web").crash_looping, "{name} {loop_policy:?}");
+            assert!(!world.stored_record("web").runs.crash_looping, "{name} {loop_policy:?}");
             assert_eq!(crash_until(&mut world, begin, *last), [*last], "{name} {loop_policy:?}");
-            assert!(world.stored_record("web").crash_looping, "{name} {loop_policy:?}");
+            assert!(world.stored_record("web").runs.crash_looping, "{name} {loop_policy:?}");
             assert_eq!(crash_loop_logs(&world).len(), 3, "{name} {loop_policy:?}");
         }
         // Ten minutes of running also reset the count. The immediate restart after that long run is
@@ -296,7 +296,7 @@ fn restart_schedule_starts_over_after_crash_loop_is_cleared() {
         let begin = world.now;
         let expected: Vec<u64> = [0].into_iter().chain(FIRST_NINE_RESTARTS).collect();
         assert_eq!(crash_until(&mut world, begin, 151), expected, "{loop_policy:?}");
-        assert!(world.stored_record("web").crash_looping);
+        assert!(world.stored_record("web").runs.crash_looping);
     }
 }
 
@@ -308,11 +308,11 @@ fn restart_history_survives_agent_restart_but_not_reboot() {
         world.exit("web", 1);
         world.advance(30_000);
     }
-    assert_eq!(world.stored_record("web").restart_history.to_stored().unwrap().1.len(), 9);
+    assert_eq!(world.stored_record("web").runs.restart_history.to_stored().unwrap().1.len(), 9);
     let mut world = world.restart_agent(BOOT);
     world.exit("web", 1);
     world.advance(30_000);
-    assert!(world.stored_record("web").crash_looping);
+    assert!(world.stored_record("web").runs.crash_looping);
     world.exit("web", 1);
     assert!(is_stuck(&world));
     // After a reboot, a workload that the agent had given up on gets one more attempt.
@@ -333,7 +333,7 @@ fn crash_looping_workload_restarts_immediately_after_interruption() {
     super::engine::kill_engine(&mut world);
     super::engine::revive_engine(&mut world);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert!(world.stored_record("web").crash_looping);
+    assert!(world.stored_record("web").runs.crash_looping);
 }
 
 #[test]

@@ -112,7 +112,7 @@ fn long_run_while_agent_is_down_clears_crash_loop_state() {
         let mut world = World::new();
         world.apply(&[&retry]);
         world.advance(6_000);
-        world.store.durable.rows.values_mut().for_each(|row| row.crash_looping = true);
+        world.store.durable.rows.values_mut().for_each(|row| row.runs.crash_looping = true);
         world.now += ran_ms - 6_000;
         world.exit_silently("web", 1);
         world.now += MINUTE;

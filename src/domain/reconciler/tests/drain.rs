@@ -58,7 +58,10 @@ fn drain_stops_all_workloads_and_next_agent_restarts_them() {
             assert_eq!(world.state("a"), State::RunningOk, "{policy:?} {boot}");
             assert_eq!(world.state("off"), State::StoppedOk);
             let row = world.stored_record("a");
-            assert_eq!((row.restart_count, row.backoff_exponent, &*row.last_error), (0, 0, ""));
+            assert_eq!(
+                (row.runs.restart_count, row.backoff.exponent, &*row.errors.last),
+                (0, 0, "")
+            );
             world.drain();
             world.shut_down_agent();
         }
@@ -131,7 +134,7 @@ fn drain_kills_remaining_containers_after_180s() {
     assert_eq!(world.signals(), ["SIGTERM", "SIGKILL", "SIGKILL", "SIGKILL"]);
     assert_eq!((world.running_count(), world.finished_drains), (0, 1));
     let world = world.restart_agent(BOOT);
-    assert_eq!((world.running_count(), world.stored_record("a").restart_count), (3, 0));
+    assert_eq!((world.running_count(), world.stored_record("a").runs.restart_count), (3, 0));
 }
 
 #[test]
@@ -272,12 +275,12 @@ fn interrupted_drain_recovers_without_counting_restarts() {
             (2, 2, 0)
         );
         let (running_id, before) =
-            (world.container_id("b"), world.stored_record("b").restart_count);
+            (world.container_id("b"), world.stored_record("b").runs.restart_count);
         let mut world = world.restart_agent(BOOT);
         assert_eq!((world.running_count(), world.call_count("start")), (3, 1), "{policy:?}");
         assert_eq!(world.container_id("b"), running_id);
         world.advance(60_000);
-        let counts = ["a", "b", "c"].map(|name| world.stored_record(name).restart_count);
+        let counts = ["a", "b", "c"].map(|name| world.stored_record(name).runs.restart_count);
         assert_eq!((world.running_count(), counts), (3, [before; 3]));
     }
 }
@@ -292,7 +295,7 @@ fn much_later_exit_is_not_attributed_to_crashed_agents_stop() {
         world.advance(60_000);
         ignore_next_signals(&mut world, 1);
         world.drain();
-        assert!(world.stored_record("job").stop_request.is_some());
+        assert!(world.stored_record("job").requests.stop.is_some());
         let mut world = world.restart_agent(BOOT);
         assert_eq!((world.state("job"), world.running_count()), (State::RunningOk, 1));
         world.advance(wait);
@@ -383,7 +386,7 @@ fn becoming_unhealthy_during_drain_is_not_a_failure() {
     world.shut_down_agent();
     let world = world.restart_agent(BOOT);
     let row = world.stored_record("a");
-    assert_eq!((world.running_count(), row.restart_count, row.backoff_exponent), (2, 0, 0));
+    assert_eq!((world.running_count(), row.runs.restart_count, row.backoff.exponent), (2, 0, 0));
 }
 
 #[test]

@@ -122,8 +122,8 @@ fn b65_containers_are_not_recreated_while_old_engine_may_return() {
     );
     world.advance(31_000);
     for (uid, row) in &world.store.durable.rows {
-        assert_eq!(row.restart_count, before[uid].restart_count);
-        assert_eq!((row.last_error.as_str(), &row.engine_lost_since), ("", &None));
+        assert_eq!(row.runs.restart_count, before[uid].runs.restart_count);
+        assert_eq!((row.errors.last.as_str(), &row.engine_lost_since), ("", &None));
     }
     assert_eq!(world.store.durable.engine, engine_id("A"));
 }

@@ -134,10 +134,10 @@ fn backoff_resets_after_30s_healthy() {
         world.advance(40_000);
     }
     assert_running(&world, Starting);
-    assert_eq!(world.stored_record("web").backoff_exponent, 3);
+    assert_eq!(world.stored_record("web").backoff.exponent, 3);
     world.advance(MINUTE);
     assert_eq!(
-        world.stored_record("web").backoff_exponent,
+        world.stored_record("web").backoff.exponent,
         3,
         "running without being healthy should not reset the backoff"
     );
@@ -147,9 +147,9 @@ fn backoff_resets_after_30s_healthy() {
     world.set_health("web", Starting);
     world.set_health("web", Healthy);
     world.advance(29_999);
-    assert_eq!(world.reconciler.workloads.values().next().unwrap().record().backoff_exponent, 3);
+    assert_eq!(world.reconciler.workloads.values().next().unwrap().record().backoff.exponent, 3);
     world.advance(1);
-    assert_eq!(world.reconciler.workloads.values().next().unwrap().record().backoff_exponent, 0);
+    assert_eq!(world.reconciler.workloads.values().next().unwrap().record().backoff.exponent, 0);
     // A crash after 30 s of health is restarted immediately. A crash before the container becomes
     // healthy again backs off.
     world.exit("web", 1);
@@ -215,7 +215,7 @@ fn unhealthy_restarts_count_toward_crash_loop() {
         world.set_health("web", Unhealthy);
         world.advance(30_000);
     }
-    assert_eq!((restart_count(&world), world.stored_record("web").crash_looping), (10, true));
+    assert_eq!((restart_count(&world), world.stored_record("web").runs.crash_looping), (10, true));
     world.set_health("web", Unhealthy);
     assert_eq!(world.status_of("web").runtime_state, RuntimeState::StuckInRestart);
     let info = "unhealthy, and restarted 10 times in 10 minutes; restart 11";
@@ -229,7 +229,7 @@ fn unhealthy_restarts_count_toward_crash_loop() {
         world.set_health("web", Unhealthy);
         world.advance(30_000);
     }
-    assert!(world.stored_record("web").crash_looping);
+    assert!(world.stored_record("web").runs.crash_looping);
     world.set_health("web", Unhealthy);
     assert_running(&world, Unhealthy);
     assert!(

@@ -163,7 +163,7 @@ fn exit_after_inspect_during_drain_counts_as_interruption() {
     world.shut_down_agent();
     assert_eq!(world.finished_drains, 1);
     let row = world.stored_record("a");
-    assert_eq!((row.last_error.as_str(), row.restart_count), ("", 0));
+    assert_eq!((row.errors.last.as_str(), row.runs.restart_count), ("", 0));
     let world = world.restart_agent(BOOT);
     assert_eq!((world.state("a"), world.running_count()), (State::RunningOk, 2));
 }

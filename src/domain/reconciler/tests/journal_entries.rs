@@ -205,8 +205,9 @@ fn record_is_written_later_when_start_proceeds_without_commit() {
     world.store_hangs = false;
     world.feed(Event::Committed(commit, Err(CommitError::DiskFull("disk full".to_owned()))));
     world.advance(limits::ROW_WRITE_MS);
-    let exit = world.stored_record("web").last_exit.as_ref().expect("the exit should be recorded");
-    assert_eq!(exit.code, Some(7));
+    let exit =
+        world.stored_record("web").runs.last_exit.as_ref().expect("the exit should be recorded");
+    assert_eq!(exit.code(), Some(7));
 }
 
 /// The number of commits queued for the store must stay bounded even if the store hangs for hours.

@@ -21,7 +21,7 @@ fn rebuild(world: &mut World) -> (TaskState, Vec<String>) {
 fn assert_rebuild_complete(mut world: World) {
     world.advance(limits::MIN_STABLE_MS + limits::ROW_WRITE_MS);
     let row = world.stored_record("web");
-    assert_eq!(row.rebuilds_requested, row.rebuilds_completed);
+    assert_eq!(row.requests.rebuild.requested, row.requests.rebuild.completed);
     let mut world = world.restart_agent(BOOT);
     let container = world.container_id("web");
     world.advance(600_000);
@@ -54,7 +54,7 @@ fn rebuild_pulls_recreates_and_removes_old_container_once_stable() {
             world.advance(limits::MIN_STABLE_MS);
             assert_eq!((world.call_count("inspect"), world.call_count("remove")), (1, 1));
         }
-        assert_eq!(world.stored_record("web").rebuilds_requested, 2);
+        assert_eq!(world.stored_record("web").requests.rebuild.requested, 2);
         assert_eq!(
             (world.status_of("web").generation, world.status_of("web").observed_generation),
             (1, 1)
@@ -282,8 +282,8 @@ fn rebuild_survives_agent_crash() {
         world.hanging_calls.push(call);
         rebuild(&mut world);
         assert_ne!(
-            world.stored_record("web").rebuilds_requested,
-            world.stored_record("web").rebuilds_completed,
+            world.stored_record("web").requests.rebuild.requested,
+            world.stored_record("web").requests.rebuild.completed,
             "{call}"
         );
         let mut world = world.restart_agent(BOOT);

@@ -37,7 +37,7 @@ fn stop_is_persisted_first_and_escalates_to_sigkill() {
     world.apply(&[&workload("web", |_| {})]);
     world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     let task = world.request_action("web", WorkloadAction::Stop);
-    assert!(world.stored_record("web").stop_request.is_some());
+    assert!(world.stored_record("web").requests.stop.is_some());
     assert_eq!(world.state("web"), State::StoppingRequestedAtRuntime);
     assert_eq!(world.task_state(task), TaskState::Running);
     world.advance(9_999);
@@ -57,7 +57,7 @@ fn requested_restart_is_persisted_and_not_in_restart_count() {
     assert_eq!(world.task_state(task), TaskState::Done);
     assert_eq!(world.call_count("start"), starts + 1);
     assert_eq!(world.container_id("web"), id);
-    assert_eq!(world.stored_record("web").restarts_requested, 1);
+    assert_eq!(world.stored_record("web").requests.restart.requested, 1);
     assert_eq!(world.status_of("web").restart_count, 0);
 }
 
@@ -267,5 +267,5 @@ fn hanging_store_receives_only_one_status_commit() {
     world.store_hangs = false;
     let hung = world.hung_commit.take().unwrap();
     world.feed(Event::Committed(hung, Ok(())));
-    assert_eq!(world.stored_record("b").last_exit.as_ref().unwrap().code, Some(0));
+    assert_eq!(world.stored_record("b").runs.last_exit.as_ref().unwrap().code(), Some(0));
 }

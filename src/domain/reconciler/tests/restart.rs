@@ -198,7 +198,7 @@ fn job_exit_is_persisted_immediately() {
     world.exit("web", 1);
     world.exit("job", 0);
     assert_eq!(
-        world.stored_record("job").last_exit.as_ref().unwrap().code,
+        world.stored_record("job").runs.last_exit.as_ref().unwrap().code(),
         Some(0),
         "a job's exit should not wait for the 5 s write interval"
     );
@@ -271,7 +271,7 @@ fn failed_job_with_unrecorded_run_is_not_shown_as_retrying() {
     (container.state, container.exit_code) = (ContainerState::Exited, 2);
     let row = world.store.durable.rows.values_mut().next().unwrap();
     row.next = row.current.take();
-    row.boot = Some(crate::domain::ids::BootId::new("boot-0"));
+    row.runs.boot = Some(crate::domain::ids::BootId::new("boot-0"));
     let next = row.next.as_mut().unwrap();
     (next.id, next.run) = (None, None);
     world.fail_next("start", &[EngineErrorKind::Conflict]);

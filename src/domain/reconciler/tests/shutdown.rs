@@ -10,10 +10,10 @@ const POLICIES: [RestartPolicy; 3] =
 /// Returns the restart counters, error messages and crash-loop state from `web`'s stored record.
 fn failure_state(world: &World) -> (u64, u32, String, String, u64, RestartHistory, bool) {
     let row = &world.stored_record("web");
-    let errors = (row.error_message.clone(), row.last_error.clone());
-    let counts = (row.restart_count, row.backoff_exponent);
-    let history = (row.restart_history.clone(), row.crash_looping);
-    (counts.0, counts.1, errors.0, errors.1, row.last_error_at_ms, history.0, history.1)
+    let errors = (row.errors.current.clone(), row.errors.last.clone());
+    let counts = (row.runs.restart_count, row.backoff.exponent);
+    let history = (row.runs.restart_history.clone(), row.runs.crash_looping);
+    (counts.0, counts.1, errors.0, errors.1, row.errors.last_at_ms, history.0, history.1)
 }
 
 /// Returns a test world in which `web` has been running for a minute. Unless its policy is `never`,
@@ -98,8 +98,8 @@ fn exit_more_than_5s_before_shutdown_is_a_normal_exit() {
     world.exit("web", 1);
     world.advance(5_001);
     world.shut_down_agent();
-    assert_eq!(world.stored_record("web").restart_count, 2);
-    assert_eq!(world.stored_record("web").last_error, "exitCode=1 oomKilled=false");
+    assert_eq!(world.stored_record("web").runs.restart_count, 2);
+    assert_eq!(world.stored_record("web").errors.last, "exitCode=1 oomKilled=false");
 }
 
 #[test]
@@ -114,13 +114,13 @@ fn only_exits_in_last_5s_before_shutdown_are_reclassified() {
     world.shut_down_agent();
     let row = world.stored_record("web");
     assert_eq!(
-        (row.restart_count, row.backoff_exponent),
+        (row.runs.restart_count, row.backoff.exponent),
         (2, 0),
         "the first exit should still be counted"
     );
-    assert_eq!(row.last_error, "exitCode=1 oomKilled=false");
+    assert_eq!(row.errors.last, "exitCode=1 oomKilled=false");
     assert_eq!(
-        (row.backoff_until.clone(), world.restart_agent(BOOT).state("web")),
+        (row.backoff.until.clone(), world.restart_agent(BOOT).state("web")),
         (None, State::RunningOk)
     );
 }
@@ -142,7 +142,7 @@ fn update_interrupted_by_shutdown_is_not_failed() {
     world.advance(60_000);
     world.engine.crashing_images.push("image:2".to_owned());
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
-    assert!(world.stored_record("web").failed_update.is_some());
+    assert!(world.stored_record("web").errors.failed_update.is_some());
     world.shut_down_agent();
     // After the reboot, the new container's exit is attributed to the device shutting down, not to
     // the update.
@@ -164,13 +164,13 @@ fn update_retry_interrupted_by_shutdown_is_not_counted() {
     world.engine.exiting_images.insert("image:2".to_owned(), (20_000, 1));
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
     world.advance(20_000);
-    let first = world.stored_record("web").failed_update.clone().unwrap();
+    let first = world.stored_record("web").errors.failed_update.clone().unwrap();
     world.advance(300_000 + 20_000);
-    assert_eq!(world.stored_record("web").failed_update.as_ref().unwrap().attempts, 2);
+    assert_eq!(world.stored_record("web").errors.failed_update.as_ref().unwrap().attempts, 2);
     world.shut_down_agent();
     let row = world.stored_record("web");
-    assert_eq!(row.failed_update.as_ref().unwrap().attempts, 1);
-    assert_eq!(row.last_error_at_ms, first.at_ms);
+    assert_eq!(row.errors.failed_update.as_ref().unwrap().attempts, 1);
+    assert_eq!(row.errors.last_at_ms, first.at_ms);
     let mut world = world.restart_agent("boot-2");
     assert_eq!(
         (world.state("web"), world.status_of("web").observed_generation),
@@ -178,7 +178,7 @@ fn update_retry_interrupted_by_shutdown_is_not_counted() {
     );
     world.advance(30_000);
     assert_eq!(
-        (world.stored_record("web").failed_update.as_ref(), world.container_count()),
+        (world.stored_record("web").errors.failed_update.as_ref(), world.container_count()),
         (None, 1)
     );
 }

@@ -6,8 +6,8 @@ pub mod scheduler;
 use std::sync::Arc;
 
 use crate::domain::ids::ContainerId;
+use crate::domain::record::Desired;
 use crate::domain::record::container::{Run, RunHealth, StopRequest};
-use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::runtime::container::{ContainerDetails, ContainerState};
 use crate::domain::runtime::health::{Health, HealthResult};
 use crate::domain::runtime::probe::{ProbeResult, ProbeTarget};
@@ -157,7 +157,7 @@ impl Workload {
     /// may not be recorded yet if it began while the workload had another desired state.
     pub fn record_unhealthy_stop(&mut self, context: Context) {
         let message = self.health().and_then(HealthResult::error_message);
-        if let Some(message) = message.filter(|new| *new != self.record.error_message) {
+        if let Some(message) = message.filter(|new| *new != self.record.errors.current) {
             self.record_error(message, context);
         }
     }
@@ -170,7 +170,7 @@ impl Workload {
         }
         if self.stop_is_recorded(Slot::Current) {
             let is_for_health =
-                self.record.stop_request.as_ref().is_some_and(|stop| stop.unhealthy);
+                self.record.requests.stop.as_ref().is_some_and(|stop| stop.unhealthy);
             return is_for_health && self.may_be_running(Slot::Current);
         }
         let spec = &self.record.manifest.spec;
@@ -179,8 +179,8 @@ impl Workload {
         }
         // Do not stop a container that would not be restarted because the agent gave up on its
         // crash loop.
-        let gave_up =
-            self.record.crash_looping && spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;
+        let gave_up = self.record.runs.crash_looping
+            && spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;
         // While an update is being verified, an unhealthy container is rolled back regardless of
         // its restart settings.
         self.can_roll_back() || spec.restarts_unhealthy() && !gave_up
@@ -196,15 +196,10 @@ impl Workload {
     /// Returns true if the exit caused by `stop` counts as a restart for being unhealthy, which
     /// requires that no other stop or restart was requested since.
     pub(crate) fn is_health_restart(&self, stop: &StopRequest, context: Context) -> bool {
-        let WorkloadRecord {
-            desired,
-            boot,
-            restarts_requested: restarts_asked,
-            restarts_completed: restarts_done,
-            ..
-        } = &self.record;
-        let this_boot = boot.as_ref().is_none_or(|boot| boot == context.boot);
-        let restart_requested = restarts_asked != restarts_done;
-        stop.unhealthy && *desired == Desired::Running && this_boot && !restart_requested
+        let record = &self.record;
+        stop.unhealthy
+            && record.desired == Desired::Running
+            && !self.has_rebooted(context)
+            && !record.requests.restart.is_pending()
     }
 }

@@ -1,5 +1,7 @@
 //! Adjusts a workload's stored state when the agent starts after a reboot of the device.
 
+use std::num::NonZeroU64;
+
 use super::policy;
 use crate::domain::record::container::NextStart;
 use crate::domain::spec::workload::Rerun;
@@ -11,9 +13,9 @@ impl Workload {
     /// retries were exhausted gets a fresh set of attempts, and a job that succeeded either stays
     /// done or runs again, depending on `spec.rerun`.
     pub fn restore(&mut self, context: Context) {
+        let is_same_boot = !self.has_rebooted(context);
         let record = &mut self.record;
-        let is_same_boot = record.boot.as_ref().is_none_or(|boot| boot == context.boot);
-        let maybe_shutdown = record.last_exit.as_mut().is_some_and(|exit| {
+        let maybe_shutdown = record.runs.last_exit.as_mut().is_some_and(|exit| {
             let maybe_shutdown = std::mem::take(&mut exit.maybe_shutdown);
             exit.interrupted |= maybe_shutdown && !is_same_boot;
             maybe_shutdown
@@ -22,20 +24,21 @@ impl Workload {
         if is_same_boot {
             return;
         }
-        record.rejections = 0;
+        record.backoff.rejections = 0;
         if maybe_shutdown {
-            record.next_start = NextStart::Fresh;
+            record.runs.next_start = NextStart::Fresh;
             return;
         }
         let run = record.current.as_ref().and_then(|current| current.run.as_ref());
-        let last_started_at_ns = run.map(|run| run.started_at_ns);
-        let Some(exit) = &mut record.last_exit else { return };
-        if last_started_at_ns.is_some_and(|began| began != exit.started_at_ns) {
+
+        let Some(exit) = &mut record.runs.last_exit else { return };
+        if run.is_some_and(|run| NonZeroU64::new(run.started_at_ns) != exit.started_at_ns) {
             // The container was started again after the recorded exit, and the result of that run
             // has not been observed yet.
             return;
         }
-        if exit.code != Some(0) || policy::should_restart(record.manifest.spec.restart.policy, exit)
+        if exit.code() != Some(0)
+            || policy::should_restart(record.manifest.spec.restart.policy, exit)
         {
             return;
         }
@@ -43,13 +46,13 @@ impl Workload {
             Rerun::Boot => {
                 // The stored boot ID only changes once the job is started, so an agent that
                 // restarts before then makes the same decision.
-                exit.interrupted = true;
-                record.next_start = NextStart::Fresh;
+                exit.start_requested = true;
+                record.runs.next_start = NextStart::Fresh;
             }
             Rerun::Never => {
                 // Record that the job also counts as done for this boot, so that a later manifest
                 // change does not rerun it.
-                record.boot = Some(context.boot.clone());
+                record.runs.boot = Some(context.boot.clone());
                 self.persist.dirty = true;
             }
         }

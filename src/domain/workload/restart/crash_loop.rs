@@ -1,8 +1,6 @@
 //! Handles crash loops (`STUCK_IN_RESTART`). After many restarts in a short time, the agent either
 //! warns and slows down the restarts or stops restarting, depending on the manifest.
 
-use crate::domain::record::WorkloadRecord;
-use crate::domain::record::restart_history::RestartHistory;
 use crate::domain::spec::workload::CrashLoopPolicy;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
@@ -12,50 +10,38 @@ use crate::limits;
 impl Workload {
     /// Counts an automatic restart, and flags a crash loop if there were too many recently.
     pub(crate) fn count_restart(&mut self, context: Context) {
-        self.record.restart_count += 1;
-        self.record.crash_looping |=
-            self.record.restart_history.record(context.boot, context.now.instant);
+        self.record.runs.restart_count += 1;
+        self.record.runs.crash_looping |=
+            self.record.runs.restart_history.record(context.boot, context.now.instant);
     }
 
     /// Returns true if the workload is in a crash loop and its manifest says to stop restarting it.
     /// A reboot or any other interruption allows one more start, which is retried if it fails or
     /// has to wait for a host path.
     pub fn gave_up_on_crash_loop(&self, context: Context) -> bool {
-        let WorkloadRecord {
-            manifest, crash_looping: stuck, last_exit, boot, failure_count, ..
-        } = &self.record;
-        let exited = last_exit.as_ref().is_some_and(|exit| !exit.interrupted);
-        let this_boot = boot.as_ref() == Some(context.boot);
-        let is_starting =
-            *failure_count > 0 || matches!(self.blocked_on, Some(BlockedOn::HostPath(_)));
-        *stuck
-            && exited
-            && this_boot
+        let runs = &self.record.runs;
+        let is_starting = self.record.backoff.failures > 0
+            || matches!(self.blocked_on, Some(BlockedOn::HostPath(_)));
+        runs.crash_looping
+            && runs.last_exit.as_ref().is_some_and(|exit| !exit.forces_restart())
+            && runs.boot.as_ref() == Some(context.boot)
             && !is_starting
-            && manifest.spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp
+            && self.record.manifest.spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp
     }
 
     /// Returns when the container will have run long enough to no longer count as being in a crash
     /// loop.
     pub fn crash_loop_ends_at(&self, context: Context) -> Option<BootInstant> {
-        let since = self.running_since(context).filter(|_| self.record.crash_looping);
+        let since = self.running_since(context).filter(|_| self.record.runs.crash_looping);
         since.map(|since| since + Millis(limits::CRASH_LOOP_WINDOW_MS))
     }
 
     /// Clears the crash-loop state once the container has run long enough.
     pub(crate) fn expire_crash_loop(&mut self, context: Context) {
         if self.crash_loop_ends_at(context).is_some_and(|at| at <= context.now.instant) {
-            self.record.clear_crash_loop();
+            self.record.runs.clear_crash_loop();
             self.persist.dirty = true;
         }
-    }
-}
-
-impl WorkloadRecord {
-    /// Clears the crash-loop flag and the restart history.
-    pub fn clear_crash_loop(&mut self) {
-        self.crash_looping = false;
-        self.restart_history = RestartHistory::default();
     }
 }
 

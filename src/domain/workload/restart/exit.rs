@@ -3,9 +3,8 @@
 //! is handled only once.
 
 use super::{backoff, policy};
-use crate::domain::ids::ContainerId;
 use crate::domain::record::BootScopedInstant;
-use crate::domain::record::container::{Exit, NextStart};
+use crate::domain::record::container::{Exit, ExitReason, NextStart};
 use crate::domain::runtime::container::{ContainerDetails, ContainerState, Observation};
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::hash::is_comparable;
@@ -19,14 +18,11 @@ impl Workload {
     /// handled.
     pub(crate) fn classify_exit(&mut self, context: Context) {
         let Some(details) = self.observed.current.details() else { return };
-        let is_same_run =
-            |c: &ContainerId, at: u64| *c == details.id && at == details.started_at_ns;
-        let last_exit = self.record.last_exit.as_ref();
-        if last_exit.is_some_and(|e| is_same_run(&e.container, e.started_at_ns)) {
+        if self.exit_of(details).is_some() {
             return;
         }
-        let stop_request = self.record.stop_request.as_ref();
-        let stop_request = stop_request.filter(|s| is_same_run(&s.container, s.started_at_ns));
+        let stop_request =
+            self.record.requests.stop.as_ref().filter(|_| self.stop_is_recorded(Slot::Current));
         let unhealthy = stop_request.is_some_and(|stop| self.is_health_restart(stop, context));
         let was_requested = stop_request.is_some();
         let interrupted = self.was_interrupted(context)
@@ -37,25 +33,32 @@ impl Workload {
             // before restarting.
             self.dependencies.revoke_admission();
         }
-        let exit = Exit {
-            unhealthy,
-            ..exit_from_details(details, !unhealthy && (was_requested || interrupted))
-        };
+        let interrupted = !unhealthy && (was_requested || interrupted);
+        let exit = Exit { unhealthy, interrupted, ..exit_from_details(details) };
         self.observed.missed_events = false;
         if was_requested {
-            self.record.stop_request = None;
+            self.record.requests.stop = None;
             self.stop.deadline = None;
-            self.record.restarts_completed = self.record.restarts_requested;
+            self.record.requests.restart.complete();
         }
         self.record_exit(exit, context);
+    }
+
+    /// Returns the recorded exit of the run that `details` describes, if it was already handled.
+    pub fn exit_of(&self, details: &ContainerDetails) -> Option<&Exit> {
+        self.record
+            .runs
+            .last_exit
+            .as_ref()
+            .filter(|exit| exit.is_of(&details.id, details.started_at_ns))
     }
 
     /// Records that the container is running. Its next exit therefore cannot stem from an earlier
     /// gap in the event stream or from a previous boot, regardless of who started it.
     pub(crate) fn mark_running(&mut self, context: Context) {
         self.observed.missed_events = false;
-        if self.record.boot.as_ref() != Some(context.boot) {
-            self.record.boot = Some(context.boot.clone());
+        if self.record.runs.boot.as_ref() != Some(context.boot) {
+            self.record.runs.boot = Some(context.boot.clone());
             self.persist.dirty = true;
         }
     }
@@ -63,9 +66,12 @@ impl Workload {
     /// Returns true if an exit discovered now counts as an interruption and not as a crash: the
     /// device rebooted, the event stream was lost, or the agent is shutting down.
     pub(crate) fn was_interrupted(&self, context: Context) -> bool {
-        self.restart.shutting_down
-            || self.observed.missed_events
-            || self.record.boot.as_ref().is_some_and(|boot| boot != context.boot)
+        self.restart.shutting_down || self.observed.missed_events || self.has_rebooted(context)
+    }
+
+    /// Returns true if the workload was last started in an earlier boot.
+    pub(crate) fn has_rebooted(&self, context: Context) -> bool {
+        self.record.runs.boot.as_ref().is_some_and(|boot| boot != context.boot)
     }
 
     /// Handles a current container that no longer exists although the agent did not remove it.
@@ -79,30 +85,23 @@ impl Workload {
         {
             return self.on_vanished_before_start(context);
         }
-        let is_same_run = |c: &ContainerId, at: u64| *c == container && at == started_at_ns;
-        let stop_request = self.record.stop_request.as_ref();
-        let was_requested =
-            stop_request.is_some_and(|s| is_same_run(&s.container, s.started_at_ns));
-        let last_exit = self.record.last_exit.as_ref();
-        let already_handled = last_exit.is_some_and(|e| is_same_run(&e.container, e.started_at_ns));
+        let stop_request = self.record.requests.stop.as_ref();
+        let was_requested = stop_request
+            .is_some_and(|stop| stop.container == container && stop.started_at_ns == started_at_ns);
+        let last_exit = self.record.runs.last_exit.as_ref();
+        let already_handled = last_exit.is_some_and(|exit| exit.is_of(&container, started_at_ns));
         if !was_requested && self.was_interrupted(context) {
             self.dependencies.revoke_admission();
         }
         if was_requested || !already_handled {
             let exit = Exit {
-                container,
-                started_at_ns,
-                code: None,
-                oom_killed: false,
-                error: String::new(),
                 // The disappearance is not a failure if the container never ran or was being
                 // stopped anyway. A container from a previous boot was interrupted, whether or not
                 // the engine kept it.
                 interrupted: was_requested || self.was_interrupted(context) || started_at_ns == 0,
-                unhealthy: false,
-                maybe_shutdown: false,
+                ..Exit::new(Some(container), started_at_ns, ExitReason::Vanished)
             };
-            self.record.stop_request = None;
+            self.record.requests.stop = None;
             self.stop.deadline = None;
             self.record_exit(exit, context);
         }
@@ -123,20 +122,20 @@ impl Workload {
             self.set_observation(Slot::Current, Observation::Absent);
             return self.fail_verification(cause, false, context);
         }
-        self.record.failure_count = self.record.failure_count.saturating_add(1);
+        self.record.backoff.failures = self.record.backoff.failures.saturating_add(1);
         self.record_error(cause, context);
         self.back_off(context);
     }
 
     fn record_exit(&mut self, exit: Exit, context: Context) {
         let exit = self.override_if_timed_out(exit);
-        if !exit.interrupted && self.roll_back_if_failed(&exit, context) {
+        if !exit.forces_restart() && self.roll_back_if_failed(&exit, context) {
             return;
         }
         let policy = self.record.manifest.spec.restart.policy;
-        self.record.next_start = NextStart::Fresh;
-        if exit.interrupted {
-            self.record.backoff_until = None;
+        self.record.runs.next_start = NextStart::Fresh;
+        if exit.forces_restart() {
+            self.record.backoff.until = None;
         } else {
             // For an unhealthy container, the health check failure is already recorded, and its
             // exit code adds nothing.
@@ -147,20 +146,20 @@ impl Workload {
                 }
             }
             if policy::should_restart(policy, &exit) {
-                self.record.next_start = NextStart::Restart;
+                self.record.runs.next_start = NextStart::Restart;
                 self.back_off_after_run(context);
             } else {
                 self.persist.flush_now = true;
                 // The workload will not be restarted, so reset the counts of earlier failed
                 // attempts.
-                self.record.failure_count = 0;
-                self.record.rejections = 0;
-                if exit.code == Some(0) && !exit.unhealthy && self.is_on_desired_revision() {
+                self.record.backoff.failures = 0;
+                self.record.backoff.rejections = 0;
+                if exit.succeeded() && self.is_on_desired_revision() {
                     self.mark_stable();
                 }
             }
         }
-        self.record.last_exit = Some(exit);
+        self.record.runs.last_exit = Some(exit);
         self.persist.dirty = true;
     }
 
@@ -184,15 +183,15 @@ impl Workload {
         }) {
             // The run was long enough to end the crash loop, but the agent may have been down at
             // that moment.
-            self.record.clear_crash_loop();
+            self.record.runs.clear_crash_loop();
         }
         if stable {
-            self.record.backoff_exponent = 0;
-            self.record.backoff_until = None;
+            self.record.backoff.exponent = 0;
+            self.record.backoff.until = None;
         } else {
             self.undo_mark_stable();
         }
-        if !stable || self.record.crash_looping {
+        if !stable || self.record.runs.crash_looping {
             self.back_off(context);
         }
     }
@@ -200,22 +199,21 @@ impl Workload {
     /// Delays the next start attempt by the next step of the exponential backoff.
     pub fn back_off(&mut self, context: Context) {
         let restart = self.record.manifest.spec.restart;
-        let delay = match self.record.crash_looping {
+        let delay = match self.record.runs.crash_looping {
             true => restart.max_delay,
-            false => backoff::restart_delay(restart, self.record.backoff_exponent),
+            false => backoff::restart_delay(restart, self.record.backoff.exponent),
         };
-        self.record.backoff_exponent = self.record.backoff_exponent.saturating_add(1);
-        let instant = context.now.instant + delay;
-        self.record.backoff_until = Some(BootScopedInstant { boot: context.boot.clone(), instant });
+        self.record.backoff.exponent = self.record.backoff.exponent.saturating_add(1);
+        self.record.backoff.until = Some(BootScopedInstant::after(delay, context));
         self.persist.dirty = true;
     }
 
     /// Records a failure in the workload's `errorMessage` and `lastError`.
     pub fn record_error(&mut self, text: String, context: Context) {
         self.restart.failures += 1;
-        self.record.error_message.clone_from(&text);
-        self.record.last_error = text;
-        self.record.last_error_at_ms = context.now.wall_ms;
+        self.record.errors.current.clone_from(&text);
+        self.record.errors.last = text;
+        self.record.errors.last_at_ms = context.now.wall_ms;
         self.persist.dirty = true;
     }
 
@@ -235,11 +233,11 @@ impl Workload {
         if slot == Slot::Next && !recreates {
             self.fail_rebuild();
         }
-        self.record.failure_count = self.record.failure_count.saturating_add(1);
+        self.record.backoff.failures = self.record.backoff.failures.saturating_add(1);
         if rejected {
-            self.record.rejections = self.record.rejections.saturating_add(1);
+            self.record.backoff.rejections = self.record.backoff.rejections.saturating_add(1);
         } else {
-            self.record.rejections = 0;
+            self.record.backoff.rejections = 0;
         }
         self.record_error(error.to_string(), context);
         if !self.finish_failed_one_off(slot, error) {
@@ -258,18 +256,14 @@ impl Workload {
 }
 
 /// Builds the exit record for an inspected container that has stopped.
-pub(crate) fn exit_from_details(details: &ContainerDetails, interrupted: bool) -> Exit {
-    let is_process_lost = details.state == ContainerState::ProcessLost;
-    let lost_message =
-        || "the container's process is gone, although the engine reports it as running".to_owned();
-    Exit {
-        container: details.id.clone(),
-        started_at_ns: details.started_at_ns,
-        code: (!is_process_lost).then_some(details.exit_code),
-        oom_killed: details.oom_killed,
-        error: if is_process_lost { lost_message() } else { details.error.clone() },
-        interrupted,
-        unhealthy: false,
-        maybe_shutdown: false,
-    }
+pub(crate) fn exit_from_details(details: &ContainerDetails) -> Exit {
+    let reason = match details.state {
+        ContainerState::ProcessLost => ExitReason::ProcessLost,
+        _ => ExitReason::Exited {
+            code: details.exit_code,
+            oom_killed: details.oom_killed,
+            error: details.error.clone(),
+        },
+    };
+    Exit::new(Some(details.id.clone()), details.started_at_ns, reason)
 }

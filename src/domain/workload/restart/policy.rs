@@ -1,6 +1,6 @@
 //! Decides from the restart policy whether a workload is restarted after an exit.
 
-use crate::domain::record::container::Exit;
+use crate::domain::record::container::{Exit, ExitReason};
 use crate::domain::spec::workload::RestartPolicy;
 
 /// Returns true if a workload with `policy` is restarted after `exit`.
@@ -8,33 +8,29 @@ use crate::domain::spec::workload::RestartPolicy;
 /// An interrupted workload is restarted under every policy. A container that vanished did not exit
 /// cleanly, so it is recreated unless the policy is `never`.
 pub fn should_restart(policy: RestartPolicy, exit: &Exit) -> bool {
-    if exit.interrupted {
+    if exit.forces_restart() {
         return true;
     }
     match policy {
         RestartPolicy::Always => true,
         // A container that was stopped for being unhealthy has failed, even if it then exited with
         // code 0.
-        RestartPolicy::OnFailure => exit.unhealthy || exit.code != Some(0),
+        RestartPolicy::OnFailure => !exit.succeeded(),
         RestartPolicy::Never => false,
     }
 }
 
 /// Describes a failed exit for `errorMessage` and `stateInfo`. Returns `None` for a clean exit.
 pub fn crash_message(exit: &Exit) -> Option<String> {
-    let Some(code) = exit.code else {
-        let vanished = || "the container vanished".to_owned();
-        return Some(Some(exit.error.clone()).filter(|e| !e.is_empty()).unwrap_or_else(vanished));
-    };
-    if code == 0 && !exit.oom_killed {
-        return None;
+    match &exit.reason {
+        ExitReason::Exited { code: 0, oom_killed: false, .. } => None,
+        ExitReason::Exited { code, oom_killed, error } => {
+            let separator = if error.is_empty() { "" } else { " error=" };
+            Some(format!("exitCode={code} oomKilled={oom_killed}{separator}{error}"))
+        }
+        ExitReason::Vanished => Some("the container vanished".to_owned()),
+        ExitReason::ProcessLost => Some(exit.error().to_owned()),
     }
-    let mut text = format!("exitCode={code} oomKilled={}", exit.oom_killed);
-    if !exit.error.is_empty() {
-        text.push_str(" error=");
-        text.push_str(&exit.error);
-    }
-    Some(text)
 }
 
 #[cfg(test)]
@@ -43,16 +39,9 @@ mod tests {
     use crate::domain::ids::ContainerId;
 
     fn exit(code: Option<i32>, interrupted: bool) -> Exit {
-        Exit {
-            container: ContainerId::new("c"),
-            started_at_ns: 1,
-            code,
-            oom_killed: false,
-            error: String::new(),
-            interrupted,
-            unhealthy: false,
-            maybe_shutdown: false,
-        }
+        let exited = |code| ExitReason::Exited { code, oom_killed: false, error: String::new() };
+        let reason = code.map_or(ExitReason::Vanished, exited);
+        Exit { interrupted, ..Exit::new(Some(ContainerId::new("c")), 1, reason) }
     }
 
     #[test]

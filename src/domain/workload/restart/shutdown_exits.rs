@@ -4,7 +4,7 @@
 //! In a system shutdown, containers may get their signal just before the agent does. Their exits
 //! would otherwise count as crashes, or as the success of a job.
 
-use crate::domain::record::FailedUpdate;
+use crate::domain::record::Errors;
 use crate::domain::record::container::NextStart;
 use crate::domain::record::restart_history::RestartHistory;
 use crate::domain::time::BootInstant;
@@ -18,10 +18,7 @@ pub struct ExitUndo {
     at: BootInstant,
     restart_count: u64,
     backoff_exponent: u32,
-    error_message: String,
-    last_error: String,
-    last_error_at_ms: u64,
-    failed_update: Option<FailedUpdate>,
+    errors: Errors,
     restart_history: RestartHistory,
     crash_looping: bool,
 }
@@ -33,14 +30,11 @@ impl Workload {
         let record = &self.record;
         let before = ExitUndo {
             at: context.now.instant,
-            restart_count: record.restart_count,
-            backoff_exponent: record.backoff_exponent,
-            error_message: record.error_message.clone(),
-            last_error: record.last_error.clone(),
-            last_error_at_ms: record.last_error_at_ms,
-            failed_update: record.failed_update.clone(),
-            restart_history: record.restart_history.clone(),
-            crash_looping: record.crash_looping,
+            restart_count: record.runs.restart_count,
+            backoff_exponent: record.backoff.exponent,
+            errors: record.errors.clone(),
+            restart_history: record.runs.restart_history.clone(),
+            crash_looping: record.runs.crash_looping,
         };
         self.restart.recent_exits.retain(|before| is_recent(before.at, context));
         self.restart.recent_exits.push(before);
@@ -58,8 +52,8 @@ impl Workload {
         };
         let is_done = self.has_finished();
         let record = &mut self.record;
-        if let Some(exit) = &mut record.last_exit
-            && exit.code == Some(0)
+        if let Some(exit) = &mut record.runs.last_exit
+            && exit.code() == Some(0)
             && is_done
             && engine_is_up
         {
@@ -67,17 +61,14 @@ impl Workload {
             self.persist.dirty = true;
             return true;
         }
-        record.restart_count = before.restart_count;
-        record.backoff_exponent = before.backoff_exponent;
-        record.error_message = before.error_message;
-        record.last_error = before.last_error;
-        record.last_error_at_ms = before.last_error_at_ms;
-        record.failed_update = before.failed_update;
-        record.restart_history = before.restart_history;
-        record.crash_looping = before.crash_looping;
-        record.backoff_until = None;
-        record.next_start = NextStart::Fresh;
-        if let Some(exit) = &mut record.last_exit {
+        record.runs.restart_count = before.restart_count;
+        record.backoff.exponent = before.backoff_exponent;
+        record.errors = before.errors;
+        record.runs.restart_history = before.restart_history;
+        record.runs.crash_looping = before.crash_looping;
+        record.backoff.until = None;
+        record.runs.next_start = NextStart::Fresh;
+        if let Some(exit) = &mut record.runs.last_exit {
             exit.interrupted = true;
         }
         self.persist.dirty = true;

@@ -98,14 +98,14 @@ impl Workload {
             current.filter(|container| run(container) == Some(undo.started_at_ns))
         {
             container.stable = undo.was_stable;
-            self.record.backoff_exponent = self.record.backoff_exponent.max(undo.backoff_exponent);
+            self.record.backoff.exponent = self.record.backoff.exponent.max(undo.backoff_exponent);
         }
     }
 
     /// Returns true if becoming stable would reset something: the backoff, or an error message that
     /// no longer applies.
     fn has_failures_to_clear(&self) -> bool {
-        self.record.backoff_exponent > 0 || self.record.error_message != self.persistent_error()
+        self.record.backoff.exponent > 0 || self.record.errors.current != self.persistent_error()
     }
 
     /// Returns the error that remains even when the container is stable. A failed update's error
@@ -129,8 +129,8 @@ impl Workload {
         }
         self.save_stable_undo();
         self.mark_stable();
-        self.record.backoff_exponent = 0;
-        self.record.error_message = self.persistent_error().to_owned();
+        self.record.backoff.exponent = 0;
+        self.record.errors.current = self.persistent_error().to_owned();
         self.persist.dirty = true;
     }
 
@@ -144,7 +144,7 @@ impl Workload {
             return;
         };
         let (started_at_ns, backoff_exponent, was_stable) =
-            (run.started_at_ns, self.record.backoff_exponent, container.stable);
+            (run.started_at_ns, self.record.backoff.exponent, container.stable);
         if self.restart.stable_undo.is_none_or(|known| known.started_at_ns != started_at_ns) {
             self.restart.stable_undo =
                 Some(StableUndo { started_at_ns, backoff_exponent, was_stable });

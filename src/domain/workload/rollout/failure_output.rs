@@ -24,7 +24,7 @@ impl Workload {
     /// Stores the output of a failed update's container. A failed read is not retried, because the
     /// container's removal is waiting for it.
     pub fn store_failure_output(&mut self, text: &str) {
-        if let Some(failed) = &mut self.record.failed_update
+        if let Some(failed) = &mut self.record.errors.failed_update
             && matches!(failed.output, FailureOutput::Pending(_))
         {
             failed.output = FailureOutput::Captured(text.into());

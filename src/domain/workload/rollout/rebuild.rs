@@ -2,7 +2,6 @@
 //! runs like an update: the old container is kept until the new one runs, and is restored if it
 //! does not.
 
-use crate::domain::record::WorkloadRecord;
 use crate::domain::runtime::error::EngineError;
 use crate::domain::spec::workload::PullPolicy;
 use crate::domain::workload::Workload;
@@ -10,14 +9,14 @@ use crate::domain::workload::Workload;
 impl Workload {
     /// Returns true if a rebuild was requested and has not completed.
     pub fn rebuild_pending(&self) -> bool {
-        self.record.rebuilds_requested != self.record.rebuilds_completed
+        self.record.requests.rebuild.is_pending()
     }
 
     /// Returns true if the container being created predates the pending rebuild request, and so
     /// does not satisfy it.
     pub fn next_precedes_rebuild(&self) -> bool {
         let next = self.record.next.as_ref();
-        let older = next.is_some_and(|next| next.rebuild != self.record.rebuilds_requested);
+        let older = next.is_some_and(|next| next.rebuild != self.record.requests.rebuild.requested);
         self.rebuild_pending() && older && !self.recreates_same_revision()
     }
 
@@ -25,22 +24,15 @@ impl Workload {
     /// and once per generation with `pull: always`. A generation that has already run was pulled,
     /// possibly by an earlier agent process.
     pub fn must_pull_before_create(&self) -> bool {
-        let WorkloadRecord {
-            manifest,
-            generation,
-            observed_generation,
-            rebuilds_requested: rebuilds_asked,
-            ..
-        } = &self.record;
-        let rebuild = self.rebuild_pending() && self.pull.pulled_rebuild != *rebuilds_asked;
-        match manifest.spec.pull {
+        let record = &self.record;
+        let rebuild =
+            self.rebuild_pending() && self.pull.pulled_rebuild != record.requests.rebuild.requested;
+        let is_pulled =
+            [self.pull.pulled_generation, record.observed_generation].contains(&record.generation);
+        match record.manifest.spec.pull {
             PullPolicy::Never => false,
             PullPolicy::Missing => rebuild,
-            PullPolicy::Always => {
-                rebuild
-                    || (self.pull.pulled_generation != *generation
-                        && observed_generation != generation)
-            }
+            PullPolicy::Always => rebuild || !is_pulled,
         }
     }
 
@@ -48,7 +40,7 @@ impl Workload {
     /// local image. With `pull: missing` it does, so that a rebuild works offline. If there is no
     /// local image, the pull is tried once more and that failure counts.
     pub(crate) fn fall_back_to_local_image(&mut self, error: &EngineError) -> bool {
-        let rebuild = self.record.rebuilds_requested;
+        let rebuild = self.record.requests.rebuild.requested;
         let use_local_image = self.rebuild_pending()
             && self.pull.pulled_rebuild != rebuild
             && self.record.manifest.spec.pull == PullPolicy::Missing;
@@ -71,15 +63,16 @@ impl Workload {
 
     /// Marks the given rebuild as completed, because its container has become the current one.
     pub(crate) fn complete_rebuild(&mut self, rebuild: u64) {
-        self.record.rebuilds_completed = self.record.rebuilds_completed.max(rebuild);
+        self.record.requests.rebuild.completed =
+            self.record.requests.rebuild.completed.max(rebuild);
     }
 
     /// Marks the pending rebuild as failed. A rebuild is not retried; the failure is reported to
     /// the user who requested it.
     pub(crate) fn fail_rebuild(&mut self) {
         if self.rebuild_pending() && !self.next_precedes_rebuild() {
-            self.record.rebuilds_completed = self.record.rebuilds_requested;
-            self.rollout.rebuild_failed = self.record.rebuilds_requested;
+            self.record.requests.rebuild.complete();
+            self.rollout.rebuild_failed = self.record.requests.rebuild.requested;
             self.persist.dirty = true;
         }
     }
@@ -87,7 +80,7 @@ impl Workload {
     /// Marks the given rebuild as failed because its container never ran, unless a newer rebuild
     /// was requested.
     pub(crate) fn fail_rebuild_if_latest(&mut self, rebuild: u64) {
-        if rebuild > 0 && rebuild == self.record.rebuilds_requested {
+        if rebuild > 0 && rebuild == self.record.requests.rebuild.requested {
             self.rollout.rebuild_failed = rebuild;
         }
     }

@@ -8,9 +8,9 @@
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerName, SpecHash};
-use crate::domain::record::WorkloadRecord;
 use crate::domain::record::container::{ContainerRecord, RollbackTarget};
 use crate::domain::record::resources::AppliedResources;
+use crate::domain::record::{Backoff, WorkloadRecord};
 use crate::domain::runtime::capabilities::Capabilities;
 use crate::domain::runtime::container::Observation;
 use crate::domain::spec::hash::{is_comparable, spec_hash};
@@ -68,7 +68,7 @@ impl Workload {
             name,
             id: None,
             generation: record.generation,
-            rebuild: record.rebuilds_requested,
+            rebuild: record.requests.rebuild.requested,
             spec_hash: self.next_hash().clone(),
             run: None,
             stable: false,
@@ -161,21 +161,18 @@ impl Workload {
     pub fn retire_for_update(&mut self) {
         let Some(current) = &self.record.current else { return };
         let revision = self.revision_of(current).filter(|_| self.has_rollback_candidate());
-        let last_exit = self.record.last_exit.take();
+        let last_exit = self.record.runs.last_exit.take();
         if let Some(container) = revision.filter(|_| !self.is_verifying_rollout()) {
             let observed_generation = self.record.observed_generation;
             self.record.previous =
                 Some(RollbackTarget { container, last_exit, observed_generation });
         }
         self.retire_slot(Slot::Current);
-        self.record.stop_request = None;
+        self.record.requests.stop = None;
         self.stop.deadline = None;
-        self.record.restarts_completed = self.record.restarts_requested;
+        self.record.requests.restart.complete();
         // The old revision's backoff does not apply to the new revision.
-        self.record.backoff_until = None;
-        self.record.backoff_exponent = 0;
-        self.record.rejections = 0;
-        self.record.failure_count = 0;
+        self.record.backoff = Backoff::default();
         self.rollout.preflight_generation = None;
         self.persist.dirty = true;
     }
@@ -204,7 +201,7 @@ impl Workload {
         if let Some(revision) = revision {
             self.inherit_revision(revision);
         }
-        self.record.last_exit = None;
+        self.record.runs.last_exit = None;
     }
 
     /// Copies the stable flag, manifest and image from `revision` to the current container, if that

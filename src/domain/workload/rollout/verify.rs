@@ -5,17 +5,20 @@
 //! the new container crashes, fails to start or turns unhealthy before then, the old one is
 //! restored and the update is retried later.
 
+use std::num::NonZeroU64;
+
 use crate::domain::ids::ContainerId;
 use crate::domain::record::container::{Exit, RollbackTarget};
-use crate::domain::record::{BootScopedInstant, Desired, FailedUpdate, FailureOutput, Retry};
+use crate::domain::record::{
+    Backoff, BootScopedInstant, Desired, FailedUpdate, FailureOutput, Retry,
+};
 use crate::domain::runtime::container::{ContainerDetails, Observation};
 use crate::domain::spec::workload::{Port, PullPolicy, RestartPolicy};
-use crate::domain::time::{BootInstant, Millis};
+use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::exit::exit_from_details;
 use crate::domain::workload::restart::{backoff, policy};
 use crate::domain::workload::{Slot, Workload};
-use crate::limits;
 
 impl Workload {
     // --- queries ---
@@ -53,7 +56,7 @@ impl Workload {
 
     /// Returns the failed update, if it was an update to the current generation.
     pub fn failed_update(&self) -> Option<&FailedUpdate> {
-        let failed = self.record.failed_update.as_ref();
+        let failed = self.record.errors.failed_update.as_ref();
         failed.filter(|failed| failed.generation == self.record.generation)
     }
 
@@ -76,19 +79,15 @@ impl Workload {
     /// does not qualify.
     pub fn has_rollback_candidate(&self) -> bool {
         let Some(current) = &self.record.current else { return false };
-        let last_exit = self.record.last_exit.as_ref();
+        let last_exit = self.record.runs.last_exit.as_ref();
         let Some(details) = self.observed.current.details() else {
-            let worked = current.stable || last_exit.is_some_and(|exit| exit.interrupted);
+            let worked = current.stable || last_exit.is_some_and(Exit::forces_restart);
             return self.is_verifying_rollout() || worked && self.can_be_recreated();
         };
         if self.recreate_on_restart && !self.is_verifying_rollout() && !self.can_be_recreated() {
             return false;
         }
-        let was_interrupted = last_exit.is_some_and(|exit| {
-            exit.interrupted
-                && exit.container == details.id
-                && exit.started_at_ns == details.started_at_ns
-        });
+        let was_interrupted = self.exit_of(details).is_some_and(Exit::forces_restart);
         self.is_verifying_rollout() || details.state.is_live() || current.stable || was_interrupted
     }
 
@@ -100,7 +99,7 @@ impl Workload {
             self.record.manifest.spec.pull != PullPolicy::Always && !self.rebuild_pending();
         can_reuse_image
             && previous.container.spec_hash == self.desired_hash
-            && previous.last_exit.as_ref().is_some_and(|exit| exit.interrupted)
+            && previous.last_exit.as_ref().is_some_and(Exit::forces_restart)
     }
 
     /// Returns the host ports that an update needs and that the running container does not already
@@ -132,7 +131,7 @@ impl Workload {
         let old_observation = std::mem::replace(&mut self.observed.current, observation);
         self.observed.stale[Slot::Current as usize] = false;
         self.observed.stale[Slot::Next as usize] = false;
-        let last_exit = self.record.last_exit.take();
+        let last_exit = self.record.runs.last_exit.take();
         self.complete_rebuild(next.rebuild);
         if let Some(old) = self.record.current.replace(next) {
             if old.id.is_none() {
@@ -146,8 +145,8 @@ impl Workload {
                 self.retire(old, old_observation);
             }
         }
-        self.record.stop_request = None;
-        self.record.restarts_completed = self.record.restarts_requested;
+        self.record.requests.stop = None;
+        self.record.requests.restart.complete();
         self.stop.deadline = None;
         self.persist.dirty = true;
     }
@@ -161,8 +160,8 @@ impl Workload {
         // and would not be kept for rollback.
         current.stable = true;
         let is_desired = current.spec_hash == self.desired_hash;
-        if is_desired && self.record.failed_update.take().is_some() {
-            self.record.error_message.clear();
+        if is_desired && self.record.errors.failed_update.take().is_some() {
+            self.record.errors.current.clear();
         }
         if let Some(previous) = self.record.previous.take() {
             let observation = self.take_previous_observation();
@@ -199,24 +198,22 @@ impl Workload {
         let observation = self.take_previous_observation();
         let observation = if may_be_running { Observation::Unknown } else { observation };
         self.retire_slot(Slot::Current);
-        self.record.last_exit = previous.last_exit;
-        if let (Some(exit), Some(details)) = (&mut self.record.last_exit, observation.details())
-            && exit.interrupted
+        self.record.runs.last_exit = previous.last_exit;
+        if let (Some(exit), Some(details)) =
+            (&mut self.record.runs.last_exit, observation.details())
+            && exit.forces_restart()
         {
             // The container may have been started and stopped externally in the meantime. Do not
             // count that as a crash.
-            exit.started_at_ns = details.started_at_ns;
+            exit.started_at_ns = NonZeroU64::new(details.started_at_ns);
         }
         self.record.observed_generation = previous.observed_generation;
         self.record.current = Some(previous.container);
         self.set_observation(Slot::Current, observation);
-        self.record.stop_request = None;
+        self.record.requests.stop = None;
         self.stop.deadline = None;
-        self.record.next_start = Default::default();
-        self.record.backoff_until = None;
-        self.record.backoff_exponent = 0;
-        self.record.rejections = 0;
-        self.record.failure_count = 0;
+        self.record.runs.next_start = Default::default();
+        self.record.backoff = Backoff::default();
         self.blocked_on = None;
         self.persist.dirty = true;
     }
@@ -268,7 +265,7 @@ impl Workload {
             .observed
             .current
             .details()
-            .map(|details| update_failure_message(&exit_from_details(details, false), context));
+            .map(|details| update_failure_message(&exit_from_details(details), context));
         let reason = exit.unwrap_or_else(|| "the container vanished".to_owned());
         self.fail_verification(reason, false, context);
     }
@@ -283,14 +280,14 @@ impl Workload {
         context: Context,
     ) {
         self.record_error(reason.clone(), context);
-        self.record.backoff_until = None;
+        self.record.backoff.until = None;
         self.blocked_on = None;
         self.pull.active = false;
         // Pull again on the retry, because the registry may have a different image by then.
         self.pull.pulled_generation = 0;
         self.rollout.preflight_generation = None;
         let attempts = self.failed_update().map_or(0, |failed| failed.attempts).saturating_add(1);
-        self.record.failed_update = None;
+        self.record.errors.failed_update = None;
         if !self.needs_update() || self.rebuild_pending() {
             // Schedule no retry if the existing container already matches the manifest, as after a
             // failed rebuild.
@@ -301,7 +298,7 @@ impl Workload {
             true => Retry::Never,
             false => Retry::At(BootScopedInstant { boot: context.boot.clone(), instant }),
         };
-        self.record.failed_update = Some(FailedUpdate {
+        self.record.errors.failed_update = Some(FailedUpdate {
             generation: self.record.generation,
             reason,
             at_ms: context.now.wall_ms,
@@ -317,10 +314,10 @@ impl Workload {
         if in_backoff || self.must_restore_before_retry() {
             return;
         }
-        if let Some(failed) = &mut self.record.failed_update {
+        if let Some(failed) = &mut self.record.errors.failed_update {
             failed.retry = Retry::Now;
             // Rejections of the old revision should not count against the new one.
-            self.record.rejections = 0;
+            self.record.backoff.rejections = 0;
             self.pull.pulled_generation = 0;
             self.persist.dirty = true;
         }
@@ -334,19 +331,19 @@ impl Workload {
         if record.desired != Desired::Running || self.needs_inspect(Slot::Current) {
             return true;
         }
-        let interrupted = record.last_exit.as_ref().is_some_and(|exit| exit.interrupted);
-        let cannot_start = record.failure_count > 0 || self.blocked_on.is_some();
+        let interrupted = record.runs.last_exit.as_ref().is_some_and(Exit::forces_restart);
+        let cannot_start = record.backoff.failures > 0 || self.blocked_on.is_some();
         interrupted && !cannot_start && !self.may_be_running(Slot::Current)
     }
 
     /// Reschedules a failed update whose retry time is from an earlier boot. It gets the shortest
     /// backoff, so that a device that is never on for an hour still retries the update.
     pub fn reschedule_update_after_boot(&mut self, context: Context) {
-        if let Some(FailedUpdate { retry: Retry::At(at), .. }) = &mut self.record.failed_update
+        if let Some(FailedUpdate { retry: Retry::At(at), .. }) =
+            &mut self.record.errors.failed_update
             && at.boot != *context.boot
         {
-            let instant = context.now.instant + Millis(limits::UPDATE_RETRY_DELAYS_MS[0]);
-            *at = BootScopedInstant { boot: context.boot.clone(), instant };
+            *at = BootScopedInstant::after(backoff::update_delay(1), context);
             self.persist.dirty = true;
         }
     }
@@ -370,7 +367,7 @@ impl Workload {
     /// Fails the update because the new container exited before it was observed running.
     pub(crate) fn on_next_exited(&mut self, context: Context) {
         let Some(details) = self.observed.next.details() else { return };
-        let reason = update_failure_message(&exit_from_details(details, false), context);
+        let reason = update_failure_message(&exit_from_details(details), context);
         self.save_exit_undo(context);
         self.fail_update(reason, false, context);
     }
@@ -386,17 +383,17 @@ impl Workload {
     /// Rolls back if `exit`, which is not an interruption, means that the update being verified has
     /// failed. Returns true if it rolled back.
     pub(crate) fn roll_back_if_failed(&mut self, exit: &Exit, context: Context) -> bool {
-        let succeeded = exit.code == Some(0) && self.is_job() && !exit.unhealthy;
+        let succeeded = exit.succeeded() && self.is_job();
         if succeeded || !self.can_roll_back() {
             return false;
         }
-        if exit.code.is_none() {
+        if exit.code().is_none() {
             self.set_observation(Slot::Current, Observation::Absent);
         }
         if exit.unhealthy {
             // The health check failure was recorded before the container was stopped, so reuse that
             // message.
-            self.fail_verification(self.record.error_message.clone(), false, context);
+            self.fail_verification(self.record.errors.current.clone(), false, context);
         } else {
             self.save_exit_undo(context);
             self.fail_verification(update_failure_message(exit, context), false, context);

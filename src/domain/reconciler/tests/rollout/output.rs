@@ -33,7 +33,7 @@ fn saves_last_output_before_removing_failed_container() {
             (running_image(&world), failed_output(&world)),
             ("image:1", ("output of image:2", false))
         );
-        let kept = world.stored_record("web").failed_update.as_ref().unwrap().output.clone();
+        let kept = world.stored_record("web").errors.failed_update.as_ref().unwrap().output.clone();
         assert_eq!(kept, FailureOutput::Captured("output of image:2".into()));
         let mut world = world.restart_agent(BOOT);
         assert_eq!(failed_output(&world), ("output of image:2", false));

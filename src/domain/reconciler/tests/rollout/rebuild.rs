@@ -56,13 +56,13 @@ fn rebuild_retries_failed_update_immediately_and_resets_attempts() {
     world.apply(&[&web_manifest(2)]);
     world.advance(3_000);
     update_attempt_times(&mut world, 16 * MINUTE);
-    assert_eq!(world.stored_record("web").failed_update.as_ref().unwrap().attempts, 3);
+    assert_eq!(world.stored_record("web").errors.failed_update.as_ref().unwrap().attempts, 3);
     world.request_action("web", WorkloadAction::Rebuild);
     assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:2", &None));
     world.advance(3_000);
     assert_eq!(running_image(&world), "image:1");
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 5 * MINUTE)));
-    assert_eq!(world.stored_record("web").failed_update.as_ref().unwrap().attempts, 1);
+    assert_eq!(world.stored_record("web").errors.failed_update.as_ref().unwrap().attempts, 1);
 }
 
 #[test]

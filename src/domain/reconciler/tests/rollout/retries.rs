@@ -96,7 +96,7 @@ fn reboot_retries_update_after_5_minutes_and_keeps_attempt_count() {
     world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 1));
     assert_eq!(running_image(&world), "image:1", "the old revision should start immediately");
     assert_eq!(update_attempt_times(&mut world, 6 * MINUTE), [1_000 + 5 * MINUTE]);
-    let failed = world.stored_record("web").failed_update.as_ref().unwrap();
+    let failed = world.stored_record("web").errors.failed_update.as_ref().unwrap();
     assert_eq!(failed.attempts, 4);
     let Retry::At(at) = &failed.retry else { panic!("{failed:?}") };
     assert_eq!(at.instant, BootInstant(1_000 + 5 * MINUTE + 3_000 + 40 * MINUTE));
@@ -131,7 +131,7 @@ fn service_stays_up_through_repeated_update_failures() {
             running_image(&world);
         }
         assert_eq!((world.container_id("web"), running_image(&world)), (old, "image:1"), "{case}");
-        let attempts = world.stored_record("web").failed_update.as_ref().unwrap().attempts;
+        let attempts = world.stored_record("web").errors.failed_update.as_ref().unwrap().attempts;
         assert_eq!(attempts, if case == "is rejected" { 1 } else { 5 }, "{case}");
         assert_eq!((world.status_of("web").restart_count, world.container_count()), (0, 1));
     }
