@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
+use subtle::ConstantTimeEq;
 
-use crate::api::backend::role::Role;
-use crate::api::error::{ApiError, Code};
-use crate::api::http::connection::Connection;
-use crate::api::http::head::RequestHead;
-use crate::api::route::{self, Action, InventoryRequest};
+use super::backend::role::Role;
+use super::error::{ApiError, Code};
+use super::http::connection::Connection;
+use super::http::head::RequestHead;
+use super::route::{InventoryRoute, Route, StreamingRoute, UnaryRoute};
 
 /// The listening socket on which an API connection arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,10 +30,10 @@ type Digest = [u8; 32];
 /// The client that made an API request, as identified by authentication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Principal {
-    pub listener: Listener,
-    pub role: Role,
+    pub(super) listener: Listener,
+    pub(super) role: Role,
     /// Hash of the bearer token that the client presented, if any.
-    pub token: Option<Digest>,
+    pub(super) token: Option<Digest>,
 }
 
 /// The API's access control: known tokens, allowed host names, and the requests in progress.
@@ -55,7 +56,10 @@ struct State {
 
 /// Keeps a request registered as in progress until dropped, so that revoking its token cancels it.
 #[derive(Debug)]
-pub struct ActiveRequest<'a>(&'a AccessControl, u64);
+pub(super) struct ActiveRequest<'a> {
+    access: &'a AccessControl,
+    number: u64,
+}
 
 impl AccessControl {
     /// Creates an access control that knows no tokens yet.
@@ -92,7 +96,7 @@ impl AccessControl {
             connection.cancel.cancel();
         }
         state.active_requests.insert(number, (principal, Arc::clone(connection)));
-        ActiveRequest(self, number)
+        ActiveRequest { access: self, number }
     }
 
     /// Cancels request `number` because its client has disconnected.
@@ -102,25 +106,22 @@ impl AccessControl {
         }
     }
 
-    /// Authenticates and authorizes a request, and returns the client and the requested action. The
-    /// action is `None` if the request matches no valid route; any authenticated client may see
-    /// that routing error.
+    /// Authenticates a request and checks that the client may use `route`. The route is `None` if
+    /// the request matches no valid route; any authenticated client may see that routing error.
     ///
     /// # Errors
     /// Fails if the request comes from a web page, the token is missing or unknown, or the token's
-    /// role does not allow the action.
+    /// role does not allow the route.
     pub fn authorize(
         &self,
         head: &RequestHead,
         listener: Listener,
-    ) -> Result<(Principal, Option<Action>), ApiError> {
+        route: Option<&Route>,
+    ) -> Result<Principal, ApiError> {
         self.reject_browser_requests(head)?;
         let principal = self.authenticate(head.authorization.as_deref(), listener)?;
-        let action = route::route(&head.method, &head.target).ok();
-        if action.as_ref().map_or(Role::ReadOnly, |action| self.required_role(action))
-            <= principal.role
-        {
-            return Ok((principal, action));
+        if principal.role >= route.map_or(Role::ReadOnly, |route| self.required_role(route)) {
+            return Ok(principal);
         }
         Err(match principal.role {
             Role::Anonymous => ApiError::new(
@@ -183,26 +184,17 @@ impl AccessControl {
         }
     }
 
-    /// Returns the lowest role that may perform `action`. Unlisted actions require the admin role,
-    /// so a new route is protected by default.
-    fn required_role(&self, action: &Action) -> Role {
-        match action {
-            Action::Live | Action::Ready if self.public.contains(&"health") => Role::Anonymous,
-            Action::Metrics if self.public.contains(&"metrics") => Role::Anonymous,
-            Action::Live
-            | Action::Ready
-            | Action::Metrics
-            | Action::List(_)
-            | Action::Show(_)
-            | Action::Task(_)
-            | Action::Events(_)
-            | Action::Journal
-            | Action::Entry(_)
-            | Action::Registries
-            | Action::Inventory(InventoryRequest::Images | InventoryRequest::Volumes)
-            | Action::Node(false)
-            | Action::Status
-            | Action::Version => Role::ReadOnly,
+    /// Returns the lowest role that may use `route`. Unlisted routes require the admin role, so a
+    /// new route is protected by default.
+    fn required_role(&self, route: &Route) -> Role {
+        use {InventoryRoute::*, Route::*, StreamingRoute::*, UnaryRoute::*};
+        match route {
+            Unary(Live | Ready) if self.public.contains(&"health") => Role::Anonymous,
+            Unary(Metrics) if self.public.contains(&"metrics") => Role::Anonymous,
+            Unary(Live | Ready | Metrics | Status | Version)
+            | Unary(ListWorkloads(_) | ShowWorkload(_) | ShowTask(_) | ShowNodeResources)
+            | Unary(ListJournal | ShowJournalEntry(_) | ListRegistries)
+            | Streaming(Events(_) | Inventory(ListImages | ListVolumes)) => Role::ReadOnly,
             _ => Role::Admin,
         }
     }
@@ -212,11 +204,8 @@ impl State {
     /// Returns the role of the token with this hash. Compares every byte of every known token, so
     /// timing reveals nothing. A token listed as both admin and read-only is read-only.
     fn role_of(&self, digest: &Digest) -> Option<Role> {
-        let is_same = |known: &Digest| {
-            let differs = known.iter().zip(digest).fold(0, |sum, (a, b)| sum | (a ^ b));
-            std::hint::black_box(differs) == 0
-        };
-        self.tokens.iter().filter(|(known, _)| is_same(known)).map(|(_, role)| *role).min()
+        let matching = self.tokens.iter().filter(|(known, _)| known.ct_eq(digest).into());
+        matching.map(|(_, role)| *role).min()
     }
 
     fn is_still_authorized(&self, principal: &Principal) -> bool {
@@ -225,16 +214,16 @@ impl State {
     }
 
     fn cancel_unauthorized(&self) {
-        let unauthorized = self
-            .active_requests
-            .values()
-            .filter(|(principal, _)| !self.is_still_authorized(principal));
-        unauthorized.for_each(|(_, connection)| connection.cancel.cancel());
+        for (principal, connection) in self.active_requests.values() {
+            if !self.is_still_authorized(principal) {
+                connection.cancel.cancel();
+            }
+        }
     }
 }
 
 impl Drop for ActiveRequest<'_> {
     fn drop(&mut self) {
-        self.0.state.lock().active_requests.remove(&self.1);
+        self.access.state.lock().active_requests.remove(&self.number);
     }
 }

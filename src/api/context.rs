@@ -1,37 +1,38 @@
-//! Serves streaming responses and requests that wait for the engine. Each runs on its own thread,
-//! counts against a quota, and is the last request on its connection.
+//! The context in which a streaming request is handled, and the writer of its response.
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::auth::{Listener, Principal};
 use super::backend::Backend;
 use super::http::connection::Connection;
 use super::http::head::RequestHead;
 use super::http::response;
-use super::quota::Permit;
+use super::quota::Permits;
 use super::state::ApiState;
 use crate::limits;
 use crate::os::http::stdcopy;
 
-/// The content type of a response that consists of multiplexed stdout and stderr [`frames`].
+/// The content type of a response that consists of multiplexed stdout and stderr frames.
 pub const FRAMES_CONTENT_TYPE: &str = "application/vnd.docker.multiplexed-stream";
+
+/// How long a stream waits for data before it checks whether it has been canceled.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(limits::EXEC_POLL_INTERVAL_MS);
 
 /// The connection, client and shared state of one streaming request.
 pub(crate) struct RequestContext<'a> {
-    pub shared: &'a Arc<ApiState>,
+    pub state: &'a ApiState,
     pub connection: &'a Arc<Connection>,
     pub head: &'a RequestHead,
     pub number: u64,
     pub principal: Principal,
-    /// The request's quota permits. Every thread spawned for the request holds a reference, so they
-    /// are released when the last one exits.
-    pub permits: &'a Arc<Vec<Permit>>,
+    pub permits: &'a Permits,
 }
 
 impl RequestContext<'_> {
     pub fn backend(&self) -> &dyn Backend {
-        &*self.shared.backend
+        &*self.state.backend
     }
 
     /// Returns true if the client has disconnected, its token was revoked, or the agent is
@@ -41,9 +42,9 @@ impl RequestContext<'_> {
     }
 
     /// Returns an error that aborts the stream if the request has been canceled.
-    pub fn check_not_canceled(&self) -> Result<(), StreamAborted> {
+    pub fn check_not_canceled(&self) -> io::Result<()> {
         let reason = "the client disconnected, its token was revoked, or the agent is stopping";
-        if self.is_canceled() { Err(io::Error::other(reason).into()) } else { Ok(()) }
+        if self.is_canceled() { Err(io::Error::other(reason)) } else { Ok(()) }
     }
 
     /// Streams a response whose body is written by `write_body`. If that fails, the final chunk is
@@ -52,17 +53,17 @@ impl RequestContext<'_> {
     pub fn stream_response(
         &self,
         content_type: &str,
-        write_body: impl FnOnce(&BodyWriter) -> Result<(), StreamAborted>,
+        write_body: impl FnOnce(&BodyWriter) -> io::Result<()>,
     ) {
         let is_chunked = !self.head.is_http_1_0 && !self.head.wants_upgrade;
         let mut headers = vec![("Content-Type", content_type.to_owned())];
         headers.extend(is_chunked.then(|| ("Transfer-Encoding", "chunked".to_owned())));
-        let head = match self.head.wants_upgrade {
-            false => response::head(200, &headers, true),
-            true => {
-                headers.extend([("Connection", "Upgrade".into()), ("Upgrade", "tcp".into())]);
-                response::head(101, &headers, false)
-            }
+        let head = if self.head.wants_upgrade {
+            headers.extend([("Connection", "Upgrade".into()), ("Upgrade", "tcp".into())]);
+            response::head(101, &headers)
+        } else {
+            headers.push(("Connection", "close".into()));
+            response::head(200, &headers)
         };
         let write_timeout_ms =
             if self.principal.listener == Listener::Unix { u64::MAX } else { limits::WRITE_MS };
@@ -71,19 +72,9 @@ impl RequestContext<'_> {
         // follows for a while.
         let sent = body.write(head.as_bytes()).and_then(|()| write_body(&body));
         let last: &[u8] = if is_chunked { b"0\r\n\r\n" } else { b"" };
-        if let Err(StreamAborted(error)) = sent.and_then(|()| body.write(last)) {
+        if let Err(error) = sent.and_then(|()| body.write(last)) {
             log::debug!("API: a stream ended early: {error}");
         }
-    }
-}
-
-/// The error that ended a streaming response early: the client disconnected or the data source
-/// failed.
-pub(crate) struct StreamAborted(pub io::Error);
-
-impl<E: Into<io::Error>> From<E> for StreamAborted {
-    fn from(error: E) -> Self {
-        Self(error.into())
     }
 }
 
@@ -96,7 +87,7 @@ pub(crate) struct BodyWriter<'a> {
 
 impl BodyWriter<'_> {
     /// Sends `bytes` as one chunk of the response. Does nothing if `bytes` is empty.
-    pub fn write_chunk(&self, bytes: &[u8]) -> Result<(), StreamAborted> {
+    pub fn write_chunk(&self, bytes: &[u8]) -> io::Result<()> {
         if !self.is_chunked || bytes.is_empty() {
             return self.write(bytes);
         }
@@ -104,16 +95,16 @@ impl BodyWriter<'_> {
     }
 
     /// Sends `bytes` as one multiplexed frame of the given stream, such as stdout or stderr.
-    pub fn write_frame(&self, stream: u8, bytes: &[u8]) -> Result<(), StreamAborted> {
+    pub fn write_frame(&self, stream: u8, bytes: &[u8]) -> io::Result<()> {
         self.write_chunk(&stdcopy::frame(stream, bytes))
     }
 
     /// Sends a message from the agent itself, such as an exit code, as a JSON frame.
-    pub fn write_message(&self, message: &impl serde::Serialize) -> Result<(), StreamAborted> {
+    pub fn write_message(&self, message: &impl serde::Serialize) -> io::Result<()> {
         self.write_frame(stdcopy::SERVER, &serde_json::to_vec(message)?)
     }
 
-    fn write(&self, bytes: &[u8]) -> Result<(), StreamAborted> {
-        Ok(self.connection.send_with_timeout(bytes, self.write_timeout_ms)?)
+    fn write(&self, bytes: &[u8]) -> io::Result<()> {
+        self.connection.send_with_timeout(bytes, self.write_timeout_ms)
     }
 }

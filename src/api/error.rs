@@ -1,10 +1,12 @@
 //! The errors that the API returns to clients, and their HTTP status codes.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::api::backend::BackendError;
-use crate::api::wire;
+use super::backend::BackendError;
+use super::wire;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::workload::ValidationError;
@@ -47,42 +49,33 @@ pub enum Code {
 }
 
 impl Code {
-    /// Returns the value of `error.code` in the JSON error body.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::InvalidArgument | Self::InvalidManifest => "INVALID_ARGUMENT",
-            Self::Unauthenticated => "UNAUTHENTICATED",
-            Self::Forbidden => "FORBIDDEN",
-            Self::RequestTimeout => "REQUEST_TIMEOUT",
-            Self::NotFound => "NOT_FOUND",
-            Self::MethodNotAllowed => "METHOD_NOT_ALLOWED",
-            Self::Conflict => "CONFLICT",
-            Self::TooLarge | Self::HeadTooLarge => "TOO_LARGE",
-            Self::Busy => "BUSY",
-            Self::Internal => "INTERNAL",
-            Self::Unavailable | Self::Recovering => "UNAVAILABLE",
-            Self::DeadlineExceeded => "LATE",
-            Self::ExecStartTimeout => "EXEC_START_TIMEOUT",
-        }
+    /// Returns the HTTP status code.
+    pub fn status(self) -> u16 {
+        self.status_and_name().0
     }
 
-    /// Returns the HTTP status code for this kind of error.
-    pub fn status(self) -> u16 {
+    /// Returns the value of `error.code` in the JSON error body.
+    pub fn as_str(self) -> &'static str {
+        self.status_and_name().1
+    }
+
+    fn status_and_name(self) -> (u16, &'static str) {
         match self {
-            Self::InvalidArgument => 400,
-            Self::Unauthenticated => 401,
-            Self::Forbidden => 403,
-            Self::NotFound => 404,
-            Self::MethodNotAllowed => 405,
-            Self::RequestTimeout => 408,
-            Self::Conflict => 409,
-            Self::TooLarge => 413,
-            Self::InvalidManifest => 422,
-            Self::Busy => 429,
-            Self::HeadTooLarge => 431,
-            Self::Internal => 500,
-            Self::Unavailable | Self::Recovering => 503,
-            Self::DeadlineExceeded | Self::ExecStartTimeout => 504,
+            Self::InvalidArgument => (400, "INVALID_ARGUMENT"),
+            Self::Unauthenticated => (401, "UNAUTHENTICATED"),
+            Self::Forbidden => (403, "FORBIDDEN"),
+            Self::NotFound => (404, "NOT_FOUND"),
+            Self::MethodNotAllowed => (405, "METHOD_NOT_ALLOWED"),
+            Self::RequestTimeout => (408, "REQUEST_TIMEOUT"),
+            Self::Conflict => (409, "CONFLICT"),
+            Self::TooLarge => (413, "TOO_LARGE"),
+            Self::InvalidManifest => (422, "INVALID_ARGUMENT"),
+            Self::Busy => (429, "BUSY"),
+            Self::HeadTooLarge => (431, "TOO_LARGE"),
+            Self::Internal => (500, "INTERNAL"),
+            Self::Unavailable | Self::Recovering => (503, "UNAVAILABLE"),
+            Self::DeadlineExceeded => (504, "LATE"),
+            Self::ExecStartTimeout => (504, "EXEC_START_TIMEOUT"),
         }
     }
 }
@@ -115,6 +108,16 @@ impl ApiError {
         Self::new(Code::NotFound, message)
     }
 
+    /// Creates a 409 error for a request that conflicts with the current state.
+    pub fn conflict(message: impl Into<String>) -> Self {
+        Self::new(Code::Conflict, message)
+    }
+
+    /// Creates a 503 error.
+    pub fn unavailable(message: impl Into<String>) -> Self {
+        Self::new(Code::Unavailable, message)
+    }
+
     /// Logs that handling a request panicked, and creates the 500 error for it.
     pub fn bug(method: &str, target: &str) -> Self {
         let message = format!("internal error in bargee while handling {method} {target}");
@@ -134,12 +137,8 @@ impl ApiError {
     }
 
     /// Attaches machine-readable details to the error.
-    pub fn with_details(mut self, details: &impl Serialize) -> Self {
-        // Convert through a JSON string to keep the binary small: the code that serializes to a
-        // string is already linked in.
-        let text = serde_json::to_string(details).unwrap_or_default();
-        self.details = serde_json::from_str(&text).unwrap_or(Value::Null);
-        self
+    pub fn with_details(self, details: &impl Serialize) -> Self {
+        Self { details: serde_json::to_value(details).unwrap_or_default(), ..self }
     }
 
     /// Creates a 422 error that lists all validation errors in the manifests.
@@ -153,36 +152,43 @@ impl ApiError {
     }
 }
 
+/// Runs the handler of a request, and turns a panic into a 500 error.
+pub(super) fn catch_panic<T>(
+    method: &str,
+    target: &str,
+    handle: impl FnOnce() -> Result<T, ApiError>,
+) -> Result<T, ApiError> {
+    catch_unwind(AssertUnwindSafe(handle)).unwrap_or_else(|_| Err(ApiError::bug(method, target)))
+}
+
 fn wire_problem(problem: &ValidationError) -> wire::Problem {
-    wire::Problem {
-        file: problem.file.clone(),
-        line: problem.line,
-        field: problem.field.clone(),
-        message: problem.message.clone(),
-    }
+    let ValidationError { file, line, field, message } = problem.clone();
+    wire::Problem { file, line, field, message }
 }
 
 impl From<BackendError> for ApiError {
     fn from(error: BackendError) -> Self {
         match error {
             BackendError::Invalid(problems) => Self::invalid_manifests(&problems),
-            BackendError::Rejected(Rejection::NotFound(message)) => Self::not_found(message),
-            BackendError::Rejected(Rejection::Manifest(message)) => {
-                Self::new(Code::InvalidManifest, message)
-            }
-            BackendError::Rejected(Rejection::Conflict(message)) => {
-                Self::new(Code::Conflict, message)
-            }
-            BackendError::Rejected(Rejection::Busy(message)) => Self::new(Code::Busy, message),
-            BackendError::Rejected(
-                Rejection::Store(message) | Rejection::ShuttingDown(message),
-            ) => Self::new(Code::Unavailable, message),
+            BackendError::Rejected(rejection) => rejection.into(),
             BackendError::Engine(engine_error) => engine_error.into(),
             BackendError::Timeout => Self::new(
                 Code::DeadlineExceeded,
                 "timed out waiting for the agent; the request may still take effect",
             ),
-            BackendError::Unavailable(message) => Self::new(Code::Unavailable, message),
+            BackendError::Unavailable(message) => Self::unavailable(message),
+        }
+    }
+}
+
+impl From<Rejection> for ApiError {
+    fn from(rejection: Rejection) -> Self {
+        match rejection {
+            Rejection::NotFound(text) => Self::not_found(text),
+            Rejection::Manifest(text) => Self::new(Code::InvalidManifest, text),
+            Rejection::Conflict(text) => Self::conflict(text),
+            Rejection::Busy(text) => Self::new(Code::Busy, text),
+            Rejection::Store(text) | Rejection::ShuttingDown(text) => Self::unavailable(text),
         }
     }
 }

@@ -1,60 +1,55 @@
 //! Tracks the exec sessions in progress, so that they can be listed and terminated.
 
-use parking_lot::Mutex;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::api::backend::Backend;
-use crate::api::error::ApiError;
-use crate::api::http::connection::Connection;
-use crate::api::http::response::Reply;
-use crate::api::select::select;
-use crate::api::wire::{Done, List, Session};
+use parking_lot::Mutex;
+
+use super::http::connection::Connection;
+use super::wire;
 use crate::domain::ids::Uid;
 
-/// The exec sessions in progress, keyed by request number.
+/// The exec sessions in progress, keyed by session ID.
 #[derive(Debug, Default)]
-pub struct Sessions(pub Mutex<BTreeMap<u64, OpenSession>>);
+pub struct Sessions(Mutex<BTreeMap<u64, OpenSession>>);
 
-/// An exec session's workload, its description for the API, and its client connection.
-type OpenSession = (Uid, Session, Arc<Connection>);
+#[derive(Debug)]
+pub struct OpenSession {
+    pub workload: Uid,
+    pub description: wire::Session,
+    pub connection: Arc<Connection>,
+}
+
+/// Removes an exec session from the list when dropped.
+pub struct SessionGuard<'a> {
+    sessions: &'a Sessions,
+    id: u64,
+}
 
 impl Sessions {
-    /// Lists the exec sessions of the workload `name`. Fails if the workload does not exist.
-    pub fn list(&self, backend: &dyn Backend, name: &str) -> Result<Reply, ApiError> {
-        let uid = select(&backend.workloads(), name)?.uid.clone();
-        let all = self.0.lock();
-        let matching = all.values().filter(|(workload_uid, ..)| *workload_uid == uid);
-        Ok(Reply::json(
-            200,
-            &List { items: matching.map(|(_, session, _)| session.clone()).collect() },
-        ))
+    pub fn insert(&self, session: OpenSession) -> SessionGuard<'_> {
+        let id = session.description.id;
+        self.0.lock().insert(id, session);
+        SessionGuard { sessions: self, id }
     }
 
-    /// Terminates an exec session and all processes that it started. Fails if the workload or
-    /// session does not exist.
-    pub fn terminate(&self, backend: &dyn Backend, name: &str, id: u64) -> Result<Reply, ApiError> {
-        let view = select(&backend.workloads(), name)?.clone();
-        let key = &view.manifest.key;
+    pub fn list(&self, workload: &Uid) -> Vec<wire::Session> {
         let all = self.0.lock();
-        let Some((_, _, connection)) =
-            all.get(&id).filter(|(workload_uid, ..)| *workload_uid == view.uid)
-        else {
-            return Err(ApiError::not_found(format!(
-                "{key} has no session {id}; it may have ended"
-            )));
-        };
-        connection.cancel.cancel();
-        Ok(Reply::json(200, &Done { message: format!("terminating session {id} of {key}") }))
+        let matching = all.values().filter(|session| session.workload == *workload);
+        matching.map(|session| session.description.clone()).collect()
+    }
+
+    /// Terminates a session and all processes that it started. Returns false if the workload has no
+    /// such session.
+    pub fn terminate(&self, workload: &Uid, id: u64) -> bool {
+        let all = self.0.lock();
+        let session = all.get(&id).filter(|session| session.workload == *workload);
+        session.inspect(|session| session.connection.cancel.cancel()).is_some()
     }
 }
 
-/// Removes an exec session from the session list when dropped.
-pub struct SessionGuard<'a>(pub &'a Sessions, pub u64);
-
 impl Drop for SessionGuard<'_> {
     fn drop(&mut self) {
-        self.0.0.lock().remove(&self.1);
+        self.sessions.0.lock().remove(&self.id);
     }
 }

@@ -8,19 +8,19 @@
 
 pub mod auth;
 pub mod backend;
-pub mod context;
+mod context;
 pub mod convert;
-pub mod dispatch;
+mod dispatch;
 pub mod error;
-pub mod exec_sessions;
-pub mod handlers;
+mod exec_sessions;
+mod handlers;
 pub mod http;
-pub mod metrics;
-pub mod quota;
-pub mod route;
+pub(crate) mod metrics;
+mod quota;
+mod route;
 pub mod select;
-pub mod server;
-pub mod state;
+mod server;
+mod state;
 pub mod wire;
 
 use std::io;
@@ -30,28 +30,28 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::state::{ApiState, ThreadGuard};
 use crossbeam_channel::Receiver;
-use server::pool;
 
-use crate::api::auth::AccessControl;
-use crate::api::backend::Backend;
-use crate::api::exec_sessions::Sessions;
-use crate::api::quota::Quotas;
-use crate::api::server::acceptor;
-use crate::api::server::handoff::AcceptorHandle;
-use crate::api::server::tiny_http::TinyHttpServer;
+use self::auth::AccessControl;
+use self::backend::Backend;
+pub use self::route::parse_route;
+use self::server::handoff::AcceptorHandle;
+use self::server::tiny_http::TinyHttpServer;
+use self::server::{acceptor, pool};
+use self::state::{ApiState, ThreadGuard};
 use crate::limits;
 use crate::os::{clock, thread};
 
 /// The listeners and access settings with which the API is served.
 #[derive(Debug)]
 pub struct ServerOptions {
+    /// The listener on the Unix socket.
     pub local: UnixListener,
     /// The TCP listener, if one is configured.
     pub network: Option<TcpListener>,
     /// A directory that only the agent can access, for the socket of the internal tiny_http server.
     pub private_dir: PathBuf,
+    /// The tokens and host names that clients may use.
     pub access: Arc<AccessControl>,
     /// Whether the thread dump and profiling endpoints are enabled.
     pub debug: bool,
@@ -59,7 +59,7 @@ pub struct ServerOptions {
 
 /// A running API server.
 pub struct Server {
-    shared: Arc<ApiState>,
+    state: Arc<ApiState>,
     /// Disconnects once the acceptor thread and all per-request threads have exited.
     front_end_exited: Receiver<()>,
     /// Disconnects once all tiny_http worker threads have exited.
@@ -69,31 +69,29 @@ pub struct Server {
 /// Starts the API server. Fails if a thread cannot be spawned or the internal socket cannot be
 /// created.
 pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Server> {
-    let ServerOptions { local, network, private_dir: private, access, debug } = options;
-    let (acceptor, http_server) = (AcceptorHandle::new()?, TinyHttpServer::new(&private)?);
-    let (quotas, sessions) = (Quotas::default(), Sessions::default());
-    let shared =
+    let ServerOptions { local, network, private_dir, access, debug } = options;
+    let (acceptor, http_server) = (AcceptorHandle::new()?, TinyHttpServer::new(&private_dir)?);
+    let (quotas, sessions) = Default::default();
+    let state =
         Arc::new(ApiState { backend, access, debug, acceptor, http_server, quotas, sessions });
     let new_guard = || {
-        let (alive, ended) = crossbeam_channel::bounded(0);
-        (ThreadGuard { shared: Arc::clone(&shared), _alive: alive }, ended)
+        let (alive, exited) = crossbeam_channel::bounded(0);
+        (ThreadGuard { state: Arc::clone(&state), _alive: alive }, exited)
     };
-    let ((front_end_guard, front_end_exited), (worker_guard, workers_exited)) =
-        (new_guard(), new_guard());
+    let (front_end_guard, front_end_exited) = new_guard();
+    let (worker_guard, workers_exited) = new_guard();
     // Create the server before spawning threads, so that it can stop those already running if a
     // spawn fails.
-    let server = Server { shared, front_end_exited, workers_exited };
+    let server = Server { state, front_end_exited, workers_exited };
     let started = (1..=limits::API_THREADS).try_for_each(move |number| {
-        let held = worker_guard.clone();
-        thread::spawn(&format!("api-{number}"), move || pool::run_worker(&held)).map(drop)
+        let guard = worker_guard.clone();
+        thread::spawn(&format!("api-{number}"), move || pool::run_worker(&guard)).map(drop)
     });
-    match started.and_then(|()| acceptor::start(local, network, front_end_guard)) {
-        Ok(()) => Ok(server),
-        Err(error) => {
-            server.stop();
-            Err(error)
-        }
+    if let Err(error) = started.and_then(|()| acceptor::start(local, network, front_end_guard)) {
+        server.stop();
+        return Err(error);
     }
+    Ok(server)
 }
 
 impl Server {
@@ -107,14 +105,12 @@ impl Server {
             let remaining = Duration::from_millis(deadline_ms.saturating_sub(clock::boot_ms()));
             ended.recv_timeout(remaining).is_err_and(|error| error.is_timeout())
         };
-        self.shared.acceptor.close();
-        self.shared.access.cancel_all();
+        self.state.acceptor.close();
+        self.state.access.cancel_all();
         let front_end_timed_out = times_out(&self.front_end_exited);
-        self.shared.http_server.stop();
+        self.state.http_server.stop();
         if times_out(&self.workers_exited) || front_end_timed_out {
-            log::warn!(
-                "API: a request or stream did not finish within 1s; shutting down without it"
-            );
+            log::warn!("API: a request did not finish within 1s; shutting down without it");
         }
     }
 }

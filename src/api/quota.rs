@@ -6,39 +6,40 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::auth::{Listener, Principal};
 use super::backend::role::Role;
-use super::error::{ApiError, Code};
-use super::route::Action;
-use crate::limits;
+use super::error::ApiError;
+use super::route::{Route, StreamingRoute};
+use crate::limits::{
+    MAX_ADMIN_REQUESTS, MAX_ANONYMOUS_REQUESTS, MAX_LOCAL_REQUESTS, MAX_READ_ONLY_REQUESTS,
+    MAX_READ_ONLY_STREAMS, MAX_STREAMS, MAX_WAITING_CLIENTS,
+};
 
 /// A limit on the number of concurrent requests of one kind.
 #[derive(Debug)]
 struct Quota {
     in_use: Arc<AtomicUsize>,
     limit: usize,
-    /// Text for the error when the quota is exhausted: a description of the requests, and advice
-    /// for the client.
-    error_text: (&'static str, &'static str),
+    /// What the quota counts, for the error message.
+    description: &'static str,
+    /// What a client can do when the quota is exhausted.
+    hint: &'static str,
 }
 
 /// One slot of a concurrency quota, released when dropped.
 #[derive(Debug)]
 pub struct Permit(Arc<AtomicUsize>);
 
-impl Quota {
-    fn new(limit: usize, error_text: (&'static str, &'static str)) -> Self {
-        Self { in_use: Arc::default(), limit, error_text }
-    }
+/// The permits of one request. Every thread spawned for the request holds a reference, so they are
+/// released when the last one exits.
+pub type Permits = Arc<[Permit]>;
 
+impl Quota {
     fn acquire(&self) -> Result<Permit, ApiError> {
-        let count = |open| (open < self.limit).then_some(open + 1);
-        match self.in_use.fetch_update(Ordering::AcqRel, Ordering::Acquire, count) {
-            Ok(_) => Ok(Permit(Arc::clone(&self.in_use))),
-            Err(open) => {
-                let (description, remedy) = self.error_text;
-                let text = format!("too many {description} (limit {open}); {remedy}");
-                Err(ApiError::new(Code::Unavailable, text))
-            }
-        }
+        let Self { in_use, limit, description, hint } = self;
+        let increment = |count| (count < *limit).then_some(count + 1);
+        in_use.fetch_update(Ordering::AcqRel, Ordering::Acquire, increment).map_err(|_| {
+            ApiError::unavailable(format!("too many {description} (limit {limit}); {hint}"))
+        })?;
+        Ok(Permit(Arc::clone(in_use)))
     }
 }
 
@@ -57,44 +58,35 @@ pub struct Quotas {
     anonymous: Quota,
     streams: Quota,
     read_only_streams: Quota,
-    output_streams: Quota,
+    outputs: Quota,
 }
 
 impl Default for Quotas {
     fn default() -> Self {
-        let requests = |limit| Quota::new(limit, ("concurrent requests", "try again"));
-        let streams =
-            |limit, description| Quota::new(limit, (description, "close one and try again"));
+        let quota =
+            |limit, description, hint| Quota { in_use: Arc::default(), limit, description, hint };
+        let requests = |limit| quota(limit, "concurrent requests", "try again");
+        let streams = |limit, description| quota(limit, description, "close one and try again");
         Self {
-            unix_admin: requests(limits::MAX_LOCAL_REQUESTS),
-            tcp_admin: requests(limits::MAX_ADMIN_REQUESTS),
-            read_only: requests(limits::MAX_READ_ONLY_REQUESTS),
-            anonymous: requests(limits::MAX_ANONYMOUS_REQUESTS),
-            streams: streams(limits::MAX_STREAMS, "open log, event and exec streams"),
-            read_only_streams: streams(
-                limits::MAX_READ_ONLY_STREAMS,
-                "open streams for read-only tokens",
-            ),
-            output_streams: streams(
-                limits::MAX_WAITING_CLIENTS,
-                "clients waiting for a workload to finish",
-            ),
+            unix_admin: requests(MAX_LOCAL_REQUESTS),
+            tcp_admin: requests(MAX_ADMIN_REQUESTS),
+            read_only: requests(MAX_READ_ONLY_REQUESTS),
+            anonymous: requests(MAX_ANONYMOUS_REQUESTS),
+            streams: streams(MAX_STREAMS, "open log, event and exec streams"),
+            read_only_streams: streams(MAX_READ_ONLY_STREAMS, "open streams for read-only tokens"),
+            outputs: streams(MAX_WAITING_CLIENTS, "clients waiting for a workload to finish"),
         }
     }
 }
 
 impl Quotas {
-    /// Acquires the permits that `principal` needs for `action`. Fails if a quota is exhausted.
-    pub fn acquire(
-        &self,
-        principal: &Principal,
-        action: Option<&Action>,
-    ) -> Result<Vec<Permit>, ApiError> {
-        let quotas: &[&Quota] = match (action, principal.role) {
-            (Some(Action::Output(..)), _) => &[&self.output_streams],
-            (Some(action), Role::Admin) if action.is_stream() => &[&self.streams],
-            (Some(action), _) if action.is_stream() => &[&self.read_only_streams, &self.streams],
-            (_, Role::Admin) if principal.listener == Listener::Unix => &[&self.unix_admin],
+    /// Acquires the permits that `client` needs for `route`. Fails if a quota is exhausted.
+    pub fn acquire(&self, client: &Principal, route: Option<&Route>) -> Result<Permits, ApiError> {
+        let quotas: &[&Quota] = match (route, client.role) {
+            (Some(Route::Streaming(StreamingRoute::Output { .. })), _) => &[&self.outputs],
+            (Some(Route::Streaming(_)), Role::Admin) => &[&self.streams],
+            (Some(Route::Streaming(_)), _) => &[&self.read_only_streams, &self.streams],
+            (_, Role::Admin) if client.listener == Listener::Unix => &[&self.unix_admin],
             (_, Role::Admin) => &[&self.tcp_admin],
             (_, Role::ReadOnly) => &[&self.read_only],
             (_, Role::Anonymous) => &[&self.anonymous],
@@ -111,10 +103,11 @@ mod tests {
     #[test]
     fn read_only_clients_cannot_exhaust_admin_quotas() {
         let quotas = Quotas::default();
-        let events = Action::Events(EventsQuery { since: 0, follow: true });
-        let acquire_all = |role, listener, action| {
+        let events =
+            Route::Streaming(StreamingRoute::Events(EventsQuery { since: 0, follow: true }));
+        let acquire_all = |role, listener, route| {
             let principal = Principal { role, listener, token: None };
-            std::iter::from_fn(|| quotas.acquire(&principal, action).ok()).collect::<Vec<_>>()
+            std::iter::from_fn(|| quotas.acquire(&principal, route).ok()).collect::<Vec<_>>()
         };
         let mut permits = vec![
             acquire_all(Role::Anonymous, Listener::Tcp, None),
@@ -126,9 +119,6 @@ mod tests {
         ];
         assert_eq!(permits.iter().map(Vec::len).collect::<Vec<_>>(), [4, 8, 16, 64, 4, 12]);
         permits.clear();
-        assert_eq!(
-            acquire_all(Role::Admin, Listener::Unix, Some(&events)).len(),
-            limits::MAX_STREAMS
-        );
+        assert_eq!(acquire_all(Role::Admin, Listener::Unix, Some(&events)).len(), MAX_STREAMS);
     }
 }

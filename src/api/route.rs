@@ -1,141 +1,128 @@
-//! Maps an HTTP method and URL to an [`Action`]. Does no I/O.
+//! Maps an HTTP method and URL to a [`Route`]. Does no I/O.
 
 use nix::sys::signal::Signal;
 
+use self::{InventoryRoute::*, Route::*, StreamingRoute::*, UnaryRoute::*};
 use super::backend::ApplyOptions;
+use super::backend::role::Role;
 
 use super::error::{ApiError, Code};
 use super::http::query::{self, Query};
 use crate::domain::ids::{DnsLabel, TaskId};
-use crate::domain::protocol::request::WorkloadAction;
+use crate::domain::protocol::request::{Request, WorkloadAction};
 use crate::domain::record::journal_entry::Seq;
 use crate::domain::record::one_off::OneOffRun;
-use crate::domain::status::state::State;
 use crate::domain::time::Millis;
 use crate::limits;
 
-/// The operation that an API request asks for. Variants that name a workload accept its name,
-/// `application/name`, UID or UID prefix.
+/// The operation that an API request asks for. A workload is given by its name, `application/name`,
+/// UID or UID prefix.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Action {
-    /// Liveness check: whether the API responds at all.
-    Live,
-    /// Readiness check: whether the agent is able to reconcile workloads.
-    Ready,
-    /// List the workloads that match the filter.
-    List(Filter),
-    /// Show the status of one workload.
-    Show(String),
-    /// Perform an action (start, stop, ...) on one workload.
-    Change(String, WorkloadAction),
-    /// Perform an action on a workload and on all workloads that depend on it, dependents first.
-    Cascade(String, WorkloadAction),
-    /// Stream a workload's log.
-    Logs(LogsQuery),
-    /// Run the command given in the request body in a workload's container.
-    Exec(String),
-    /// List a workload's exec sessions.
-    Sessions(String),
-    /// Terminate one of a workload's exec sessions.
-    EndSession(String, u64),
-    /// Show the state of a background task.
-    Task(TaskId),
-    /// Change a workload's resource limits to those in the request body.
-    SetResources(String),
-    /// Apply the manifests in the request body.
-    Apply(ApplyOptions),
-    /// Create the workload in the request body as a one-off run, with an optional ID that makes
-    /// retries idempotent.
-    Run(OneOffRun, Option<u128>),
-    /// Stream a workload's output until it finishes, then its exit code. If the flag is set, stop
-    /// when the workload is no longer a one-off run.
-    Output(String, bool),
-    /// Stream workload state transitions.
-    Events(EventsQuery),
-    /// List the journal entries.
-    Journal,
-    /// Show one journal entry.
-    Entry(Seq),
-    /// Replay one journal entry now, or all failed entries if `None`.
-    Replay(Option<Seq>),
-    /// Delete a journal entry without replaying it.
-    DropEntry(Seq),
-    /// Adopt containers created under another store, for one workload or, if `None`, for all
-    /// workloads blocked by such containers.
-    Adopt(Option<String>),
-    /// List the configured registries.
-    Registries,
-    /// Remove the configuration of the named registry.
-    RemoveRegistry(String),
-    /// Acknowledge the named condition that blocks reconciliation or, if `None`, the only condition
-    /// that awaits confirmation.
-    Confirm(Option<String>),
-    /// Pause reconciliation for this duration.
-    Quiesce(Millis),
-    /// Resume reconciliation.
-    Resume,
-    /// List, load or remove images, or list or remove volumes.
-    Inventory(InventoryRequest),
-    /// Pull an image.
-    Pull(String),
-    /// Cancel the user-requested pulls of an image.
-    CancelPull(String),
-    /// Report the node's resources. If the flag is set, also reapply the limits of workloads whose
-    /// actual limits have drifted.
-    Node(bool),
-    /// Show the agent's status.
-    Status,
-    /// Show the agent's version.
-    Version,
-    /// Show the agent's effective configuration.
-    Config,
-    /// Export Prometheus metrics.
-    Metrics,
-    /// Replace the admin tokens with a new one, or the read-only tokens if the flag is set.
-    RotateToken(bool),
-    /// Dump the stacks of the agent's threads.
-    Threads,
-    /// Sample a CPU profile of the agent for this many seconds.
-    Profile(u64),
+pub enum Route {
+    Unary(UnaryRoute),
+    Streaming(StreamingRoute),
 }
 
-impl Action {
-    /// Returns true if the action can be served while the journal is being replayed, because it
-    /// only reads state that is already known.
+/// A route with one prompt, buffered response. Served by a tiny_http worker.
+#[derive(Clone, PartialEq, Debug)]
+pub enum UnaryRoute {
+    Live,
+    Ready,
+    Metrics,
+    ListWorkloads(Filter),
+    ShowWorkload(String),
+    /// Start, stop, ... a workload and, with `cascade`, first the workloads that depend on it.
+    ChangeWorkload {
+        name: String,
+        action: WorkloadAction,
+        cascade: bool,
+    },
+    SetResources(String),
+    ListSessions(String),
+    EndSession {
+        name: String,
+        id: u64,
+    },
+    ShowTask(TaskId),
+    Apply(ApplyOptions),
+    /// Create a one-off run. The `id` makes retries idempotent.
+    Run {
+        one_off: OneOffRun,
+        id: Option<u128>,
+    },
+    ListJournal,
+    ShowJournalEntry(Seq),
+    PullImage(String),
+    ListRegistries,
+    RemoveRegistry(String),
+    /// Report the node's resources, and containers whose limits have drifted.
+    ShowNodeResources,
+    /// Report the node's resources, and reapply the limits that have drifted.
+    FixNodeResources,
+    Status,
+    Version,
+    Config,
+    /// Adopt containers created under another store, for one workload or, if `None`, for all.
+    Adopt(Option<String>),
+    RotateToken(Role),
+    /// A request that goes to the reconciler as it is, such as quiesce or resume.
+    Submit(Request),
+}
+
+/// A route whose response is unbounded or slow. Served on the request's own thread, as the last
+/// request on its connection.
+#[derive(Clone, PartialEq, Debug)]
+pub enum StreamingRoute {
+    Logs(LogsQuery),
+    Exec(String),
+    /// Stream a workload's output until it finishes, then its exit code. With `one_off_only`, stop
+    /// early if a deploy turns the one-off run into a regular workload.
+    Output {
+        name: String,
+        one_off_only: bool,
+    },
+    Events(EventsQuery),
+    Inventory(InventoryRoute),
+    /// Dump the stacks of the agent's threads.
+    Threads,
+    /// Sample a CPU profile of the agent.
+    Profile {
+        seconds: u64,
+    },
+}
+
+/// A route for images or volumes.
+#[derive(Clone, PartialEq, Debug)]
+pub enum InventoryRoute {
+    ListImages,
+    /// Remove an image by name or ID.
+    RemoveImage(String),
+    /// Remove unused images that the agent itself pulled.
+    PruneImages {
+        dry_run: bool,
+    },
+    /// Load the images from the archive in the request body.
+    LoadImages,
+    ListVolumes,
+    /// Remove a volume, given as `application/name` or by its name in the engine.
+    RemoveVolume(String),
+}
+
+impl Route {
+    /// Returns true if the route can be served while the journal is being replayed, because it only
+    /// reads state that is already known.
     pub fn is_allowed_during_recovery(&self) -> bool {
         matches!(
             self,
-            Self::Live
-                | Self::Ready
-                | Self::Status
-                | Self::Version
-                | Self::Journal
-                | Self::Entry(_)
-                | Self::Metrics
-                | Self::Threads
-                | Self::Profile(_)
-        )
-    }
-
-    /// Returns true if the response is unbounded or may take long, so the request runs on its own
-    /// thread instead of a tiny_http worker.
-    pub fn is_stream(&self) -> bool {
-        matches!(
-            self,
-            Self::Logs(_)
-                | Self::Exec(_)
-                | Self::Output(..)
-                | Self::Events(_)
-                | Self::Inventory(_)
-                | Self::Threads
-                | Self::Profile(_)
+            Unary(Live | Ready | Metrics | Status | Version | ListJournal | ShowJournalEntry(_))
+                | Streaming(Threads | Profile { .. })
         )
     }
 
     /// Returns true if the request body is streamed to its consumer and therefore has no size
     /// limit.
     pub fn has_unlimited_body(&self) -> bool {
-        matches!(self, Self::Inventory(InventoryRequest::LoadImages))
+        matches!(self, Streaming(Inventory(LoadImages)))
     }
 }
 
@@ -177,94 +164,92 @@ pub struct EventsQuery {
 /// will have.
 const SOURCES: [&str; 4] = ["managed", "local", "directory", "controlplane"];
 
-/// Returns the action for an HTTP method and URL. Fails if the route does not exist, does not
+/// The states of a workload, without substates. The order defines the `workload_state` metric.
+pub const STATE_NAMES: [&str; 6] =
+    ["Pending", "Running", "Stopping", "Stopped", "Succeeded", "Failed"];
+
+/// Returns the route for an HTTP method and URL. Fails if the route does not exist, does not
 /// support the method, or has invalid parameters.
-pub fn route(method: &str, url: &str) -> Result<Action, ApiError> {
+pub fn parse_route(method: &str, url: &str) -> Result<Route, ApiError> {
     let (segments, mut query) = query::split(url)?;
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
-    let action = match segments.as_slice() {
-        ["health", "live"] => get(method, Action::Live),
-        ["health", "ready"] => get(method, Action::Ready),
-        ["metrics"] => get(method, Action::Metrics),
-        ["v1", "ms"] => get(method, Action::List(filter(&mut query)?)),
-        ["v1", "ms", name] if !name.is_empty() => workload_route(method, name, &mut query),
-        ["v1", "ms", name, "logs"] => get(method, logs(name, &mut query)?),
+    let query = &mut query;
+    let submit = |request| Unary(Submit(request));
+    let inventory = |route| Streaming(Inventory(route));
+    let (allowed_methods, route) = match *segments {
+        ["health", "live"] => ("GET", Unary(Live)),
+        ["health", "ready"] => ("GET", Unary(Ready)),
+        ["metrics"] => ("GET", Unary(Metrics)),
+        ["v1", "ms"] => ("GET", Unary(ListWorkloads(filter(query)?))),
+        ["v1", "ms" | "images" | "volumes", ""] => return Err(not_found(url)),
+        ["v1", "ms", name] if method == "DELETE" => ("DELETE", remove_workload(name, query)?),
+        ["v1", "ms", name] => ("GET, DELETE", Unary(ShowWorkload(name.into()))),
+        ["v1", "ms", name, "logs"] => ("GET", logs(name, query)?),
         ["v1", "ms", name, "output"] => {
-            get(method, Action::Output((*name).to_owned(), query.flag("run")?))
+            ("GET", Streaming(Output { name: name.into(), one_off_only: query.flag("run")? }))
         }
-        ["v1", "ms", name, "exec", "sessions"] => sessions(method, name),
-        ["v1", "ms", name, "exec", "sessions", id] => require_method(
-            method,
-            "DELETE",
-            Action::EndSession((*name).to_owned(), parse_number("session", id)?),
-        ),
-        ["v1", "ms", name, "set"] => post(method, Action::SetResources((*name).to_owned())),
-        ["v1", "ms", name, verb] => post(method, parse_workload_action(name, verb, &mut query)?),
-        ["v1", "tasks", id] => get(method, Action::Task(TaskId(parse_number("task", id)?))),
-        ["v1", "deploy", "microservices:apply"] => post(method, apply(&mut query)?),
-        ["v1", "deploy", "microservices:run"] => post(method, run(&mut query)?),
-        ["v1", "events"] => get(method, events(&mut query)?),
-        ["v1", "journal"] => get(method, Action::Journal),
-        ["v1", "journal", "replay"] => post(method, Action::Replay(None)),
-        ["v1", "journal", seq] => entry(method, parse_seq(seq)?),
-        ["v1", "journal", seq, "replay"] => post(method, Action::Replay(Some(parse_seq(seq)?))),
-        ["v1", "images"] => get(method, Action::Inventory(InventoryRequest::Images)),
-        ["v1", "images", name] if !name.is_empty() => require_method(
-            method,
-            "DELETE",
-            Action::Inventory(InventoryRequest::RemoveImage((*name).to_owned())),
-        ),
-        ["v1", "images:pull"] => pull(method, &mut query),
+        ["v1", "ms", name, "exec", "sessions"] => match method {
+            "POST" => ("POST", Streaming(Exec(name.into()))),
+            _ => ("GET, POST", Unary(ListSessions(name.into()))),
+        },
+        ["v1", "ms", name, "exec", "sessions", id] => {
+            ("DELETE", Unary(EndSession { name: name.into(), id: number("session", id)? }))
+        }
+        ["v1", "ms", name, "set"] => ("POST", Unary(SetResources(name.into()))),
+        ["v1", "ms", name, action] => ("POST", change_workload(name, action, query)?),
+        ["v1", "tasks", id] => ("GET", Unary(ShowTask(TaskId(number("task", id)?)))),
+        ["v1", "deploy", "microservices:apply"] => ("POST", apply(query)?),
+        ["v1", "deploy", "microservices:run"] => ("POST", run(query)?),
+        ["v1", "events"] => ("GET", events(query)?),
+        ["v1", "journal"] => ("GET", Unary(ListJournal)),
+        ["v1", "journal", "replay"] => ("POST", submit(Request::Replay(None))),
+        ["v1", "journal", entry] => match method {
+            "DELETE" => ("DELETE", submit(Request::DropEntry(seq(entry)?))),
+            _ => ("GET, DELETE", Unary(ShowJournalEntry(seq(entry)?))),
+        },
+        ["v1", "journal", entry, "replay"] => ("POST", submit(Request::Replay(Some(seq(entry)?)))),
+        ["v1", "images"] => ("GET", inventory(ListImages)),
+        ["v1", "images", name] => ("DELETE", inventory(RemoveImage(name.into()))),
+        ["v1", "images:pull"] => match method {
+            "POST" => ("POST", Unary(PullImage(image(query)?))),
+            "DELETE" => ("DELETE", submit(Request::CancelPull(image(query)?))),
+            _ => return Err(wrong_method(method, "POST, DELETE")),
+        },
         ["v1", "images:prune"] => {
-            let dry_run = query.flag("dryRun")?;
-            post(method, Action::Inventory(InventoryRequest::PruneImages { dry_run }))
+            ("POST", inventory(PruneImages { dry_run: query.flag("dryRun")? }))
         }
-        ["v1", "images:load"] => post(method, Action::Inventory(InventoryRequest::LoadImages)),
-        ["v1", "volumes"] => get(method, Action::Inventory(InventoryRequest::Volumes)),
-        ["v1", "volumes", name] if !name.is_empty() => require_method(
-            method,
-            "DELETE",
-            Action::Inventory(InventoryRequest::RemoveVolume((*name).to_owned())),
-        ),
-        ["v1", "registries"] => get(method, Action::Registries),
-        ["v1", "registries", name] => {
-            require_method(method, "DELETE", Action::RemoveRegistry((*name).to_owned()))
-        }
-        ["v1", "node", "resources"] => get(method, Action::Node(false)),
-        ["v1", "node", "resources:fix"] => post(method, Action::Node(true)),
-        ["v1", "system", "status"] => get(method, Action::Status),
-        ["v1", "system", "version"] => get(method, Action::Version),
-        ["v1", "system", "config"] => get(method, Action::Config),
-        ["v1", "system", "confirm"] => post(method, Action::Confirm(query.text("condition"))),
-        ["v1", "system", "quiesce"] => post(method, quiesce(&mut query)?),
-        ["v1", "system", "resume"] => post(method, Action::Resume),
-        ["v1", "system", "adopt"] => post(method, Action::Adopt(query.text("name"))),
+        ["v1", "images:load"] => ("POST", inventory(LoadImages)),
+        ["v1", "volumes"] => ("GET", inventory(ListVolumes)),
+        ["v1", "volumes", name] => ("DELETE", inventory(RemoveVolume(name.into()))),
+        ["v1", "registries"] => ("GET", Unary(ListRegistries)),
+        ["v1", "registries", name] => ("DELETE", Unary(RemoveRegistry(name.into()))),
+        ["v1", "node", "resources"] => ("GET", Unary(ShowNodeResources)),
+        ["v1", "node", "resources:fix"] => ("POST", Unary(FixNodeResources)),
+        ["v1", "system", "status"] => ("GET", Unary(Status)),
+        ["v1", "system", "version"] => ("GET", Unary(Version)),
+        ["v1", "system", "config"] => ("GET", Unary(Config)),
+        ["v1", "system", "confirm"] => ("POST", submit(Request::Confirm(query.text("condition")))),
+        ["v1", "system", "quiesce"] => ("POST", submit(quiesce(query)?)),
+        ["v1", "system", "resume"] => ("POST", submit(Request::Resume)),
+        ["v1", "system", "adopt"] => ("POST", Unary(Adopt(query.text("name")))),
         ["v1", "system", "token:rotate"] => {
-            post(method, Action::RotateToken(query.flag("readOnly")?))
+            let role = if query.flag("readOnly")? { Role::ReadOnly } else { Role::Admin };
+            ("POST", Unary(RotateToken(role)))
         }
-        ["v1", "debug", "threads"] => get(method, Action::Threads),
-        ["v1", "debug", "profile"] => get(method, profile(&mut query)?),
-        _ => Err(route_not_found(url)),
-    }?;
+        ["v1", "debug", "threads"] => ("GET", Streaming(Threads)),
+        ["v1", "debug", "profile"] => ("GET", profile(query)?),
+        _ => return Err(not_found(url)),
+    };
+    if !allowed_methods.split(", ").any(|allowed| allowed == method) {
+        return Err(wrong_method(method, allowed_methods));
+    }
     query.finish()?;
-    Ok(action)
+    Ok(route)
 }
 
-fn route_not_found(url: &str) -> ApiError {
+fn not_found(url: &str) -> ApiError {
     let path = url.split('?').next().unwrap_or(url);
     ApiError::not_found(format!("no route matches {path}"))
-}
-
-fn require_method(method: &str, allowed: &'static str, action: Action) -> Result<Action, ApiError> {
-    if method == allowed { Ok(action) } else { Err(wrong_method(method, allowed)) }
-}
-
-fn get(method: &str, action: Action) -> Result<Action, ApiError> {
-    require_method(method, "GET", action)
-}
-
-fn post(method: &str, action: Action) -> Result<Action, ApiError> {
-    require_method(method, "POST", action)
 }
 
 fn wrong_method(method: &str, allow: &'static str) -> ApiError {
@@ -272,66 +257,18 @@ fn wrong_method(method: &str, allow: &'static str) -> ApiError {
     ApiError { allow, ..ApiError::new(Code::MethodNotAllowed, message) }
 }
 
-fn workload_route(method: &str, name: &str, query: &mut Query) -> Result<Action, ApiError> {
-    match method {
-        "GET" => Ok(Action::Show(name.to_owned())),
-        "DELETE" => {
-            let cascade = query.flag("cascade")?;
-            let action = if query.flag("force")? {
-                WorkloadAction::RemoveNow
-            } else {
-                WorkloadAction::Remove
-            };
-            Ok(workload_action(name, action, cascade))
-        }
-        _ => Err(wrong_method(method, "GET, DELETE")),
-    }
-}
-
-fn pull(method: &str, query: &mut Query) -> Result<Action, ApiError> {
-    let image = query.text("image");
-    let image = image.ok_or_else(|| ApiError::invalid("image=NAME is missing"));
-    match method {
-        "POST" => image.map(Action::Pull),
-        "DELETE" => image.map(Action::CancelPull),
-        _ => Err(wrong_method(method, "POST, DELETE")),
-    }
-}
-
-fn entry(method: &str, seq: Seq) -> Result<Action, ApiError> {
-    match method {
-        "GET" => Ok(Action::Entry(seq)),
-        "DELETE" => Ok(Action::DropEntry(seq)),
-        _ => Err(wrong_method(method, "GET, DELETE")),
-    }
-}
-
-/// Parses a journal entry's sequence number. Leading zeros, as in the entry's key, are accepted.
-fn parse_seq(text: &str) -> Result<Seq, ApiError> {
-    parse_number("entry", text).map(Seq)
-}
-
 /// Parses a numeric path segment. `label` names the value in the error message.
-fn parse_number(label: &str, text: &str) -> Result<u64, ApiError> {
+fn number(label: &str, text: &str) -> Result<u64, ApiError> {
     text.parse().map_err(|_| ApiError::invalid(format!("{label} '{text}': must be a whole number")))
 }
 
-fn sessions(method: &str, name: &str) -> Result<Action, ApiError> {
-    match method {
-        "GET" => Ok(Action::Sessions(name.to_owned())),
-        "POST" => Ok(Action::Exec(name.to_owned())),
-        _ => Err(wrong_method(method, "GET, POST")),
-    }
+/// Parses a journal entry's sequence number. Leading zeros, as in the entry's key, are accepted.
+fn seq(text: &str) -> Result<Seq, ApiError> {
+    number("entry", text).map(Seq)
 }
 
-fn profile(query: &mut Query) -> Result<Action, ApiError> {
-    match query.number("seconds")?.unwrap_or(limits::PROFILE_S) {
-        seconds @ 1..=limits::PROFILE_MAX_S => Ok(Action::Profile(seconds)),
-        other => {
-            let max = limits::PROFILE_MAX_S;
-            Err(ApiError::invalid(format!("seconds={other}: must be from 1 to {max}")))
-        }
-    }
+fn image(query: &mut Query) -> Result<String, ApiError> {
+    query.text("image").ok_or_else(|| ApiError::invalid("image=NAME is missing"))
 }
 
 fn filter(query: &mut Query) -> Result<Filter, ApiError> {
@@ -345,48 +282,38 @@ fn filter(query: &mut Query) -> Result<Filter, ApiError> {
         return Err(ApiError::invalid(format!("application: {rule}")));
     }
     let state = query.text("state").map(|state| state.to_ascii_lowercase());
-    if let Some(state) = state.as_deref().filter(|state| !is_state_name(state)) {
-        let allowed = "Pending, Running, Stopping, Stopped, Succeeded, Failed";
+    let is_unknown =
+        |name: &&str| !STATE_NAMES.iter().any(|known| known.eq_ignore_ascii_case(name));
+    if let Some(state) = state.as_deref().filter(is_unknown) {
+        let allowed = STATE_NAMES.join(", ");
         return Err(ApiError::invalid(format!("state={state}: must be one of {allowed}")));
     }
     Ok(Filter { source, application, state })
 }
 
-fn is_state_name(name: &str) -> bool {
-    [
-        State::PendingInitial,
-        State::RunningOk,
-        State::StoppingStopping,
-        State::StoppedOk,
-        State::SucceededOk,
-        State::FailedUnknown,
-    ]
-    .iter()
-    .any(|state| state.parts().0.eq_ignore_ascii_case(name))
-}
-
-fn logs(name: &str, query: &mut Query) -> Result<Action, ApiError> {
-    let follow = query.flag("follow")?;
-    let tail = query.number("tail")?;
+fn logs(name: &str, query: &mut Query) -> Result<Route, ApiError> {
+    let (follow, tail) = (query.flag("follow")?, query.number("tail")?);
     let (since_ms, timestamps) = (query.number("since")?, query.flag("timestamps")?);
-    Ok(Action::Logs(LogsQuery { name: name.to_owned(), follow, tail, since_ms, timestamps }))
+    Ok(Streaming(Logs(LogsQuery { name: name.into(), follow, tail, since_ms, timestamps })))
 }
 
-fn workload_action(name: &str, action: WorkloadAction, cascade: bool) -> Action {
-    let name = name.to_owned();
-    if cascade { Action::Cascade(name, action) } else { Action::Change(name, action) }
+fn remove_workload(name: &str, query: &mut Query) -> Result<Route, ApiError> {
+    let (cascade, force) = (query.flag("cascade")?, query.flag("force")?);
+    let action = if force { WorkloadAction::RemoveNow } else { WorkloadAction::Remove };
+    Ok(Unary(ChangeWorkload { name: name.into(), action, cascade }))
 }
 
-fn parse_workload_action(name: &str, action: &str, query: &mut Query) -> Result<Action, ApiError> {
+fn change_workload(name: &str, action: &str, query: &mut Query) -> Result<Route, ApiError> {
     let action = match action {
         "start" => WorkloadAction::Start,
-        "stop" => return Ok(workload_action(name, WorkloadAction::Stop, query.flag("cascade")?)),
+        "stop" => WorkloadAction::Stop,
         "restart" => WorkloadAction::Restart,
         "kill" => WorkloadAction::Kill(signal(query.text("signal").as_deref())?),
         "rebuild" => WorkloadAction::Rebuild,
         _ => return Err(ApiError::not_found(format!("unknown workload action '{action}'"))),
     };
-    Ok(Action::Change(name.to_owned(), action))
+    let cascade = action == WorkloadAction::Stop && query.flag("cascade")?;
+    Ok(Unary(ChangeWorkload { name: name.into(), action, cascade }))
 }
 
 /// Normalizes a signal given as `HUP`, `sighup` or `1` to its full name, such as `SIGHUP`. Defaults
@@ -406,58 +333,40 @@ fn signal(text: Option<&str>) -> Result<String, ApiError> {
     })
 }
 
-fn apply(query: &mut Query) -> Result<Action, ApiError> {
-    let dry_run = query.flag("dryRun")?;
-    let prune = query.flag("prune")?;
-    let start = query.flag("start")?;
-    let overcommit = query.flag("overcommit")?;
-    Ok(Action::Apply(ApplyOptions { dry_run, prune, start, overcommit }))
+fn apply(query: &mut Query) -> Result<Route, ApiError> {
+    let (dry_run, prune) = (query.flag("dryRun")?, query.flag("prune")?);
+    let (start, overcommit) = (query.flag("start")?, query.flag("overcommit")?);
+    Ok(Unary(Apply(ApplyOptions { dry_run, prune, start, overcommit })))
 }
 
-fn run(query: &mut Query) -> Result<Action, ApiError> {
+fn run(query: &mut Query) -> Result<Route, ApiError> {
     let (auto_remove, timeout) = (query.flag("rm")?, query.duration("timeout")?);
-    let id = query.text("id").map(|text| {
-        u128::from_str_radix(&text, 16)
-            .map_err(|_| ApiError::invalid(format!("id={text}: must be up to 32 hex digits")))
-    });
-    Ok(Action::Run(OneOffRun { auto_remove, timeout, timed_out: false }, id.transpose()?))
+    let id = query.parse("id", "up to 32 hex digits", |id| u128::from_str_radix(id, 16).ok())?;
+    Ok(Unary(Run { one_off: OneOffRun { auto_remove, timeout, timed_out: false }, id }))
 }
 
-fn quiesce(query: &mut Query) -> Result<Action, ApiError> {
+fn quiesce(query: &mut Query) -> Result<Request, ApiError> {
     let duration = query.duration("for")?.unwrap_or(Millis(limits::QUIESCE_MS));
-    if duration > Millis(limits::QUIESCE_MAX_MS) {
-        let max = Millis(limits::QUIESCE_MAX_MS).to_compact_string();
-        return Err(ApiError::invalid(format!(
-            "for={}: must not exceed {max}",
-            duration.to_compact_string()
-        )));
+    let max = Millis(limits::QUIESCE_MAX_MS);
+    if duration > max {
+        let [duration, max] = [duration, max].map(|time| time.to_compact_string());
+        return Err(ApiError::invalid(format!("for={duration}: must not exceed {max}")));
     }
-    Ok(Action::Quiesce(duration))
+    Ok(Request::Quiesce(duration))
 }
 
-fn events(query: &mut Query) -> Result<Action, ApiError> {
+fn events(query: &mut Query) -> Result<Route, ApiError> {
     let since = query.number("since")?.unwrap_or(0);
-    Ok(Action::Events(EventsQuery { since, follow: query.flag("follow")? }))
+    Ok(Streaming(Events(EventsQuery { since, follow: query.flag("follow")? })))
 }
 
-/// An API request that concerns images or volumes.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum InventoryRequest {
-    /// List all images.
-    Images,
-    /// Remove an image by name or ID.
-    RemoveImage(String),
-    /// Remove unused images that the agent itself pulled.
-    PruneImages {
-        /// Only report which images would be removed.
-        dry_run: bool,
-    },
-    /// Load the images from the archive in the request body.
-    LoadImages,
-    /// List the named volumes managed by bargee.
-    Volumes,
-    /// Remove a volume, given as `application/name` or by its name in the engine.
-    RemoveVolume(String),
+fn profile(query: &mut Query) -> Result<Route, ApiError> {
+    let seconds = query.number("seconds")?.unwrap_or(limits::PROFILE_S);
+    let max = limits::PROFILE_MAX_S;
+    if !(1..=max).contains(&seconds) {
+        return Err(ApiError::invalid(format!("seconds={seconds}: must be from 1 to {max}")));
+    }
+    Ok(Streaming(Profile { seconds }))
 }
 
 #[cfg(test)]

@@ -2,13 +2,19 @@
 
 use std::sync::Arc;
 
-use super::error::{ApiError, Code};
+use super::backend::StatusReader;
+use super::error::ApiError;
 use super::wire;
 use crate::domain::record::Desired;
 use crate::domain::status::workload::WorkloadStatus;
 
 /// Minimum number of hex digits in a UID prefix that selects a workload.
 const MIN_PREFIX_DIGITS: usize = 4;
+
+/// Looks up `name` among the agent's current workloads, as [`select`] does.
+pub fn find(agent: &dyn StatusReader, name: &str) -> Result<Arc<WorkloadStatus>, ApiError> {
+    select(&agent.workloads(), name).cloned()
+}
 
 /// Finds the workload that `name` refers to: a UID, `application/name`, `application.name`, a
 /// unique bare name, or a UID prefix. An exact match wins over a prefix. A workload that is being
@@ -17,74 +23,53 @@ const MIN_PREFIX_DIGITS: usize = 4;
 /// # Errors
 /// Fails if no workload matches, or if several do; the error details then list them.
 pub fn select<'a>(
-    views: &'a [Arc<WorkloadStatus>],
+    workloads: &'a [Arc<WorkloadStatus>],
     name: &str,
 ) -> Result<&'a Arc<WorkloadStatus>, ApiError> {
-    let mut candidates =
-        exact_matches(views, name).unwrap_or_else(|| uid_prefix_matches(views, name));
-    let active: Vec<_> =
-        candidates.iter().copied().filter(|view| !is_being_removed(view)).collect();
-    candidates.retain(|view| {
-        !(is_being_removed(view) && active.iter().any(|other| same_key(view, other)))
-    });
-    match candidates.as_slice() {
-        [one] => Ok(*one),
-        [] => Err(ApiError::not_found(format!("workload '{name}' not found"))),
-        many => Err(ambiguous(name, many)),
-    }
-}
-
-fn is_being_removed(view: &WorkloadStatus) -> bool {
-    view.desired == Desired::Deleted
-}
-
-fn same_key(a: &WorkloadStatus, b: &WorkloadStatus) -> bool {
-    a.manifest.key == b.manifest.key
-}
-
-/// Returns the workloads whose UID, `application/name` or name equals `name`, or `None` if there
-/// are none.
-fn exact_matches<'a>(
-    views: &'a [Arc<WorkloadStatus>],
-    name: &str,
-) -> Option<Vec<&'a Arc<WorkloadStatus>>> {
-    let matching = |predicate: &dyn Fn(&WorkloadStatus) -> bool| {
-        let found: Vec<_> = views.iter().filter(|view| predicate(view)).collect();
-        (!found.is_empty()).then_some(found)
+    let matching = |matches: Matcher| workloads.iter().filter(|item| matches(item, name)).collect();
+    let mut by_matcher = MATCHERS.into_iter().map(matching);
+    let found: Vec<_> = by_matcher.find(|found: &Vec<_>| !found.is_empty()).unwrap_or_default();
+    let is_replaced = |old: &WorkloadStatus| {
+        let mut active = found.iter().filter(|new| new.desired != Desired::Deleted);
+        old.desired == Desired::Deleted && active.any(|new| new.manifest.key == old.manifest.key)
     };
+    let candidates: Vec<_> = found.iter().copied().filter(|found| !is_replaced(found)).collect();
+    match *candidates {
+        [only] => Ok(only),
+        [] => Err(ApiError::not_found(format!("workload '{name}' not found"))),
+        _ => Err(ambiguous(name, &candidates)),
+    }
+}
+
+type Matcher = fn(&WorkloadStatus, &str) -> bool;
+
+/// The ways in which a name can refer to a workload, in order of precedence.
+const MATCHERS: [Matcher; 4] = [
+    matches_key,
+    |workload, name| workload.uid.as_str() == name,
+    |workload, name| workload.manifest.key.name.as_str() == name,
+    matches_uid_prefix,
+];
+
+fn matches_key(workload: &WorkloadStatus, name: &str) -> bool {
+    let key = &workload.manifest.key;
     // Application and workload names cannot contain '/' or '.', so the first one is the separator.
-    if let Some((application, name)) = name.split_once(['/', '.']) {
-        return matching(&|view| {
-            let key = &view.manifest.key;
-            key.application.as_str() == application && key.name.as_str() == name
-        });
-    }
-    matching(&|view| view.uid.as_str() == name)
-        .or_else(|| matching(&|view| view.manifest.key.name.as_str() == name))
+    name.split_once(['/', '.']) == Some((key.application.as_str(), key.name.as_str()))
 }
 
-fn uid_prefix_matches<'a>(
-    views: &'a [Arc<WorkloadStatus>],
-    name: &str,
-) -> Vec<&'a Arc<WorkloadStatus>> {
-    let prefix = name.to_ascii_lowercase();
-    let digits = prefix.bytes().filter(u8::is_ascii_hexdigit).count();
-    if digits < MIN_PREFIX_DIGITS || !prefix.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-') {
-        return Vec::new();
-    }
-    views.iter().filter(|view| view.uid.as_str().starts_with(&prefix)).collect()
+fn matches_uid_prefix(workload: &WorkloadStatus, prefix: &str) -> bool {
+    prefix.bytes().filter(u8::is_ascii_hexdigit).count() >= MIN_PREFIX_DIGITS
+        && workload.uid.as_str().starts_with(&prefix.to_ascii_lowercase())
 }
 
-fn ambiguous(name: &str, many: &[&Arc<WorkloadStatus>]) -> ApiError {
-    let matches: Vec<wire::Match> = many
-        .iter()
-        .map(|view| wire::Match {
-            uid: view.uid.as_str().to_owned(),
-            key: view.manifest.key.to_string(),
-        })
-        .collect();
-    let listed: Vec<String> =
-        matches.iter().map(|one| format!("{} ({})", one.key, one.uid)).collect();
+fn ambiguous(name: &str, candidates: &[&Arc<WorkloadStatus>]) -> ApiError {
+    let to_match = |workload: &&Arc<WorkloadStatus>| wire::Match {
+        uid: workload.uid.to_string(),
+        key: workload.manifest.key.to_string(),
+    };
+    let matches: Vec<_> = candidates.iter().map(to_match).collect();
+    let listed: Vec<_> =
+        matches.iter().map(|item| format!("{} ({})", item.key, item.uid)).collect();
     let message = format!("'{name}' is ambiguous; it matches {}", listed.join(", "));
-    ApiError::new(Code::Conflict, message).with_details(&matches)
+    ApiError::conflict(message).with_details(&matches)
 }

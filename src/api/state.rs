@@ -1,20 +1,21 @@
 //! The state that all API threads share.
 
-use crossbeam_channel::Sender;
-
 use std::sync::Arc;
 
-use crate::api::auth::AccessControl;
-use crate::api::backend::Backend;
-use crate::api::exec_sessions::Sessions;
-use crate::api::quota::Quotas;
-use crate::api::server::handoff::AcceptorHandle;
-use crate::api::server::tiny_http::TinyHttpServer;
+use crossbeam_channel::Sender;
+
+use super::auth::AccessControl;
+use super::backend::Backend;
+use super::exec_sessions::Sessions;
+use super::quota::Quotas;
+use super::server::handoff::AcceptorHandle;
+use super::server::tiny_http::TinyHttpServer;
 
 /// State shared by all API threads.
 pub(crate) struct ApiState {
     pub backend: Arc<dyn Backend>,
     pub access: Arc<AccessControl>,
+    /// Whether the thread dump and profiling endpoints are enabled.
     pub debug: bool,
     pub acceptor: AcceptorHandle,
     pub http_server: TinyHttpServer,
@@ -23,10 +24,10 @@ pub(crate) struct ApiState {
 }
 
 /// Held by each API thread while it runs, so that shutdown can wait for the thread. Field order
-/// matters: the shared state is released before the exit is signaled, so the [`Server`] holds the
+/// matters: the shared state is released before the exit is signaled, so the server holds the
 /// last reference once all threads have exited.
 #[derive(Clone)]
 pub(crate) struct ThreadGuard {
-    pub shared: Arc<ApiState>,
+    pub state: Arc<ApiState>,
     pub _alive: Sender<()>,
 }

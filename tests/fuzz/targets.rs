@@ -10,6 +10,7 @@ use std::path::Path;
 use bargee::api::auth::{AccessControl, Listener};
 use bargee::api::http::body::BodyReader;
 use bargee::api::http::head::{self, BodyLength};
+use bargee::api::parse_route;
 use bargee::engine::fuzzing;
 use bargee::{config, manifest};
 
@@ -34,12 +35,13 @@ pub fn config(bytes: &[u8], scratch_file: &Path) {
 }
 
 /// Checks an HTTP request: the method and target contain no line breaks, an unauthenticated TCP
-/// client is rejected, and no more than `Content-BodyLength` bytes are read as the body.
+/// client is rejected, and no more than `Content-Length` bytes are read as the body.
 pub fn guard(bytes: &[u8]) {
     let Ok(Some((head, end))) = head::parse(bytes) else { return };
     assert!(head.method.bytes().chain(head.target.bytes()).all(|byte| byte.is_ascii_graphic()));
     assert_eq!(head::parse(&bytes[..end]), Ok(Some((head.clone(), end))));
-    assert!(AccessControl::default().authorize(&head, Listener::Tcp).is_err());
+    let route = parse_route(&head.method, &head.target).ok();
+    assert!(AccessControl::default().authorize(&head, Listener::Tcp, route.as_ref()).is_err());
     let (mut rest, mut body) = (&bytes[end..], Vec::new());
     let read = BodyReader::new(&mut rest, head.length).read_to_end(&mut body);
     if let (Ok(_), BodyLength::Fixed(length)) = (read, head.length) {

@@ -1,4 +1,4 @@
-//! Implements the API's `Backend` trait on top of the running agent.
+//! Implements the API's backend traits on top of the running agent. `Inventory` has its own module.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -7,7 +7,6 @@ use std::time::Duration;
 use crossbeam_channel::{RecvTimeoutError, TrySendError, bounded};
 use parking_lot::Mutex;
 
-use super::inventory::{self, Inventory};
 use super::tokens::Tokens;
 use crate::agent::monitor::message::Message;
 use crate::agent::stats::usage::UsageSamples;
@@ -15,22 +14,21 @@ use crate::agent::{AgentContext, now};
 use crate::api::backend::counters::Counters;
 use crate::api::backend::role::Role;
 use crate::api::backend::{
-    ApplyOptions, Backend, BackendError, ExecInput, ExecOutput, Identity, LogEntries, LogSelection,
-    ManifestFile, PruneResult, Usage, WithUsers,
+    ApplyOptions, BackendError, BackendResult, Changes, Commands, Exec, Identity, LogEntries,
+    LogSelection, ManifestFile, NumberedTransition, StatusReader, Streams, Usage,
 };
+use crate::api::wire::{Accepted, Done, Settings};
 use crate::config::Config;
 use crate::domain::ids::{ContainerId, Source, TaskId, Uid};
-use crate::domain::protocol::request::{Apply, Request, WorkloadAction};
-use crate::domain::protocol::response::{Applied, AppliedRegistry, Rejection, Response};
+use crate::domain::protocol::request::{Apply, Request};
+use crate::domain::protocol::response::{Rejection, Response};
 use crate::domain::record::journal_entry::Entry;
 use crate::domain::record::one_off::OneOffRun;
 use crate::domain::runtime::error::EngineError;
-use crate::domain::runtime::inventory::{StoredImage, StoredVolume};
 use crate::domain::runtime::streams::Attach;
-use crate::domain::spec::workload::Image;
+use crate::domain::spec::workload::WorkloadManifest;
 use crate::domain::status::node::NodeStatus;
 use crate::domain::status::task::Task;
-use crate::domain::status::transition::Transition;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::time::Now;
 use crate::engine::LogOptions;
@@ -46,9 +44,10 @@ pub struct AgentBackend {
     /// The configuration in effect. A reload (SIGHUP) replaces it.
     pub config: Mutex<Config>,
     pub tokens: Tokens,
-    context: AgentContext,
+    pub(super) context: AgentContext,
     usage_samples: UsageSamples,
-    inventory: Inventory,
+    /// Held while an image or volume is being removed.
+    pub(super) removal_lock: Mutex<()>,
 }
 
 impl AgentBackend {
@@ -59,14 +58,8 @@ impl AgentBackend {
         context: AgentContext,
         usage_samples: UsageSamples,
     ) -> Self {
-        Self {
-            identity,
-            config: Mutex::new(config.clone()),
-            tokens,
-            context,
-            usage_samples,
-            inventory: Inventory::default(),
-        }
+        let config = Mutex::new(config.clone());
+        Self { identity, config, tokens, context, usage_samples, removal_lock: Mutex::default() }
     }
 
     /// Sends a request to the monitor thread and waits for the response. Returns the response
@@ -77,12 +70,12 @@ impl AgentBackend {
             Ok(()) => {}
             Err(TrySendError::Full(_)) => {
                 let text = "the agent is busy; retry in a few seconds".to_owned();
-                return Err(BackendError::Rejected(Rejection::Busy(text)));
+                return Err(Rejection::Busy(text).into());
             }
             Err(TrySendError::Disconnected(_)) => return Err(stopping_error()),
         }
         match response_receiver.recv_timeout(Duration::from_millis(limits::REQUEST_TIMEOUT_MS)) {
-            Ok((Response::Rejected(rejection), _)) => Err(BackendError::Rejected(rejection)),
+            Ok((Response::Rejected(rejection), _)) => Err(rejection.into()),
             Ok(response) => Ok(response),
             Err(RecvTimeoutError::Timeout) => Err(BackendError::Timeout),
             Err(RecvTimeoutError::Disconnected) => Err(stopping_error()),
@@ -96,15 +89,31 @@ impl AgentBackend {
         self.context.parse_manifests(&files).map_err(BackendError::Invalid)
     }
 
-    /// Sends a request that starts a background task. Returns the task ID and the store revision.
-    fn start_task(&self, request: Request) -> Result<(TaskId, u64), BackendError> {
+    /// Sends a request that applies manifests.
+    fn send_apply(&self, request: Request) -> BackendResult<Changes> {
         match self.send_request(request)? {
-            (Response::Accepted(task), revision) => Ok((task, revision)),
-            (other, _) => {
-                Err(BackendError::Unavailable(format!("bug: unexpected response {other:?}")))
+            (Response::Applied(workloads, registries), revision) => {
+                Ok(Changes { workloads, registries, revision })
+            }
+            (other, _) => Err(unexpected(&other)),
+        }
+    }
+
+    /// Parses manifest files that must contain one workload and nothing else.
+    fn parse_one_workload(&self, files: &[ManifestFile]) -> BackendResult<Arc<WorkloadManifest>> {
+        let Documents { workloads, registries } = self.parse(files)?;
+        match <[_; 1]>::try_from(workloads) {
+            Ok([workload]) if registries.is_empty() => Ok(Arc::new(workload)),
+            _ => {
+                let text = "a one-off run takes exactly one workload and no other documents";
+                Err(Rejection::Manifest(text.to_owned()).into())
             }
         }
     }
+}
+
+fn unexpected(response: &Response) -> BackendError {
+    BackendError::Unavailable(format!("bug: unexpected response {response:?}"))
 }
 
 fn stopping_error() -> BackendError {
@@ -119,7 +128,7 @@ fn generate_uid() -> Result<Uid, BackendError> {
     Ok(Uid::from_random(bytes))
 }
 
-impl Backend for AgentBackend {
+impl StatusReader for AgentBackend {
     fn workloads(&self) -> Vec<Arc<WorkloadStatus>> {
         self.context.status_cache.workloads()
     }
@@ -148,11 +157,26 @@ impl Backend for AgentBackend {
         self.context.status_cache.task(id)
     }
 
-    fn apply(
-        &self,
-        files: &[ManifestFile],
-        options: ApplyOptions,
-    ) -> Result<(Vec<Applied>, Vec<AppliedRegistry>, u64), BackendError> {
+    fn journal(&self) -> Vec<Arc<Entry>> {
+        self.context.status_cache.entries()
+    }
+
+    fn counters(&self) -> Counters {
+        self.context.status_cache.counters()
+    }
+
+    fn config(&self) -> Settings {
+        let entries = self.config.lock().entries();
+        Settings(entries.into_iter().map(|(key, value, _)| (key.to_owned(), value)).collect())
+    }
+
+    fn now(&self) -> Now {
+        now()
+    }
+}
+
+impl Commands for AgentBackend {
+    fn apply(&self, files: &[ManifestFile], options: ApplyOptions) -> BackendResult<Changes> {
         let Documents { workloads, registries } = self.parse(files)?;
         let uids = workloads.iter().map(|_| generate_uid()).collect::<Result<_, _>>()?;
         let manifests = workloads.into_iter().map(Arc::new).collect();
@@ -160,38 +184,16 @@ impl Backend for AgentBackend {
         let source = Source::Local;
         let apply =
             Apply { source, manifests, registries, uids, dry_run, prune, start, overcommit };
-        match self.send_request(Request::Apply(apply))? {
-            (Response::Applied(workloads, registries), revision) => {
-                Ok((workloads, registries, revision))
-            }
-            (other, _) => {
-                Err(BackendError::Unavailable(format!("bug: unexpected response {other:?}")))
-            }
-        }
+        self.send_apply(Request::Apply(apply))
     }
 
     fn set_resources(
         &self,
-        uid: &Uid,
-        expected_generation: u64,
-        manifest: &ManifestFile,
-    ) -> Result<(Vec<Applied>, u64), BackendError> {
-        let Documents { workloads, .. } = self.parse(std::slice::from_ref(manifest))?;
-        let [resized] = <[_; 1]>::try_from(workloads).map_err(|_| {
-            BackendError::Unavailable(
-                "bug: expected a manifest with exactly one workload".to_owned(),
-            )
-        })?;
-        match self.send_request(Request::SetResources(
-            uid.clone(),
-            expected_generation,
-            Arc::new(resized),
-        ))? {
-            (Response::Applied(workloads, _), revision) => Ok((workloads, revision)),
-            (other, _) => {
-                Err(BackendError::Unavailable(format!("bug: unexpected response {other:?}")))
-            }
-        }
+        current: &WorkloadStatus,
+        file: ManifestFile,
+    ) -> BackendResult<Changes> {
+        let resized = self.parse_one_workload(&[file])?;
+        self.send_apply(Request::SetResources(current.uid.clone(), current.generation, resized))
     }
 
     fn run_one_off(
@@ -199,44 +201,27 @@ impl Backend for AgentBackend {
         files: &[ManifestFile],
         one_off: OneOffRun,
         id: Option<u128>,
-    ) -> Result<(Vec<Applied>, u64), BackendError> {
-        let Documents { mut workloads, registries } = self.parse(files)?;
-        let (Some(manifest), true, true) =
-            (workloads.pop(), workloads.is_empty(), registries.is_empty())
-        else {
-            let text = "a one-off run takes exactly one workload and no other documents";
-            return Err(BackendError::Rejected(Rejection::Manifest(text.to_owned())));
-        };
+    ) -> BackendResult<Changes> {
+        let manifest = self.parse_one_workload(files)?;
         let uid = id.map_or_else(generate_uid, |id| Ok(Uid::from_random(id.to_be_bytes())))?;
-        match self.send_request(Request::Run(Arc::new(manifest), uid, one_off))? {
-            (Response::Applied(applied, _), revision) => Ok((applied, revision)),
-            (other, _) => {
-                Err(BackendError::Unavailable(format!("bug: unexpected response {other:?}")))
-            }
+        self.send_apply(Request::Run(manifest, uid, one_off))
+    }
+
+    fn start_task(&self, request: Request) -> BackendResult<Accepted> {
+        match self.send_request(request)? {
+            (Response::Accepted(task), revision) => Ok(Accepted { task: task.0, revision }),
+            (other, _) => Err(unexpected(&other)),
         }
     }
 
-    fn request_action(
-        &self,
-        uid: &Uid,
-        action: WorkloadAction,
-    ) -> Result<(TaskId, u64), BackendError> {
-        self.start_task(Request::Action(action, uid.clone()))
+    fn submit(&self, request: Request) -> BackendResult<Done> {
+        match self.send_request(request)? {
+            (Response::Done(message), _) => Ok(Done { message }),
+            (other, _) => Err(unexpected(&other)),
+        }
     }
 
-    fn request_cascading_action(
-        &self,
-        uid: &Uid,
-        action: WorkloadAction,
-    ) -> Result<(TaskId, u64), BackendError> {
-        self.start_task(Request::Cascade(action, uid.clone()))
-    }
-
-    fn journal(&self) -> Vec<Arc<Entry>> {
-        self.context.status_cache.entries()
-    }
-
-    fn damaged_rows(&self) -> Result<Vec<Uid>, BackendError> {
+    fn find_damaged_rows(&self) -> Result<Vec<Uid>, BackendError> {
         let (response_sender, response_receiver) = bounded(1);
         let timeout = Duration::from_millis(limits::REQUEST_TIMEOUT_MS);
         let sent = self.context.row_checks.send_timeout(response_sender, timeout).ok();
@@ -248,96 +233,44 @@ impl Backend for AgentBackend {
         })
     }
 
-    fn submit_request(&self, request: Request) -> Result<String, BackendError> {
-        match self.send_request(request)? {
-            (Response::Done(text), _) => Ok(text),
-            (other, _) => {
-                Err(BackendError::Unavailable(format!("bug: unexpected response {other:?}")))
-            }
-        }
+    fn rotate_token(&self, role: Role) -> BackendResult<String> {
+        self.tokens.rotate(role)
     }
+}
 
-    fn images(&self) -> Result<Vec<WithUsers<StoredImage>>, BackendError> {
-        inventory::images(&self.context)
-    }
-
-    fn volumes(&self) -> Result<Vec<WithUsers<StoredVolume>>, BackendError> {
-        inventory::volumes(&self.context)
-    }
-
-    fn remove_image(&self, name: &str) -> Result<String, BackendError> {
-        self.inventory.remove_image(&self.context, name)
-    }
-
-    fn prune_images(&self, dry_run: bool) -> Result<PruneResult, BackendError> {
-        self.inventory.prune_images(&self.context, dry_run)
-    }
-
-    fn pull_image(&self, image: &str) -> Result<(TaskId, u64), BackendError> {
-        let image = Image { name: image.into(), platform: None };
-        self.start_task(Request::Pull(image))
-    }
-
-    fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<StoredImage>, BackendError> {
-        inventory::load_images(&self.context, archive)
-    }
-
-    fn remove_volume(&self, name: &str) -> Result<String, BackendError> {
-        self.inventory.remove_volume(&self.context, name)
-    }
-
+impl Streams for AgentBackend {
     fn logs(
         &self,
         container: &ContainerId,
-        part: LogSelection,
+        LogSelection { follow, tail }: LogSelection,
         cancel: &Cancel,
     ) -> Result<LogEntries, EngineError> {
-        let options = LogOptions { follow: part.follow, tail: part.tail };
-        Ok(Box::new(self.context.engine.get()?.log_entries(container, options, cancel)?))
+        let engine = self.context.engine.get()?;
+        Ok(Box::new(engine.log_entries(container, LogOptions { follow, tail }, cancel)?))
     }
 
-    fn output(
+    fn framed_logs(
         &self,
         container: &ContainerId,
-        follow: bool,
+        LogSelection { follow, tail }: LogSelection,
         cancel: &Cancel,
     ) -> Result<Box<dyn Read + Send>, EngineError> {
-        self.context.engine.get()?.framed_logs(container, LogOptions { follow, tail: None }, cancel)
+        self.context.engine.get()?.framed_logs(container, LogOptions { follow, tail }, cancel)
     }
 
-    fn exec(
-        &self,
-        container: &ContainerId,
-        command: &[String],
-        attach: Attach,
-    ) -> Result<(ExecOutput, Option<ExecInput>), EngineError> {
-        let mut exec = self.context.engine.get()?.exec_with(container, command, attach)?;
+    fn exec(&self, id: &ContainerId, args: &[String], attach: Attach) -> Result<Exec, EngineError> {
+        let mut exec = self.context.engine.get()?.exec_with(id, args, attach)?;
         let input = exec.take_input();
-        Ok((Box::new(move |wait| exec.next(wait)), input))
+        Ok(Exec { output: Box::new(move |wait| exec.next(wait)), input })
     }
 
-    fn transitions(&self, since: u64, wait: Duration) -> Vec<(u64, Arc<Transition>)> {
-        self.context.status_cache.transitions(since, wait)
+    fn transitions(&self, since: u64, wait: Duration) -> Vec<NumberedTransition> {
+        let transitions = self.context.status_cache.transitions(since, wait).into_iter();
+        transitions.map(|(seq, transition)| NumberedTransition { seq, transition }).collect()
     }
 
     fn last_transition(&self) -> u64 {
         self.context.status_cache.last_transition()
-    }
-
-    fn counters(&self) -> Counters {
-        self.context.status_cache.counters()
-    }
-
-    fn rotate_token(&self, role: Role) -> Result<String, BackendError> {
-        self.tokens.rotate(role)
-    }
-
-    fn config(&self) -> Vec<(&'static str, String)> {
-        self.config.lock().entries().into_iter().map(|(key, value, _)| (key, value)).collect()
-    }
-
-    fn now(&self) -> Now {
-        now()
     }
 
     fn is_stopping(&self) -> bool {

@@ -36,8 +36,8 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
         network = Some(listener);
     }
     let local = bind_unix_socket(&config.api_socket.value, group)?;
-    let (private, debug) = (config.data_dir.value.clone(), config.telemetry.debug.value);
-    Ok((ServerOptions { local, network, private_dir: private, access, debug }, tokens))
+    let (private_dir, debug) = (config.data_dir.value.clone(), config.telemetry.debug.value);
+    Ok((ServerOptions { local, network, private_dir, access, debug }, tokens))
 }
 
 /// Binds the API's Unix socket, accessible to its owner and group. A stale socket left by a dead

@@ -1,6 +1,6 @@
 //! Connects the HTTP API to the running agent: listeners, tokens and the backend.
 
 pub(crate) mod backend;
-pub(crate) mod inventory;
+mod inventory;
 pub(crate) mod listeners;
 pub(crate) mod tokens;

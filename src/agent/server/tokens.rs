@@ -60,9 +60,9 @@ impl Tokens {
     pub fn rotate(&self, role: Role) -> Result<String, BackendError> {
         let files = self.files.lock();
         let Some((_, path)) = files.iter().find(|(file_role, _)| *file_role == role) else {
-            let text = "tokens are only used for TCP, which is disabled; set api.listen and restart \
-                     the agent";
-            return Err(BackendError::Rejected(Rejection::Conflict(text.to_owned())));
+            let text = "tokens are only used for TCP, which is disabled; set api.listen and \
+                        restart the agent";
+            return Err(Rejection::Conflict(text.to_owned()).into());
         };
         let token = generate_token_file(path).map_err(|error| {
             BackendError::Unavailable(format!("failed to write {}: {error}", path.display()))

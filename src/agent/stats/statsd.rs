@@ -10,7 +10,6 @@ use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 
 use crate::agent::server::backend::AgentBackend;
 use crate::api::metrics;
-use crate::api::metrics::collect;
 use crate::limits::STATSD_BYTES;
 use crate::os::thread;
 
@@ -25,7 +24,8 @@ pub fn start(
     thread::spawn("statsd", move || {
         let (mut socket, mut failure_logged) = (None, false);
         while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-            let Some(snapshot) = backend.upgrade().map(|agent| collect::gather(&*agent)) else {
+            let Some(snapshot) = backend.upgrade().map(|agent| metrics::collect::snapshot(&*agent))
+            else {
                 return;
             };
             let connected = socket.take().map_or_else(|| connect(&address), Ok);

@@ -23,7 +23,9 @@ pub struct Counters {
 pub struct Histogram {
     /// Cumulative number of observations at or below each histogram bucket's upper bound.
     pub bucket_counts: [u64; BUCKETS_US.len()],
+    /// Number of observations.
     pub count: u64,
+    /// Sum of all observations, in microseconds.
     pub sum_us: u64,
 }
 

@@ -1,5 +1,5 @@
-//! Defines the [`Backend`] trait through which the API reads from and controls the agent. Tests
-//! implement it with a fake.
+//! The traits through which the API reads from and controls the agent. Tests implement them with a
+//! fake.
 
 pub mod counters;
 pub mod role;
@@ -9,8 +9,11 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::counters::Counters;
+use self::role::Role;
+use super::wire::{Accepted, Done, Settings};
 use crate::domain::ids::{ContainerId, TaskId, Uid};
-use crate::domain::protocol::request::{Request, WorkloadAction};
+use crate::domain::protocol::request::Request;
 use crate::domain::protocol::response::{Applied, AppliedRegistry, Rejection};
 use crate::domain::reconciler::capacity::Capacity;
 use crate::domain::record::journal_entry::Entry;
@@ -25,8 +28,147 @@ use crate::domain::status::transition::Transition;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::time::Now;
 use crate::os::cancel::Cancel;
-use counters::Counters;
-use role::Role;
+
+/// Everything that the API needs from the agent.
+pub trait Backend: StatusReader + Commands + Inventory + Streams + Send + Sync {}
+
+impl<T: StatusReader + Commands + Inventory + Streams + Send + Sync> Backend for T {}
+
+/// Reads the agent's published state. Never blocks on the monitor thread, which runs the
+/// reconciler.
+pub trait StatusReader {
+    /// Returns the status of all workloads, sorted by `application/name`.
+    fn workloads(&self) -> Vec<Arc<WorkloadStatus>>;
+    /// Returns the status of the workload with this UID, if it exists.
+    fn workload(&self, uid: &Uid) -> Option<Arc<WorkloadStatus>>;
+    /// Returns a workload's CPU and memory usage, if the stats sampler has measured it.
+    fn usage(&self, uid: &Uid) -> Option<Usage>;
+    /// Returns the number of published changes to the desired state. A read always reflects at
+    /// least the revision returned by an earlier request.
+    fn revision(&self) -> u64;
+    /// Returns the current status of the agent and its container engine.
+    fn status(&self) -> Arc<NodeStatus>;
+    /// Returns the facts about the agent that do not change while it runs.
+    fn identity(&self) -> &Identity;
+    /// Returns a background task, or `None` if the ID is unknown or the task finished long ago.
+    fn task(&self, id: TaskId) -> Option<Arc<Task>>;
+    /// Returns the entries of the write-ahead journal in sequence order.
+    fn journal(&self) -> Vec<Arc<Entry>>;
+    /// Returns the counters and histograms that the agent collects for metrics.
+    fn counters(&self) -> Counters;
+    /// Returns the effective configuration, in the order of the documentation.
+    fn config(&self) -> Settings;
+    /// Returns the current time on both the boot clock and the wall clock.
+    fn now(&self) -> Now;
+}
+
+/// Sends requests to the agent and waits for its response. A change is persisted before the call
+/// returns. On error nothing has changed, except that a request may still take effect after
+/// [`BackendError::Timeout`].
+pub trait Commands {
+    /// Applies the manifests in `files` atomically.
+    fn apply(&self, files: &[ManifestFile], options: ApplyOptions) -> BackendResult<Changes>;
+    /// Changes a workload's resource limits by applying `file`, which must differ from the manifest
+    /// of `current` only in its limits. Fails if the workload has a newer generation than
+    /// `current`. If the engine rejects the new limits, the previous manifest is restored.
+    fn set_resources(&self, current: &WorkloadStatus, file: ManifestFile)
+    -> BackendResult<Changes>;
+    /// Creates the single workload in `files` as a one-off run (`bargee run`). A client that missed
+    /// the response can retry with the same `id` without creating a duplicate. Without an `id`,
+    /// every call creates a new workload.
+    fn run_one_off(
+        &self,
+        files: &[ManifestFile],
+        one_off: OneOffRun,
+        id: Option<u128>,
+    ) -> BackendResult<Changes>;
+    /// Submits a request that continues as a background task: a workload action or an image pull.
+    fn start_task(&self, request: Request) -> BackendResult<Accepted>;
+    /// Submits a request that completes at once, such as quiesce or resume.
+    fn submit(&self, request: Request) -> BackendResult<Done>;
+    /// Scans the store and returns the workloads whose rows are missing or fail their checksum.
+    fn find_damaged_rows(&self) -> BackendResult<Vec<Uid>>;
+    /// Generates a new API token that replaces all existing tokens of `role`. Fails if no listener
+    /// uses tokens or the token file cannot be written.
+    fn rotate_token(&self, role: Role) -> BackendResult<String>;
+}
+
+/// Manages the images and volumes on the device. Every call waits for the container engine.
+pub trait Inventory {
+    /// Lists all images on the device.
+    fn images(&self) -> BackendResult<Vec<WithUsers<StoredImage>>>;
+    /// Lists the named volumes managed by bargee.
+    fn volumes(&self) -> BackendResult<Vec<WithUsers<StoredVolume>>>;
+    /// Removes an image. Fails if the image does not exist or is in use.
+    fn remove_image(&self, name: &str) -> BackendResult<()>;
+    /// Removes unused images that the agent itself pulled. A dry run only reports them. Fails only
+    /// while finding the unused images, in which case nothing was removed.
+    fn prune_images(&self, dry_run: bool) -> BackendResult<PruneResult>;
+    /// Loads the images in an archive into the engine and returns them.
+    fn load_images(&self, archive: &mut dyn Read) -> BackendResult<Vec<StoredImage>>;
+    /// Removes a named volume with its data. Fails if the volume does not exist or is in use.
+    fn remove_volume(&self, name: &str) -> BackendResult<()>;
+}
+
+/// The sources of streaming responses.
+pub trait Streams {
+    /// Opens a container's log. Triggering `cancel` interrupts a read that is waiting for new
+    /// lines.
+    fn logs(
+        &self,
+        container: &ContainerId,
+        selection: LogSelection,
+        cancel: &Cancel,
+    ) -> Result<LogEntries, EngineError>;
+    /// Opens a container's log with stdout and stderr multiplexed in Docker's stdcopy format.
+    fn framed_logs(
+        &self,
+        container: &ContainerId,
+        selection: LogSelection,
+        cancel: &Cancel,
+    ) -> Result<Box<dyn Read + Send>, EngineError>;
+    /// Starts a command in a container.
+    fn exec(&self, id: &ContainerId, args: &[String], attach: Attach) -> Result<Exec, EngineError>;
+    /// Returns the workload state transitions with a sequence number above `since`, oldest first.
+    /// Waits up to `wait` for the first one, and returns an empty list early if the agent is
+    /// stopping.
+    fn transitions(&self, since: u64, wait: Duration) -> Vec<NumberedTransition>;
+    /// Returns an upper bound on the sequence numbers given to state transitions so far.
+    fn last_transition(&self) -> u64;
+    /// Returns true once the agent is shutting down, at which point streaming responses must end.
+    fn is_stopping(&self) -> bool;
+}
+
+/// The result of a request to the agent.
+pub type BackendResult<T> = Result<T, BackendError>;
+
+/// The changes that applying manifests made, or would make in a dry run.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Changes {
+    /// The change to each workload, in the order of the manifests.
+    pub workloads: Vec<Applied>,
+    /// The change to each registry.
+    pub registries: Vec<AppliedRegistry>,
+    /// The revision of the desired state that includes the changes.
+    pub revision: u64,
+}
+
+/// A workload state transition with its position in the event stream.
+#[derive(Clone, Debug)]
+pub struct NumberedTransition {
+    /// Sequence number, increasing over the life of the store.
+    pub seq: u64,
+    /// The change of state.
+    pub transition: Arc<Transition>,
+}
+
+/// A command that is running in a container.
+pub struct Exec {
+    /// The command's stdout, stderr and exit code.
+    pub output: ExecOutput,
+    /// The command's input, if it has stdin or a terminal.
+    pub input: Option<ExecInput>,
+}
 
 /// Reads the output of a command running in a container. Each call returns the next output, or
 /// `None` if none arrives within the given timeout. Dropping the reader kills the command.
@@ -48,148 +190,10 @@ pub struct LogSelection {
     pub tail: Option<u64>,
 }
 
-/// The operations that the API needs from the agent. Reading published status never blocks on the
-/// monitor, the thread that runs the reconciler.
-pub trait Backend: Send + Sync {
-    /// Returns the status of all workloads, sorted by `application/name`.
-    fn workloads(&self) -> Vec<Arc<WorkloadStatus>>;
-    /// Returns the status of the workload with this UID, if it exists.
-    fn workload(&self, uid: &Uid) -> Option<Arc<WorkloadStatus>>;
-    /// Returns a workload's CPU and memory usage, if the stats sampler has measured it.
-    fn usage(&self, uid: &Uid) -> Option<Usage>;
-    /// Returns the number of published changes to the desired state. A read always reflects at
-    /// least the revision returned by an earlier request.
-    fn revision(&self) -> u64;
-    /// Returns the current status of the agent and its container engine.
-    fn status(&self) -> Arc<NodeStatus>;
-    /// Returns the facts about the agent that do not change while it runs.
-    fn identity(&self) -> &Identity;
-    /// Returns a background task, or `None` if the ID is unknown or the task finished long ago.
-    fn task(&self, id: TaskId) -> Option<Arc<Task>>;
-    /// Applies the manifests in `files` atomically and waits until they are persisted. Returns the
-    /// changes to workloads and registries, and the new revision.
-    ///
-    /// # Errors
-    /// On error nothing was changed, except that after [`BackendError::Timeout`] the change may
-    /// still be applied.
-    fn apply(
-        &self,
-        files: &[ManifestFile],
-        options: ApplyOptions,
-    ) -> Result<(Vec<Applied>, Vec<AppliedRegistry>, u64), BackendError>;
-    /// Changes a workload's resource limits by applying `manifest`, which must differ from the
-    /// manifest of `expected_generation` only in its limits. If the engine rejects the new limits,
-    /// the previous manifest is restored.
-    ///
-    /// # Errors
-    /// Fails if the workload is no longer at `expected_generation`, or for the same reasons as
-    /// [`Backend::apply`].
-    fn set_resources(
-        &self,
-        uid: &Uid,
-        of: u64,
-        manifest: &ManifestFile,
-    ) -> Result<(Vec<Applied>, u64), BackendError>;
-    /// Creates the single workload in `files` as a one-off run (`bargee run`). A client that missed
-    /// the response can retry with the same `id` without creating a duplicate. Without an `id`,
-    /// every call creates a new workload.
-    fn run_one_off(
-        &self,
-        files: &[ManifestFile],
-        errand: OneOffRun,
-        id: Option<u128>,
-    ) -> Result<(Vec<Applied>, u64), BackendError>;
-    /// Requests an action (start, stop, ...) on one workload. Returns the ID of the task that
-    /// performs it and the new revision.
-    fn request_action(
-        &self,
-        uid: &Uid,
-        verb: WorkloadAction,
-    ) -> Result<(TaskId, u64), BackendError>;
-    /// Requests an action on a workload and on all workloads that depend on it, dependents first.
-    /// Returns the task ID and the new revision.
-    fn request_cascading_action(
-        &self,
-        uid: &Uid,
-        verb: WorkloadAction,
-    ) -> Result<(TaskId, u64), BackendError>;
-    /// Returns the entries of the write-ahead journal in sequence order.
-    fn journal(&self) -> Vec<Arc<Entry>>;
-    /// Scans the store and returns the workloads whose rows are missing or fail their checksum.
-    /// Fails if the store does not respond.
-    fn damaged_rows(&self) -> Result<Vec<Uid>, BackendError>;
-    /// Sends the agent a request that concerns the agent itself, such as quiesce or resume. Returns
-    /// a sentence that describes the result.
-    fn submit_request(&self, request: Request) -> Result<String, BackendError>;
-    /// Lists all images on the device, each with the workloads and containers that use it.
-    fn images(&self) -> Result<Vec<WithUsers<StoredImage>>, BackendError>;
-    /// Lists the named volumes managed by bargee, each with the workloads and containers that use
-    /// it.
-    fn volumes(&self) -> Result<Vec<WithUsers<StoredVolume>>, BackendError>;
-    /// Removes an image and returns a sentence that describes the result. Fails if the image does
-    /// not exist or is in use.
-    fn remove_image(&self, name: &str) -> Result<String, BackendError>;
-    /// Removes unused images that the agent itself pulled. A dry run only reports them.
-    ///
-    /// # Errors
-    /// Fails only while finding the unused images, in which case nothing was removed.
-    fn prune_images(&self, dry_run: bool) -> Result<PruneResult, BackendError>;
-    /// Starts pulling an image in the background. Returns the task ID and the revision.
-    fn pull_image(&self, image: &str) -> Result<(TaskId, u64), BackendError>;
-    /// Loads the images in an archive into the engine and returns them.
-    fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<StoredImage>, BackendError>;
-    /// Removes a named volume and returns a sentence that describes the result. Fails if the volume
-    /// does not exist or is in use.
-    fn remove_volume(&self, name: &str) -> Result<String, BackendError>;
-    /// Opens a container's log. Triggering `cancel` interrupts a read that is waiting for new
-    /// lines.
-    fn logs(
-        &self,
-        container: &ContainerId,
-        part: LogSelection,
-        over: &Cancel,
-    ) -> Result<LogEntries, EngineError>;
-    /// Opens a container's entire log, with stdout and stderr multiplexed as
-    /// [`frames`](crate::os::frames).
-    fn output(
-        &self,
-        container: &ContainerId,
-        follow: bool,
-        over: &Cancel,
-    ) -> Result<Box<dyn Read + Send>, EngineError>;
-    /// Starts a command in a container. Returns its output and, if the command has stdin or a
-    /// terminal, a handle for sending input.
-    fn exec(
-        &self,
-        container: &ContainerId,
-        command: &[String],
-        attach: Attach,
-    ) -> Result<(ExecOutput, Option<ExecInput>), EngineError>;
-    /// Returns the workload state transitions with a sequence number above `since`, oldest first.
-    /// Waits up to `wait` for the first one, and returns an empty list early if the agent is
-    /// stopping.
-    fn transitions(&self, since: u64, wait: Duration) -> Vec<(u64, Arc<Transition>)>;
-    /// Returns an upper bound on the sequence numbers given to state transitions so far.
-    fn last_transition(&self) -> u64;
-    /// Returns the counters and histograms that the agent collects for metrics.
-    fn counters(&self) -> Counters;
-    /// Generates a new API token that replaces all existing tokens of `role`.
-    ///
-    /// # Errors
-    /// Fails if no listener uses tokens or the token file cannot be written.
-    fn rotate_token(&self, rights: Role) -> Result<String, BackendError>;
-    /// Returns the effective configuration as `(key, value)` pairs, in the order of the
-    /// documentation.
-    fn config(&self) -> Vec<(&'static str, String)>;
-    /// Returns the current time on both the boot clock and the wall clock.
-    fn now(&self) -> Now;
-    /// Returns true once the agent is shutting down, at which point streaming responses must end.
-    fn is_stopping(&self) -> bool;
-}
-
 /// An image or volume, together with the workloads and containers that use it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WithUsers<T> {
+    /// The image or volume.
     pub item: T,
     /// Size on disk in bytes, or `None` if measuring it would take too long.
     pub size_bytes: Option<u64>,
@@ -253,6 +257,7 @@ pub struct ApplyOptions {
 pub struct ManifestFile {
     /// File name as given by the client, for use in error messages.
     pub name: String,
+    /// The file's YAML or JSON content.
     pub text: String,
 }
 
@@ -269,6 +274,12 @@ pub enum BackendError {
     Timeout,
     /// The agent is starting or stopping.
     Unavailable(String),
+}
+
+impl From<Rejection> for BackendError {
+    fn from(rejection: Rejection) -> Self {
+        Self::Rejected(rejection)
+    }
 }
 
 impl From<EngineError> for BackendError {

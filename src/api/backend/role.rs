@@ -10,14 +10,3 @@ pub enum Role {
     /// May use every route, which is equivalent to root access on the device.
     Admin,
 }
-
-impl Role {
-    /// Returns the role's name, as sent in a header to the internal tiny_http server.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Anonymous => "none",
-            Self::ReadOnly => "read",
-            Self::Admin => "full",
-        }
-    }
-}

@@ -1,17 +1,13 @@
 //! Converts the result of applying manifests to its JSON form.
 
-use crate::api::backend::Backend;
+use crate::api::backend::{Changes, StatusReader};
 use crate::api::convert::node::total_usage;
 use crate::api::wire;
-use crate::domain::protocol::response::{Applied, AppliedRegistry};
+use crate::domain::protocol::response::Applied;
 
 /// Converts the result of applying manifests, or of a dry run, to its JSON form.
-pub fn applied(
-    backend: &dyn Backend,
-    workloads: &[Applied],
-    registries: &[AppliedRegistry],
-    revision: u64,
-) -> wire::Applied {
+pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
+    let &Changes { ref workloads, ref registries, revision } = changes;
     let items = workloads.iter().map(|one| wire::AppliedItem {
         key: one.key.to_string(),
         uid: one.uid.as_str().to_owned(),
@@ -28,7 +24,10 @@ pub fn applied(
 
 /// Returns a warning if the applied workloads have a memory limit and all limits together exceed
 /// the device's memory. Limits are not reservations, so this never causes a rejection.
-pub fn memory_overcommit_warning(backend: &dyn Backend, applied: &[Applied]) -> Option<String> {
+pub fn memory_overcommit_warning(
+    backend: &dyn StatusReader,
+    applied: &[Applied],
+) -> Option<String> {
     let mut workloads = applied.iter().filter_map(|one| backend.workload(&one.uid));
     workloads.find(|view| view.manifest.spec.resources.memory_bytes.is_some())?;
     let (sum, available) =

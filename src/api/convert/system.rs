@@ -1,6 +1,6 @@
 //! Converts the status of the agent, its engine and its registries to JSON types.
 
-use crate::api::backend::Backend;
+use crate::api::backend::StatusReader;
 use crate::api::wire;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::runtime::capabilities::Capabilities;
@@ -15,7 +15,7 @@ pub fn quiesce_message(status: &NodeStatus, now: Now) -> Option<String> {
 }
 
 /// Builds the JSON status of the agent.
-pub fn status(backend: &dyn Backend) -> wire::Status {
+pub fn status(backend: &dyn StatusReader) -> wire::Status {
     let status = backend.status();
     let identity = backend.identity();
     let mut counts = std::collections::BTreeMap::new();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::api::backend::Backend;
+use crate::api::backend::StatusReader;
 use crate::api::convert::dependencies;
 use crate::api::convert::workload::progress;
 use crate::api::wire;
@@ -45,7 +45,7 @@ pub fn task(
 
 /// Returns the dependent workloads that block a removal task. Dependents that are themselves being
 /// stopped or removed are left out, because they will be gone soon.
-pub fn blocking_dependents(backend: &dyn Backend, task: &Task) -> Vec<String> {
+pub fn blocking_dependents(backend: &dyn StatusReader, task: &Task) -> Vec<String> {
     let Some(uid) =
         task.uid.as_ref().filter(|_| task.action == "rm" && task.awaits_reconciliation())
     else {

@@ -14,7 +14,7 @@ use crate::os::{clock, ffi};
 
 /// Returns the current stack of each of the agent's threads. Fails unless `debug` is enabled in the
 /// configuration.
-pub(crate) fn threads(context: &RequestContext) -> Result<Reply, ApiError> {
+pub fn threads(context: &RequestContext) -> Result<Reply, ApiError> {
     require_debug_enabled(context)?;
     let stack = |thread: Thread| Stack {
         frames: frames(&thread).unwrap_or_default(),
@@ -24,12 +24,12 @@ pub(crate) fn threads(context: &RequestContext) -> Result<Reply, ApiError> {
         samples: 1,
     };
     let items = process::other_threads().into_iter().map(stack).collect();
-    Ok(Reply::json(200, &Stacks { rounds: 1, items }))
+    Ok(Reply::ok(&Stacks { rounds: 1, items }))
 }
 
 /// Samples the stacks of the agent's running threads for `seconds` and returns how often each stack
 /// was seen. Fails unless `debug` is enabled in the configuration.
-pub(crate) fn profile(context: &RequestContext, seconds: u64) -> Result<Reply, ApiError> {
+pub fn profile(context: &RequestContext, seconds: u64) -> Result<Reply, ApiError> {
     require_debug_enabled(context)?;
     let (until_ms, mut rounds) = (clock::boot_ms() + seconds * 1_000, 0);
     let mut counts: BTreeMap<(String, Vec<u64>), u64> = BTreeMap::new();
@@ -48,13 +48,13 @@ pub(crate) fn profile(context: &RequestContext, seconds: u64) -> Result<Reply, A
         std::thread::park_timeout(Duration::from_millis(PROFILE_STEP_MS));
     }
     let stack = |((thread, frames), samples)| Stack { thread, frames, samples, ..Stack::default() };
-    Ok(Reply::json(200, &Stacks { rounds, items: counts.into_iter().map(stack).collect() }))
+    Ok(Reply::ok(&Stacks { rounds, items: counts.into_iter().map(stack).collect() }))
 }
 
 fn require_debug_enabled(context: &RequestContext) -> Result<(), ApiError> {
     let text =
         "debug endpoints are disabled; set `debug: true` in the config and restart the agent";
-    if context.shared.debug { Ok(()) } else { Err(ApiError::new(Code::Forbidden, text)) }
+    if context.state.debug { Ok(()) } else { Err(ApiError::new(Code::Forbidden, text)) }
 }
 
 fn frames(thread: &Thread) -> Option<Vec<u64>> {

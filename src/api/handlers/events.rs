@@ -1,24 +1,26 @@
 //! Streams workload state transitions to the client, one JSON object per line.
 
+use std::io;
 use std::time::Duration;
 
+use crate::api::backend::NumberedTransition;
 use crate::api::backend::role::Role;
-use crate::api::context::{BodyWriter, RequestContext, StreamAborted};
+use crate::api::context::{BodyWriter, RequestContext};
 use crate::api::convert::event;
-use crate::api::error::{ApiError, Code};
+use crate::api::error::ApiError;
 use crate::api::route::EventsQuery;
 use crate::limits::{EVENT_HEARTBEAT_MS, EVENT_POLL_INTERVAL_MS};
 
 /// Sends the retained state transitions and, with `follow`, new ones as they happen. Fails if
 /// `since` is higher than any sequence number issued so far.
-pub(crate) fn send(context: &RequestContext, events: EventsQuery) -> Result<(), ApiError> {
+pub fn send(context: &RequestContext, events: EventsQuery) -> Result<(), ApiError> {
     let (since, last) = (events.since, context.backend().last_transition());
     if since > last {
         let text = format!(
             "since={since}: the latest event is {last}, so this number comes from another store; \
              retry without it"
         );
-        return Err(ApiError::new(Code::Conflict, text));
+        return Err(ApiError::conflict(text));
     }
     context.stream_response("application/x-ndjson", |body| write_events(context, body, events));
     Ok(())
@@ -28,7 +30,7 @@ fn write_events(
     context: &RequestContext,
     body: &BodyWriter,
     events: EventsQuery,
-) -> Result<(), StreamAborted> {
+) -> io::Result<()> {
     let tick = Duration::from_millis(if events.follow { EVENT_POLL_INTERVAL_MS } else { 0 });
     let (mut since, mut idle_ms) = (events.since, 0);
     let is_admin = context.principal.role == Role::Admin;
@@ -39,7 +41,7 @@ fn write_events(
         }
         context.check_not_canceled()?;
         let mut lines = Vec::new();
-        for (seq, transition) in &transitions {
+        for NumberedTransition { seq, transition } in &transitions {
             since = *seq;
             serde_json::to_writer(&mut lines, &event::transition(*seq, transition, is_admin))?;
             lines.push(b'\n');

@@ -1,19 +1,21 @@
-//! Runs commands in containers (`bargee exec`): streams their output, forwards the client's input,
-//! and tracks the open sessions.
+//! Runs commands in containers (`bargee exec`): streams their output and forwards the client's
+//! input.
 
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::backend::{ExecInput, ExecOutput};
-use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, RequestContext, StreamAborted};
+use crate::api::backend::{Exec, ExecInput, ExecOutput};
+use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, POLL_INTERVAL, RequestContext};
 use crate::api::error::{ApiError, Code};
-use crate::api::exec_sessions::SessionGuard;
+use crate::api::exec_sessions::OpenSession;
 use crate::api::http::body::{BodyReader, TimedReader};
 use crate::api::http::connection::Connection;
 use crate::api::http::decode;
-use crate::api::select::select;
-use crate::api::wire::{ExecBody, ExecControl, ExecEnd, Session};
+use crate::api::http::response::Reply;
+use crate::api::select::find;
+use crate::api::state::ApiState;
+use crate::api::wire::{Done, ExecBody, ExecControl, ExecEnd, Session};
 use crate::domain::runtime::error::EngineErrorKind;
 use crate::domain::runtime::streams::{Attach, Input, Output, Size};
 use crate::domain::status::state::State;
@@ -27,13 +29,26 @@ const DEFAULT_TERMINAL_SIZE: Size = Size { columns: 80, rows: 24 };
 /// The Ctrl-D byte, which signals end of input on a terminal.
 const CONTROL_D: u8 = 4;
 
+pub fn list_sessions(state: &ApiState, name: &str) -> Result<Reply, ApiError> {
+    Ok(Reply::list(state.sessions.list(&find(&*state.backend, name)?.uid)))
+}
+
+pub fn end_session(state: &ApiState, name: &str, id: u64) -> Result<Reply, ApiError> {
+    let workload = find(&*state.backend, name)?;
+    let key = &workload.manifest.key;
+    if !state.sessions.terminate(&workload.uid, id) {
+        return Err(ApiError::not_found(format!("{key} has no session {id}; it may have ended")));
+    }
+    Ok(Reply::ok(&Done { message: format!("terminating session {id} of {key}") }))
+}
+
 /// Runs the command in the request body in the container of the workload `name` and streams its
 /// output.
 ///
 /// # Errors
 /// Fails if the body is invalid, the workload does not exist or is not running, or the engine
 /// fails.
-pub(crate) fn run(
+pub fn run(
     context: &RequestContext,
     name: &str,
     mut body_reader: BodyReader<TimedReader>,
@@ -44,10 +59,10 @@ pub(crate) fn run(
             "stdin requires a connection upgrade: send `Connection: Upgrade` and `Upgrade: tcp`",
         ));
     }
-    let view = select(&context.backend().workloads(), name)?.clone();
+    let workload = find(context.backend(), name)?;
     let size = terminal_size(request.cols, request.rows).unwrap_or(DEFAULT_TERMINAL_SIZE);
     let attach = Attach { has_input: request.stdin, terminal: request.tty.then_some(size) };
-    let (command, input) = start_command(context, &view, &request, attach)?;
+    let Exec { output, input } = start_command(context, &workload, &request, attach)?;
     if let Some(input) = input.filter(|_| context.head.wants_upgrade) {
         let (connection, permits) = (Arc::clone(context.connection), Arc::clone(context.permits));
         let client_input =
@@ -60,14 +75,14 @@ pub(crate) fn run(
         };
         thread::spawn("api-input", forward).map_err(thread_spawn_error)?;
     }
-    let ExecBody { command: arguments, tty, .. } = request;
-    let (id, started_at) = (context.number, context.backend().now().wall_ms);
-    let session =
-        Session { id, command: arguments, tty, caller: log_context::current().caller, started_at };
-    let sessions = &context.shared.sessions;
-    sessions.0.lock().insert(id, (view.uid.clone(), session, Arc::clone(context.connection)));
-    let _session_guard = SessionGuard(sessions, id);
-    context.stream_response(FRAMES_CONTENT_TYPE, |body| stream_output(context, body, command));
+    let (ExecBody { command, tty, .. }, caller) = (request, log_context::current().caller);
+    let started_at = context.backend().now().wall_ms;
+    let _session = context.state.sessions.insert(OpenSession {
+        workload: workload.uid.clone(),
+        description: Session { id: context.number, command, tty, caller, started_at },
+        connection: Arc::clone(context.connection),
+    });
+    context.stream_response(FRAMES_CONTENT_TYPE, |body| stream_output(context, body, output));
     context.connection.cancel.cancel();
     Ok(())
 }
@@ -77,7 +92,7 @@ fn terminal_size(columns: u16, rows: u16) -> Option<Size> {
 }
 
 fn thread_spawn_error(error: io::Error) -> ApiError {
-    ApiError::new(Code::Unavailable, format!("failed to spawn a thread: {error}"))
+    ApiError::unavailable(format!("failed to spawn a thread: {error}"))
 }
 
 /// Starts an exec command on a separate thread and waits for it with a timeout, because starting
@@ -85,15 +100,15 @@ fn thread_spawn_error(error: io::Error) -> ApiError {
 /// killed immediately.
 fn start_command(
     context: &RequestContext,
-    view: &WorkloadStatus,
+    workload: &WorkloadStatus,
     request: &ExecBody,
     attach: Attach,
-) -> Result<(ExecOutput, Option<ExecInput>), ApiError> {
-    let key = &view.manifest.key;
+) -> Result<Exec, ApiError> {
+    let key = &workload.manifest.key;
     let not_running = || {
-        let is_paused = view.state == State::FailedUnknown;
+        let is_paused = workload.state == State::FailedUnknown;
         let reason = if is_paused { "is paused or in a similar state" } else { "is not running" };
-        ApiError::new(Code::Conflict, format!("failed to run command: {key} {reason}"))
+        ApiError::conflict(format!("failed to run command: {key} {reason}"))
     };
     let timed_out = || {
         let seconds = limits::EXEC_START_MS / 1_000;
@@ -102,16 +117,16 @@ fn start_command(
         );
         ApiError::new(Code::ExecStartTimeout, text)
     };
-    let container = view.container.clone().ok_or_else(not_running)?;
-    let (backend, permits) = (Arc::clone(&context.shared.backend), Arc::clone(context.permits));
+    let container = workload.container.clone().ok_or_else(not_running)?;
+    let (backend, permits) = (Arc::clone(&context.state.backend), Arc::clone(context.permits));
     let (arguments, (sender, receiver)) = (request.command.clone(), crossbeam_channel::bounded(0));
     let start = move || drop((sender.send(backend.exec(&container, &arguments, attach)), permits));
     thread::spawn("api-exec", start).map_err(thread_spawn_error)?;
     match receiver.recv_timeout(Duration::from_millis(limits::EXEC_START_MS)) {
-        Ok(result) => result.map_err(|fault| match fault.kind {
+        Ok(result) => result.map_err(|error| match error.kind {
             EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict => not_running(),
             EngineErrorKind::Timeout => timed_out(),
-            _ => fault.into(),
+            _ => error.into(),
         }),
         Err(error) if error.is_timeout() => Err(timed_out()),
         Err(_) => Err(ApiError::bug(&context.head.method, &context.head.target)),
@@ -122,20 +137,19 @@ fn stream_output(
     context: &RequestContext,
     body: &BodyWriter,
     mut command: ExecOutput,
-) -> Result<(), StreamAborted> {
-    let tick = Duration::from_millis(limits::EXEC_POLL_INTERVAL_MS);
+) -> io::Result<()> {
     let (exit_code, error) = loop {
         if context.backend().is_stopping() {
             break (None, "the agent is stopping".to_owned());
         } else if context.is_canceled() {
             break (None, "the session was terminated".to_owned());
         }
-        match command(tick) {
+        match command(POLL_INTERVAL) {
             Ok(None) => {}
             Ok(Some(Output::Out(bytes))) => body.write_frame(stdcopy::OUT, &bytes)?,
             Ok(Some(Output::Err(bytes))) => body.write_frame(stdcopy::ERR, &bytes)?,
             Ok(Some(Output::Exited(code))) => break (Some(code), String::new()),
-            Err(fault) => break (None, fault.to_string()),
+            Err(error) => break (None, error.to_string()),
         }
     };
     // Kill the command before reporting the result, so a client that sees the result finds no

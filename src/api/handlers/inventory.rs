@@ -1,41 +1,45 @@
-//! Handlers for images and volumes. Each one calls the engine, which may be slow, so they run on
-//! the request's own thread instead of a shared worker.
+//! Handlers for images and volumes.
 
 use std::io::Read;
 
-use crate::api::backend::{Backend, PruneResult};
+use crate::api::backend::{Commands, Inventory, PruneResult};
 use crate::api::convert::inventory::{image, image_without_users, volume};
 use crate::api::error::ApiError;
 use crate::api::http::response::Reply;
-use crate::api::route::InventoryRequest;
+use crate::api::route::InventoryRoute::{self, *};
 use crate::api::wire;
+use crate::domain::protocol::request::Request;
+use crate::domain::spec::workload::Image;
 
-/// Handles an image or volume request. `body` is read only when loading images.
+/// Handles a request that waits for the engine. `body` is read only when loading images.
 pub fn handle(
-    backend: &dyn Backend,
-    request: &InventoryRequest,
+    backend: &dyn Inventory,
+    route: InventoryRoute,
     body: &mut dyn Read,
 ) -> Result<Reply, ApiError> {
-    let message = match request {
-        InventoryRequest::Images => {
-            let items = backend.images()?.into_iter().map(image).collect();
-            return Ok(Reply::json(200, &wire::List { items }));
-        }
-        InventoryRequest::Volumes => {
-            let items = backend.volumes()?.into_iter().map(volume).collect();
-            return Ok(Reply::json(200, &wire::List { items }));
-        }
-        InventoryRequest::PruneImages { dry_run } => {
-            let PruneResult { removed, failed } = backend.prune_images(*dry_run)?;
+    let removed = |kind, name| wire::Done { message: format!("{kind} {name} was removed") };
+    Ok(match route {
+        ListImages => Reply::list(backend.images()?.into_iter().map(image)),
+        ListVolumes => Reply::list(backend.volumes()?.into_iter().map(volume)),
+        LoadImages => Reply::list(backend.load_images(body)?.into_iter().map(image_without_users)),
+        PruneImages { dry_run } => {
+            let PruneResult { removed, failed } = backend.prune_images(dry_run)?;
             let items = removed.into_iter().map(image_without_users).collect();
-            return Ok(Reply::json(200, &wire::Pruned { items, failed }));
+            Reply::ok(&wire::Pruned { items, failed })
         }
-        InventoryRequest::LoadImages => {
-            let items = backend.load_images(body)?.into_iter().map(image_without_users).collect();
-            return Ok(Reply::json(200, &wire::List { items }));
+        RemoveImage(name) => {
+            backend.remove_image(&name)?;
+            Reply::ok(&removed("image", name))
         }
-        InventoryRequest::RemoveImage(name) => backend.remove_image(name)?,
-        InventoryRequest::RemoveVolume(name) => backend.remove_volume(name)?,
-    };
-    Ok(Reply::json(200, &wire::Done { message }))
+        RemoveVolume(name) => {
+            backend.remove_volume(&name)?;
+            Reply::ok(&removed("volume", name))
+        }
+    })
+}
+
+/// Starts the task that pulls an image.
+pub fn pull(backend: &dyn Commands, name: &str) -> Result<Reply, ApiError> {
+    let image = Image { name: name.into(), platform: None };
+    Ok(Reply::json(202, &backend.start_task(Request::Pull(image))?))
 }

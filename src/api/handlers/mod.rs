@@ -1,6 +1,7 @@
 //! Request handlers, one module per resource.
 
 pub mod debug;
+pub mod deploy;
 pub mod events;
 pub mod exec;
 pub mod inventory;
@@ -9,4 +10,5 @@ pub mod logs;
 pub mod node;
 pub mod output;
 pub mod registries;
-pub mod resources;
+pub mod system;
+pub mod workloads;

@@ -10,7 +10,6 @@ use crate::api::http::response::Reply;
 use crate::api::wire::NodeResources;
 use crate::domain::ids::{EngineKind, Uid};
 use crate::domain::protocol::request::Request;
-use crate::domain::reconciler::capacity::Capacity;
 use crate::domain::record::Desired;
 use crate::domain::resources::cpuset;
 use crate::domain::spec::workload::Resources;
@@ -20,63 +19,66 @@ use crate::os::cgroup::limited::{CgroupLimits, read_limits};
 /// The largest page size to which a kernel may round memory limits, in bytes.
 const MAX_PAGE_BYTES: u64 = 65_536;
 
-/// Reports the node's resources and any drift in limits or stored rows. With `fix`, also reapplies
-/// the limits and rewrites the rows of the affected workloads. Fails if the agent is too busy.
-pub fn resources(backend: &dyn Backend, fix: bool) -> Result<Reply, ApiError> {
+/// Reports the node's resources, and any drift in limits or stored rows.
+pub fn show_resources(backend: &dyn Backend) -> Result<Reply, ApiError> {
+    Ok(Reply::ok(&inspect(backend)?.0))
+}
+
+/// Reports as [`show_resources`] does, and also reapplies the limits and rewrites the rows of the
+/// affected workloads.
+pub fn fix_resources(backend: &dyn Backend) -> Result<Reply, ApiError> {
+    let (report, drifted) = inspect(backend)?;
+    if !drifted.is_empty() {
+        backend.submit(Request::ReapplyResources(drifted))?;
+    }
+    Ok(Reply::ok(&NodeResources { fixed: true, ..report }))
+}
+
+/// Returns the report, and the workloads whose limits have drifted or whose row is damaged.
+fn inspect(backend: &dyn Backend) -> Result<(NodeResources, Vec<Uid>), ApiError> {
     let capacity = &backend.identity().capacity;
-    let views = backend.workloads();
-    let active: Vec<&WorkloadStatus> =
-        views.iter().map(|view| &**view).filter(|view| view.desired != Desired::Deleted).collect();
+    let mut workloads = backend.workloads();
+    workloads.retain(|workload| workload.desired != Desired::Deleted);
     let engine = backend.status().engine_kind;
-    let damaged = backend.damaged_rows()?;
-    let mut differing: Vec<Uid> = Vec::new();
-    let mut differences = Vec::new();
-    for view in &active {
-        let mut found = limit_drift(view, capacity, engine);
-        if damaged.contains(&view.uid) {
+    let damaged = backend.find_damaged_rows()?;
+    let (mut drifted, mut differences) = (Vec::new(), Vec::new());
+    for workload in &workloads {
+        let mut found = limit_drift(workload, &capacity.cpus, engine).unwrap_or_default();
+        if damaged.contains(&workload.uid) {
             found.push("row in the store is damaged or missing".to_owned());
         }
         if !found.is_empty() {
-            differing.push(view.uid.clone());
-            let key = &view.manifest.key;
-            differences.extend(found.into_iter().map(|text| format!("{key}: {text}")));
+            drifted.push(workload.uid.clone());
         }
+        differences.extend(found.iter().map(|text| format!("{}: {text}", workload.manifest.key)));
     }
-    if fix && !differing.is_empty() {
-        backend.submit_request(Request::ReapplyResources(differing))?;
-    }
-    Ok(Reply::json(
-        200,
-        &NodeResources {
-            cpus: capacity.cpus.len(),
-            memory: capacity.memory_bytes,
-            used: total_usage(&views),
-            workloads: active.iter().filter_map(|view| workload_resources(view)).collect(),
-            differences,
-            fixed: fix,
-        },
-    ))
+    let report = NodeResources {
+        cpus: capacity.cpus.len(),
+        memory: capacity.memory_bytes,
+        used: total_usage(&workloads),
+        workloads: workloads.iter().filter_map(|workload| workload_resources(workload)).collect(),
+        differences,
+        fixed: false,
+    };
+    Ok((report, drifted))
 }
 
 /// Describes each difference between a workload's expected limits and those in its container's
-/// cgroup.
+/// cgroup. Returns `None` if the workload is not running or its cgroup cannot be read.
 fn limit_drift(
-    view: &WorkloadStatus,
-    capacity: &Capacity,
+    workload: &WorkloadStatus,
+    all_cpus: &[u32],
     engine: Option<EngineKind>,
-) -> Vec<String> {
-    let Some((id, pid)) = view.container.as_ref().zip(Some(view.pid).filter(|pid| *pid != 0))
-    else {
-        return Vec::new();
-    };
-    let Some(actual) = read_limits(Path::new("/proc"), id.as_str(), pid) else { return Vec::new() };
-    let mut expected = view.limits.clone();
+) -> Option<Vec<String>> {
+    let container = workload.container.as_ref().filter(|_| workload.pid != 0)?;
+    let actual = read_limits(Path::new("/proc"), container.as_str(), workload.pid)?;
+    let mut expected = workload.limits.clone();
     // Without an explicit swap limit, a container may swap as much as its memory limit, except on
     // containerd, where it may not swap.
     let factor = if engine == Some(EngineKind::Containerd) { 1 } else { 2 };
     let default_swap = expected.memory_bytes.map(|bytes| bytes.saturating_mul(factor));
     expected.memory_swap_bytes = expected.memory_swap_bytes.or(default_swap);
-    compare_limits(&expected, &actual, &capacity.cpus)
+    Some(compare_limits(&expected, &actual, all_cpus))
 }
 
 fn compare_limits(expected: &Resources, actual: &CgroupLimits, all_cpus: &[u32]) -> Vec<String> {

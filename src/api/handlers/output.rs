@@ -1,12 +1,11 @@
 //! Streams a workload's output until it exits, followed by its exit code. Used by `bargee run`.
 
-use std::io::ErrorKind;
-use std::time::Duration;
+use std::io::{self, ErrorKind};
 
-use crate::api::backend::Backend;
-use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, RequestContext, StreamAborted};
+use crate::api::backend::{LogSelection, StatusReader};
+use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, POLL_INTERVAL, RequestContext};
 use crate::api::error::ApiError;
-use crate::api::select::select;
+use crate::api::select::find;
 use crate::api::wire::OutputEvent;
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::status::workload::WorkloadStatus;
@@ -14,17 +13,17 @@ use crate::limits;
 use crate::os::http::stdcopy::{self, Frames};
 
 /// One run of a container, identified by the container ID and its start time.
-type Run = (ContainerId, u64);
+#[derive(PartialEq)]
+struct Run {
+    container: ContainerId,
+    started_at_ms: u64,
+}
 
 /// Streams the output of the workload `name` across restarts until it finishes. With
 /// `one_off_only`, the stream also ends if a deploy turns the one-off run into a regular workload.
 /// Fails if the workload does not exist.
-pub(crate) fn send(
-    context: &RequestContext,
-    name: &str,
-    one_off_only: bool,
-) -> Result<(), ApiError> {
-    let uid = select(&context.backend().workloads(), name)?.uid.clone();
+pub fn send(context: &RequestContext, name: &str, one_off_only: bool) -> Result<(), ApiError> {
+    let uid = find(context.backend(), name)?.uid.clone();
     context.stream_response(FRAMES_CONTENT_TYPE, |body| follow(context, body, &uid, one_off_only));
     Ok(())
 }
@@ -34,27 +33,21 @@ fn follow(
     body: &BodyWriter,
     uid: &Uid,
     one_off_only: bool,
-) -> Result<(), StreamAborted> {
+) -> io::Result<()> {
     let backend = context.backend();
+    let fail =
+        |error: &str| body.write_message(&OutputEvent { error: error.into(), ..empty_event() });
     // The container run whose output appears to have been sent completely.
     let mut sent = None;
     let (mut since, mut open_failures, mut quiet_ticks) = (0, 0, 0);
     loop {
         context.check_not_canceled()?;
-        let view = backend.workload(uid);
-        let Some(view) = view else {
-            return body.write_message(&OutputEvent {
-                error: "the workload was removed".to_owned(),
-                ..empty_event()
-            });
-        };
-        if one_off_only && !view.is_one_off {
-            let error =
-                "a deploy turned it into a regular workload, which is not removed".to_owned();
-            return body.write_message(&OutputEvent { error, ..empty_event() });
+        let Some(workload) = backend.workload(uid) else { return fail("the workload was removed") };
+        if one_off_only && !workload.is_one_off {
+            return fail("a deploy turned it into a regular workload, which is not removed");
         }
-        let (run, end) = (current_run(&view), exit_event(&view));
-        if let Some((container, _)) = run.as_ref().filter(|_| run != sent) {
+        let (run, end) = (current_run(&workload), exit_event(&workload));
+        if let Some(Run { container, .. }) = run.as_ref().filter(|_| run != sent) {
             // Follow the log unless the workload is known to have finished. Just after the agent
             // starts, it may not know yet whether the container is running.
             if send_log(context, body, container, end.is_none(), &mut open_failures)? {
@@ -64,16 +57,15 @@ fn follow(
         } else if let Some(end) = end {
             return body.write_message(&end);
         }
-        body.write_message(&OutputEvent {
-            state_info: waiting_reason(&view, backend),
-            ..empty_event()
-        })?;
-        let transitions =
-            backend.transitions(since, Duration::from_millis(limits::EXEC_POLL_INTERVAL_MS));
+        let state_info = waiting_reason(&workload, backend);
+        body.write_message(&OutputEvent { state_info, ..empty_event() })?;
+        let transitions = backend.transitions(since, POLL_INTERVAL);
         match transitions.last() {
-            Some((last, _)) => since = *last,
+            Some(last) => since = last.seq,
             // The container is still running although its log stream ended, so read the log again.
-            None if view.pid != 0 && quiet_ticks >= limits::MAX_POLLS_AFTER_LOG_END => sent = None,
+            None if workload.pid != 0 && quiet_ticks >= limits::MAX_POLLS_AFTER_LOG_END => {
+                sent = None
+            }
             None => quiet_ticks += 1,
         }
     }
@@ -88,8 +80,9 @@ fn send_log(
     container: &ContainerId,
     follow: bool,
     open_failures: &mut u32,
-) -> Result<bool, StreamAborted> {
-    let mut log = match context.backend().output(container, follow, &context.connection.cancel) {
+) -> io::Result<bool> {
+    let (selection, cancel) = (LogSelection { follow, tail: None }, &context.connection.cancel);
+    let mut log = match context.backend().framed_logs(container, selection, cancel) {
         Ok(log) => Frames::new(log),
         Err(engine_error) if engine_error.kind.is_result_unknown() => return Ok(false),
         Err(_) if *open_failures + 1 < limits::MAX_LOG_READ_ATTEMPTS => {
@@ -120,9 +113,7 @@ fn send_log(
             Ok(Some((stdcopy::GAP, _))) => {
                 body.write_message(&OutputEvent { gap: true, ..empty_event() })?
             }
-            Ok(Some((stream, length))) => {
-                body.write_frame(stream, &buffer[..length])?;
-            }
+            Ok(Some((stream, length))) => body.write_frame(stream, &buffer[..length])?,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(_) => return Ok(false),
         }
@@ -133,29 +124,29 @@ fn empty_event() -> OutputEvent {
     OutputEvent::default()
 }
 
-fn current_run(view: &WorkloadStatus) -> Option<Run> {
-    let container = view.container.clone().filter(|_| view.started_at_ms != 0)?;
-    Some((container, view.started_at_ms))
+fn current_run(workload: &WorkloadStatus) -> Option<Run> {
+    let container = workload.container.clone().filter(|_| workload.started_at_ms != 0)?;
+    Some(Run { container, started_at_ms: workload.started_at_ms })
 }
 
 /// Returns the final event of an output stream, with the exit code or error, or `None` if the
 /// workload has not finished.
-fn exit_event(view: &WorkloadStatus) -> Option<OutputEvent> {
-    let (exit_code, mut error) = (view.exit_code, view.exit_error.clone());
+fn exit_event(workload: &WorkloadStatus) -> Option<OutputEvent> {
+    let (exit_code, mut error) = (workload.exit_code, workload.exit_error.clone());
     if exit_code.is_none() && error.is_empty() {
         error = "its container was removed or never started".to_owned();
     }
-    view.has_ended().then(|| OutputEvent { exit_code, error, ..empty_event() })
+    workload.has_ended().then(|| OutputEvent { exit_code, error, ..empty_event() })
 }
 
-fn waiting_reason(view: &WorkloadStatus, backend: &dyn Backend) -> String {
+fn waiting_reason(workload: &WorkloadStatus, backend: &dyn StatusReader) -> String {
     let status = backend.status();
     match status.engine_up {
         false => format!("container engine is unreachable: {}", status.engine_error),
-        true if view.awaits_resume => {
+        true if workload.awaits_resume => {
             "reconciliation is paused; run `bargee resume` to continue".to_owned()
         }
-        true if view.pid == 0 => view.message.clone(),
+        true if workload.pid == 0 => workload.message.clone(),
         true => String::new(),
     }
 }

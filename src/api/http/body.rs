@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read};
 
 use super::connection::Connection;
 use super::head::{BodyLength, RequestHead};
-use crate::api::route::Action;
+use crate::api::route::Route;
 use crate::limits::{BODY_MS, CHUNK_LINE_BYTES, LOG_CHUNK_BYTES, QUIET_PULL_MS};
 use crate::os::clock;
 
@@ -25,15 +25,14 @@ pub struct TimedReader<'a> {
 }
 
 impl<'a> TimedReader<'a> {
-    /// Creates a reader for the body that follows `head`. The requested `action` determines the
-    /// timeout.
+    /// Creates a reader for the body that follows `head`. The `route` determines the timeout.
     pub fn new(
         connection: &'a Connection,
         unread: &'a mut Vec<u8>,
         head: &RequestHead,
-        action: Option<&Action>,
+        route: Option<&Route>,
     ) -> Self {
-        let may_pause = action.is_some_and(Action::has_unlimited_body);
+        let may_pause = route.is_some_and(Route::has_unlimited_body);
         let deadline_ms = clock::boot_ms() + BODY_MS;
         Self { connection, unread, needs_continue: head.expects_continue, may_pause, deadline_ms }
     }
@@ -84,14 +83,11 @@ impl<R: Read> BodyReader<R> {
     /// Creates a reader for the request body at the start of `source`.
     pub fn new(source: R, length: BodyLength) -> Self {
         let remaining = if let BodyLength::Fixed(bytes) = length { bytes } else { 0 };
-        Self {
-            source,
-            remaining,
-            has_more_chunks: length == BodyLength::Chunked,
-            is_first_chunk: true,
-        }
+        let has_more_chunks = length == BodyLength::Chunked;
+        Self { source, remaining, has_more_chunks, is_first_chunk: true }
     }
 
+    /// Returns the underlying reader.
     pub fn into_source(self) -> R {
         self.source
     }

@@ -2,8 +2,6 @@
 
 use std::io::{self, ErrorKind, Read};
 
-use tiny_http::Request;
-
 use crate::api::backend::ManifestFile;
 use crate::api::error::{ApiError, Code};
 use crate::api::wire;
@@ -32,25 +30,13 @@ pub fn read(reader: &mut dyn Read) -> Result<Vec<u8>, ApiError> {
     if body.len() > BODY_BYTES { Err(too_large()) } else { Ok(body) }
 }
 
-/// Reads the entire body of a request that was proxied to tiny_http. Fails if the body is too large
-/// or truncated.
-pub fn read_proxied(request: &mut Request) -> Result<Vec<u8>, ApiError> {
-    let body = read(request.as_reader())?;
-    // tiny_http treats a broken connection as the end of the body, so check the length.
-    let is_complete = request.body_length().is_none_or(|length| length == body.len());
-    if is_complete { Ok(body) } else { Err(ApiError::invalid("request body is incomplete")) }
-}
-
-/// Extracts the manifest files from a request body. A JSON object with a `files` key lists several
-/// files; any other body is a single manifest.
+/// Extracts the manifest files from a request body. If the body `is_json`, an object with a
+/// `files` key lists several files. Any other body is a single manifest.
 ///
 /// # Errors
 /// Fails if the `files` list is malformed or empty, or if a single manifest is not UTF-8.
-pub fn parse_manifest_files(
-    body: Vec<u8>,
-    content_type: &str,
-) -> Result<Vec<ManifestFile>, ApiError> {
-    if is_json(content_type)
+pub fn parse_manifest_files(body: Vec<u8>, is_json: bool) -> Result<Vec<ManifestFile>, ApiError> {
+    if is_json
         && let Ok(serde_json::Value::Object(object)) = serde_json::from_slice(&body)
         && object.contains_key("files")
     {
@@ -80,11 +66,6 @@ pub fn parse_exec_command(body: &[u8]) -> Result<wire::ExecBody, ApiError> {
     }
 }
 
-fn is_json(content_type: &str) -> bool {
-    let media_type = content_type.split(';').next().unwrap_or_default();
-    media_type.trim().eq_ignore_ascii_case("application/json")
-}
-
 fn parse_file_list(body: &[u8]) -> Result<Vec<ManifestFile>, ApiError> {
     let body: wire::ApplyBody = serde_json::from_slice(body).map_err(|error| {
         let shape = r#"{"files": [{"name": "...", "text": "..."}]}"#;
@@ -99,10 +80,10 @@ fn parse_file_list(body: &[u8]) -> Result<Vec<ManifestFile>, ApiError> {
 
 fn invalid_utf8_error(error: &std::string::FromUtf8Error) -> ApiError {
     let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-    let line_number = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
+    let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
     ApiError::invalid_manifests(&[ValidationError {
         file: RAW_BODY_FILE_NAME.to_owned(),
-        line: line_number,
+        line,
         field: String::new(),
         message: "is not UTF-8 text".to_owned(),
     }])
@@ -124,30 +105,29 @@ mod tests {
 
     #[test]
     fn parses_body_as_file_list_or_single_manifest() {
-        let names = |body: &str, kind: &str| {
-            parse_manifest_files(body.as_bytes().to_vec(), kind)
+        let names = |body: &str, is_json| {
+            parse_manifest_files(body.as_bytes().to_vec(), is_json)
                 .map(|files| files.into_iter().map(|f| (f.name, f.text)).collect::<Vec<_>>())
                 .map_err(|error| error.code.status())
         };
         let pair = |name: &str, text: &str| (name.to_owned(), text.to_owned());
         let two = r#"{"files":[{"name":"a","text":"1"},{"name":"b","text":"2"}]}"#;
-        let json = "application/json; charset=utf-8";
-        assert_eq!(names(two, json), Ok(vec![pair("a", "1"), pair("b", "2")]));
-        assert_eq!(names(two, "application/yaml"), Ok(vec![pair(RAW_BODY_FILE_NAME, two)]));
+        assert_eq!(names(two, true), Ok(vec![pair("a", "1"), pair("b", "2")]));
+        assert_eq!(names(two, false), Ok(vec![pair(RAW_BODY_FILE_NAME, two)]));
         let manifest = r#"{"kind":"Workload"}"#;
-        assert_eq!(names(manifest, json), Ok(vec![pair(RAW_BODY_FILE_NAME, manifest)]));
+        assert_eq!(names(manifest, true), Ok(vec![pair(RAW_BODY_FILE_NAME, manifest)]));
         assert_eq!(
-            names("kind: Workload", json),
+            names("kind: Workload", true),
             Ok(vec![pair(RAW_BODY_FILE_NAME, "kind: Workload")])
         );
-        assert_eq!(names(r#"{"files":[]}"#, json), Err(400));
-        assert_eq!(names(r#"{"files":[{"name":"a"}]}"#, json), Err(400));
-        assert_eq!(names(r#"{"files":[],"prune":true}"#, json), Err(400));
+        assert_eq!(names(r#"{"files":[]}"#, true), Err(400));
+        assert_eq!(names(r#"{"files":[{"name":"a"}]}"#, true), Err(400));
+        assert_eq!(names(r#"{"files":[],"prune":true}"#, true), Err(400));
     }
 
     #[test]
     fn invalid_utf8_is_reported_with_line_number() {
-        let error = parse_manifest_files(b"a: 1\nb: \xff\n".to_vec(), "").unwrap_err();
+        let error = parse_manifest_files(b"a: 1\nb: \xff\n".to_vec(), false).unwrap_err();
         assert_eq!(error.code.status(), 422);
         assert_eq!(error.message, "request body:2: is not UTF-8 text");
     }
@@ -156,8 +136,7 @@ mod tests {
     fn deeply_nested_json_does_not_overflow_the_stack() {
         for depth in [126, 1_000, BODY_BYTES / 2] {
             let body = format!("{{\"files\":{}{}}}", "[".repeat(depth), "]".repeat(depth));
-            let parse_body =
-                move || parse_manifest_files(body.into_bytes(), "application/json").map(drop);
+            let parse_body = move || parse_manifest_files(body.into_bytes(), true).map(drop);
             let thread = crate::os::thread::spawn("deep", parse_body).unwrap();
             let _ = thread.join().expect("no overflow");
         }

@@ -25,7 +25,7 @@ pub struct RequestHead {
     pub expects_continue: bool,
     /// Whether the client asked to upgrade the connection to a raw TCP stream.
     pub wants_upgrade: bool,
-    /// Whether the `Origin` or `Sec-Pull-Site` header shows that a web page made the request.
+    /// Whether the `Origin` or `Sec-Fetch-Site` header shows that a web page made the request.
     pub is_from_web_page: bool,
     pub host: Option<String>,
     pub authorization: Option<String>,
@@ -86,9 +86,8 @@ fn build_head(
         return Err(ApiError::invalid(format!("a {method} request must not have a body")));
     }
     let has_token = |list: Option<&str>, token: &str| {
-        list.is_some_and(|list| {
-            list.split([',', ';']).any(|w| w.trim().eq_ignore_ascii_case(token))
-        })
+        let mut items = list.unwrap_or_default().split([',', ';']);
+        items.any(|item| item.trim().eq_ignore_ascii_case(token))
     };
     let (connection, site) = (header("Connection")?, header("Sec-Fetch-Site")?);
     Ok(RequestHead {
@@ -102,7 +101,7 @@ fn build_head(
         wants_upgrade: !is_http_1_0
             && has_token(connection, "upgrade")
             && has_token(header("Upgrade")?, "tcp"),
-        // `Sec-Pull-Site: none` means that the user typed the URL into the browser.
+        // `Sec-Fetch-Site: none` means that the user typed the URL into the browser.
         is_from_web_page: header("Origin")?.is_some() || site.is_some_and(|site| site != "none"),
         host: host.map(str::to_owned),
         authorization: header("Authorization")?.map(str::to_owned),

@@ -1,5 +1,7 @@
 //! Splits, percent-decodes and validates the paths and query strings of requests.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
 use crate::api::error::ApiError;
 use crate::domain::time::Millis;
 
@@ -9,40 +11,24 @@ pub fn split(url: &str) -> Result<(Vec<String>, Query), ApiError> {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let path = path.strip_prefix('/').unwrap_or(path);
     let segments = path.split('/').map(decode).collect::<Result<_, _>>()?;
-    Ok((segments, Query::parse(query)?))
+    Ok((segments, Query::new(query)?))
 }
 
-/// Percent-decodes `text`.
+/// Percent-decodes `text`. Unlike the percent-encoding crate, rejects a malformed escape.
 fn decode(text: &str) -> Result<String, ApiError> {
-    let invalid = || ApiError::invalid(format!("'{text}' in the URL is not percent-encoded UTF-8"));
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, tail @ ..] = rest {
-        rest = tail;
-        if *first != b'%' {
-            bytes.push(*first);
-            continue;
-        }
-        let [high, low, tail @ ..] = rest else { return Err(invalid()) };
-        rest = tail;
-        let digit = |byte: u8| char::from(byte).to_digit(16);
-        let (Some(high), Some(low)) = (digit(*high), digit(*low)) else { return Err(invalid()) };
-        bytes.push(u8::try_from(high * 16 + low).map_err(|_| invalid())?);
+    let starts_with_hex_pair =
+        |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    match percent_decode_str(text).decode_utf8() {
+        Ok(decoded) if text.split('%').skip(1).all(starts_with_hex_pair) => Ok(decoded.into()),
+        _ => Err(ApiError::invalid(format!("'{text}' in the URL is not percent-encoded UTF-8"))),
     }
-    String::from_utf8(bytes).map_err(|_| invalid())
 }
 
 /// Percent-encodes `text` so that it can be one segment of a path or one value of a query.
 pub fn encode(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 /// The query parameters of a request. Each accessor consumes a parameter, and [`Query::finish`]
@@ -54,7 +40,7 @@ pub struct Query {
 }
 
 impl Query {
-    fn parse(text: &str) -> Result<Self, ApiError> {
+    fn new(text: &str) -> Result<Self, ApiError> {
         let mut remaining: Vec<(String, String)> = Vec::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -88,28 +74,29 @@ impl Query {
 
     /// Consumes the query parameter `name` as an unsigned integer. Fails if the value is not one.
     pub fn number(&mut self, name: &'static str) -> Result<Option<u64>, ApiError> {
-        let Some(text) = self.text(name) else { return Ok(None) };
-        match text.parse() {
-            Ok(number) => Ok(Some(number)),
-            Err(_) => Err(ApiError::invalid(format!(
-                "{name}={text}: must be a whole number, 0 or greater"
-            ))),
-        }
+        self.parse(name, "a whole number, 0 or greater", |text| text.parse().ok())
     }
 
     /// Consumes the query parameter `name` as a positive duration. Fails if the value is not one.
     pub fn duration(&mut self, name: &'static str) -> Result<Option<Millis>, ApiError> {
+        self.parse(name, "a duration like 500ms, 60s, 15m or 1h", Millis::parse)
+    }
+
+    /// Consumes the query parameter `name` and converts it with `parse`. If that returns `None`,
+    /// fails with an error that says what is `expected`.
+    pub fn parse<T>(
+        &mut self,
+        name: &'static str,
+        expected: &str,
+        parse: fn(&str) -> Option<T>,
+    ) -> Result<Option<T>, ApiError> {
         let Some(text) = self.text(name) else { return Ok(None) };
-        let duration = Millis::parse(&text);
-        duration.map(Some).ok_or_else(|| {
-            ApiError::invalid(format!(
-                "{name}={text}: must be a duration like 500ms, 60s, 15m or 1h"
-            ))
-        })
+        let invalid = || ApiError::invalid(format!("{name}={text}: must be {expected}"));
+        parse(&text).map(Some).ok_or_else(invalid)
     }
 
     /// Fails if the query contains a parameter that the route did not consume.
-    pub fn finish(self) -> Result<(), ApiError> {
+    pub fn finish(&self) -> Result<(), ApiError> {
         let Some((name, _)) = self.remaining.first() else { return Ok(()) };
         let allowed = match self.allowed_names.as_slice() {
             [] => "this route takes no parameters".to_owned(),
@@ -128,7 +115,7 @@ mod tests {
         let (segments, _) = split("/v1/ms/shop%2Fweb").unwrap();
         assert_eq!(segments, ["v1", "ms", "shop/web"]);
         assert_eq!(split("/a%c3%a4/").unwrap().0, ["aä", ""]);
-        for bad in ["/%", "/%4", "/%zz", "/%ff", "/a?b=%"] {
+        for bad in ["/%", "/%4", "/%zz", "/%4z", "/%%41", "/%ff", "/a?b=%"] {
             assert!(split(bad).is_err(), "{bad}");
         }
     }

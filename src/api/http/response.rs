@@ -12,7 +12,7 @@ pub struct Reply {
     pub status: u16,
     pub content_type: &'static str,
     pub body: Vec<u8>,
-    /// Headers in addition to `Content-Type` and `Content-BodyLength`.
+    /// Headers in addition to `Content-Type` and `Content-Length`.
     pub headers: Vec<(&'static str, String)>,
 }
 
@@ -23,40 +23,41 @@ impl Reply {
         Self { status, content_type: "application/json", body, headers: Vec::new() }
     }
 
+    /// Creates a 200 response with `body` serialized as JSON.
+    pub fn ok(body: &impl Serialize) -> Self {
+        Self::json(200, body)
+    }
+
+    /// Creates a 200 response that lists `items`.
+    pub fn list<T: Serialize>(items: impl IntoIterator<Item = T>) -> Self {
+        Self::ok(&wire::List { items: items.into_iter().collect() })
+    }
+
     /// Serializes the response with `Connection: close`, as the last one on its connection.
-    pub fn to_final_bytes(&self) -> Vec<u8> {
-        let length = ("Content-Length", self.body.len().to_string());
-        let content_headers = [("Content-Type", self.content_type.to_owned()), length];
-        [
-            head(self.status, &[&content_headers, &self.headers[..]].concat(), true).as_bytes(),
-            &self.body,
-        ]
-        .concat()
+    pub fn into_final_bytes(mut self) -> Vec<u8> {
+        self.headers.push(("Content-Type", self.content_type.into()));
+        self.headers.push(("Content-Length", self.body.len().to_string()));
+        self.headers.push(("Connection", "close".into()));
+        [head(self.status, &self.headers).into_bytes(), self.body].concat()
     }
 }
 
-/// Formats the status line and headers of a response. If `closes` is set, adds `Connection: close`.
-pub fn head(status: u16, headers: &[(&str, String)], closes: bool) -> String {
+/// Formats the status line and headers of a response.
+pub fn head(status: u16, headers: &[(&str, String)]) -> String {
     let reason = tiny_http::StatusCode(status).default_reason_phrase();
     let mut head = format!("HTTP/1.1 {status} {reason}\r\n");
     for (name, value) in headers {
         head.extend([name, ": ", value, "\r\n"]);
     }
     // `nosniff` prevents a browser from rendering a container's log as a web page.
-    head.push_str("Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n");
-    head + if closes { "Connection: close\r\n\r\n" } else { "\r\n" }
+    head + "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n\r\n"
 }
 
-impl From<&ApiError> for Reply {
-    fn from(error: &ApiError) -> Self {
-        let body = wire::ErrorBody {
-            error: wire::ErrorDetail {
-                code: error.code.as_str().to_owned(),
-                message: error.message.clone(),
-                details: error.details.clone(),
-            },
-        };
-        let mut reply = Reply::json(error.code.status(), &body);
+impl From<ApiError> for Reply {
+    fn from(error: ApiError) -> Self {
+        let code = error.code.as_str().to_owned();
+        let detail = wire::ErrorDetail { code, message: error.message, details: error.details };
+        let mut reply = Reply::json(error.code.status(), &wire::ErrorBody { error: detail });
         if matches!(error.code, Code::Busy | Code::Recovering) {
             reply.headers.push(("Retry-After", limits::RETRY_AFTER_S.to_string()));
         }
@@ -79,7 +80,7 @@ mod tests {
     use crate::domain::spec::workload::ValidationError;
 
     fn status_of(error: impl Into<ApiError>) -> (u16, String) {
-        let reply = Reply::from(&error.into());
+        let reply = Reply::from(error.into());
         (reply.status, String::from_utf8(reply.body).unwrap())
     }
 
@@ -130,9 +131,9 @@ mod tests {
     #[test]
     fn temporary_errors_set_retry_after() {
         for error in [ApiError::new(Code::Busy, "x"), ApiError::recovering(3, 12)] {
-            assert_eq!(Reply::from(&error).headers, [("Retry-After", "1".to_owned())]);
+            assert_eq!(Reply::from(error).headers, [("Retry-After", "1".to_owned())]);
         }
-        assert!(Reply::from(&ApiError::new(Code::Unavailable, "x")).headers.is_empty());
+        assert!(Reply::from(ApiError::new(Code::Unavailable, "x")).headers.is_empty());
     }
 
     #[test]

@@ -3,9 +3,11 @@
 
 use std::sync::Arc;
 
-use crate::api::backend::Backend;
+use crate::api::backend::StatusReader;
 use crate::api::backend::counters::Histogram;
 use crate::api::convert::{node, system};
+use crate::api::route::STATE_NAMES;
+use crate::domain::ids::WorkloadKey;
 use crate::domain::runtime::health::Health;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::os::process;
@@ -32,109 +34,83 @@ pub enum Values {
     /// A single value for the whole node, or `None` if it is unknown.
     Node(Option<f64>),
     /// One value for each workload to which the metric applies.
-    Workloads(Vec<(Arc<WorkloadStatus>, f64)>),
+    Workloads(Vec<(WorkloadKey, f64)>),
     Durations(Histogram),
 }
 
 /// Collects the current values of all metrics.
-pub fn gather(backend: &dyn Backend) -> Metrics {
-    let views = backend.workloads();
-    let mut families = workload_metrics(backend, &views);
-    families.extend(node_metrics(backend, &views));
-    let engine = backend.status().engine_kind.map_or("none", |name| name.as_str());
+pub fn snapshot(backend: &dyn StatusReader) -> Metrics {
+    let workloads = backend.workloads();
+    let mut families = workload_metrics(backend, &workloads);
+    families.extend(node_metrics(backend, &workloads));
+    let engine = backend.status().engine_kind.map_or("none", |kind| kind.as_str());
     Metrics { node: backend.identity().node.clone(), engine, families }
 }
 
-fn workload_metrics(backend: &dyn Backend, views: &[Arc<WorkloadStatus>]) -> Vec<Family> {
+fn workload_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<Family> {
     let family = |name, help, value_of: &dyn Fn(&WorkloadStatus) -> Option<f64>| {
-        let values = views.iter().filter_map(|view| Some((Arc::clone(view), value_of(view)?)));
+        let values =
+            all.iter().filter_map(|status| Some((status.manifest.key.clone(), value_of(status)?)));
         Family { name, help, values: Values::Workloads(values.collect()) }
     };
     // The last usage sample remains after the container's process exits, so ignore it unless the
     // workload is running.
-    let usage = |view: &WorkloadStatus| backend.usage(&view.uid).filter(|_| view.pid != 0);
-    let states = ["Pending", "Running", "Stopping", "Stopped", "Succeeded", "Failed"];
+    let usage = |status: &WorkloadStatus| backend.usage(&status.uid).filter(|_| status.pid != 0);
     let health_states = [Health::Unhealthy, Health::Healthy, Health::Starting];
+    let states = "0 Pending, 1 Running, 2 Stopping, 3 Stopped, 4 Succeeded, 5 Failed.";
     vec![
-        family(
-            "workload_state",
-            "0 Pending, 1 Running, 2 Stopping, 3 Stopped, 4 Succeeded, 5 Failed.",
-            &|view| Some(states.iter().position(|state| *state == view.state.parts().0)? as f64),
-        ),
-        family("workload_restarts_total", "Restarts after an exit.", &|view| {
-            Some(view.restart_count as f64)
+        family("workload_state", states, &|status| {
+            Some(STATE_NAMES.iter().position(|name| *name == status.state.parts().0)? as f64)
         }),
-        family("workload_last_exit_code", "Exit code of the last run.", &|view| {
-            view.exit_code.map(f64::from)
+        family("workload_restarts_total", "Restarts after an exit.", &|status| {
+            Some(status.restart_count as f64)
         }),
-        family(
-            "workload_cpu_seconds_total",
-            "CPU time used since the container last started.",
-            &|view| usage(view)?.cpu_seconds,
-        ),
-        family("workload_memory_bytes", "Memory in use, page cache included.", &|view| {
-            Some(usage(view)?.memory_bytes? as f64)
+        family("workload_last_exit_code", "Exit code of the last run.", &|status| {
+            status.exit_code.map(f64::from)
         }),
-        family("workload_health", "0 unhealthy, 1 healthy, 2 starting.", &|view| {
-            Some(health_states.iter().position(|health| Some(*health) == view.health)? as f64)
+        family("workload_cpu_seconds_total", "CPU time since the last start.", &|status| {
+            usage(status)?.cpu_seconds
+        }),
+        family("workload_memory_bytes", "Memory in use, page cache included.", &|status| {
+            Some(usage(status)?.memory_bytes? as f64)
+        }),
+        family("workload_health", "0 unhealthy, 1 healthy, 2 starting.", &|status| {
+            Some(health_states.iter().position(|health| Some(*health) == status.health)? as f64)
         }),
     ]
 }
 
-fn node_metrics(backend: &dyn Backend, views: &[Arc<WorkloadStatus>]) -> Vec<Family> {
+fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<Family> {
     let (status, counters, now) = (backend.status(), backend.counters(), backend.now().instant);
-    let (capacity, used, process_usage) =
-        (&backend.identity().capacity, node::total_usage(views), process::usage());
-    let optional = |number: Option<u64>| Values::Node(number.map(|number| number as f64));
-    let integer = |number: u64| optional(Some(number));
-    let deploying = views.iter().filter(|view| view.is_deploying()).count();
+    let (capacity, used) = (&backend.identity().capacity, node::total_usage(all));
+    let process = process::usage();
+    let deploying = all.iter().filter(|workload| workload.is_deploying()).count();
     let oldest = counters.oldest_entry.map_or(0.0, |since| now.since(since).0 as f64 / 1_000.0);
     let is_ready = system::not_ready_reason(&status).is_none();
-    let all = [
-        ("deploys_total", "Workload generations applied.", integer(counters.deploys)),
-        ("deploys_in_flight", "Rollouts and one-off runs in progress.", integer(deploying as u64)),
-        ("node_up", "1 if the agent is ready.", integer(is_ready.into())),
-        ("node_capacity", "Bytes of memory that can be reserved.", integer(capacity.memory_bytes)),
-        ("node_used", "Bytes of memory that are reserved.", integer(used.memory_reservation)),
-        ("node_cpu_capacity", "Number of CPUs.", integer(capacity.cpus.len() as u64)),
-        (
-            "node_cpu_used",
-            "CPUs reserved exclusively by workloads.",
-            Values::Node(Some(used.bound_cpus)),
-        ),
-        ("journal_entries", "Unresolved journal entries.", integer(status.journal.0 as u64)),
-        (
-            "journal_replayed_total",
-            "Journal entries resolved by a replay.",
-            integer(counters.replayed),
-        ),
-        (
-            "journal_oldest_seconds",
-            "Age of the oldest unresolved journal entry.",
-            Values::Node(Some(oldest)),
-        ),
-        ("task_queue", "Unfinished tasks.", integer(status.tasks as u64)),
-        ("engine_up", "1 if the container engine is reachable.", integer(status.engine_up.into())),
-        (
-            "engine_call_seconds",
-            "Duration of container engine operations.",
-            Values::Durations(counters.engine_calls),
-        ),
-        ("step_seconds", "Duration of reconciler steps.", Values::Durations(counters.steps)),
-        (
-            "process_cpu_seconds_total",
-            "CPU time used by the agent.",
-            Values::Node(process_usage.cpu_seconds),
-        ),
-        (
-            "process_resident_memory_bytes",
-            "Resident memory.",
-            optional(process_usage.resident_bytes),
-        ),
-        ("process_threads", "Threads.", optional(process_usage.threads)),
-        ("process_open_fds", "Open files.", optional(process_usage.descriptors)),
-    ];
-    all.into_iter().map(|(name, help, values)| Family { name, help, values }).collect()
+    let float = |name, help, value| Family { name, help, values: Values::Node(value) };
+    let optional = |name, help, value: Option<u64>| float(name, help, value.map(|n| n as f64));
+    let integer = |name, help, value| optional(name, help, Some(value));
+    let histogram = |name, help, values| Family { name, help, values: Values::Durations(values) };
+    vec![
+        integer("deploys_total", "Workload generations applied.", counters.deploys),
+        integer("deploys_in_flight", "Rollouts and one-off runs in progress.", deploying as u64),
+        integer("node_up", "1 if the agent is ready.", is_ready.into()),
+        integer("node_capacity", "Reservable memory.", capacity.memory_bytes),
+        integer("node_used", "Reserved memory.", used.memory_reservation),
+        integer("node_cpu_capacity", "Number of CPUs.", capacity.cpus.len() as u64),
+        float("node_cpu_used", "CPUs reserved exclusively.", Some(used.bound_cpus)),
+        integer("journal_entries", "Unresolved journal entries.", status.journal.0 as u64),
+        integer("journal_replayed_total", "Entries resolved by a replay.", counters.replayed),
+        float("journal_oldest_seconds", "Age of the oldest entry.", Some(oldest)),
+        integer("task_queue", "Unfinished tasks.", status.tasks as u64),
+        integer("engine_up", "1 if the container engine is reachable.", status.engine_up.into()),
+        histogram("engine_call_seconds", "Time per engine call.", counters.engine_calls),
+        histogram("step_seconds", "Time per reconciler step.", counters.steps),
+        float("process_cpu_seconds_total", "CPU time used by the agent.", process.cpu_seconds),
+        optional("process_resident_memory_bytes", "Resident memory.", process.resident_bytes),
+        optional("process_threads", "Threads.", process.threads),
+        optional("process_open_fds", "Open files.", process.descriptors),
+    ]
 }
 
 pub(super) fn seconds(micros: u64) -> f64 {

@@ -2,10 +2,11 @@
 //! and workload names cannot contain characters that need it.
 
 use super::collect::{Family, Metrics, Values, seconds};
+use crate::domain::ids::WorkloadKey;
 use crate::limits::BUCKETS_US;
 
 /// The HTTP content type of the Prometheus text format.
-pub const PROMETHEUS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Renders the metrics in the Prometheus text format.
 pub fn render(metrics: &Metrics) -> String {
@@ -27,14 +28,9 @@ pub fn render(metrics: &Metrics) -> String {
         match values {
             Values::Node(value) => value.iter().for_each(|value| line("", "", *value)),
             Values::Workloads(all) => {
-                for (view, value) in all {
-                    let (application, name) =
-                        (&view.manifest.key.application, &view.manifest.key.name);
-                    line(
-                        "",
-                        &format!(",application=\"{application}\",workload=\"{name}\""),
-                        *value,
-                    );
+                for (WorkloadKey { application, name }, value) in all {
+                    let extra = format!(",application=\"{application}\",workload=\"{name}\"");
+                    line("", &extra, *value);
                 }
             }
             Values::Durations(histogram) => {

@@ -18,8 +18,7 @@ pub fn render(metrics: &Metrics) -> Vec<String> {
         match values {
             Values::Node(value) => value.iter().for_each(|value| line("", *value)),
             Values::Workloads(all) => {
-                for (view, value) in all {
-                    let key = &view.manifest.key;
+                for (key, value) in all {
                     line(&format!(".{}.{}", key.application, key.name), *value);
                 }
             }

@@ -15,19 +15,19 @@ use nix::errno::Errno;
 use nix::sys::epoll::{EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::socket::{setsockopt, sockopt};
 
+use super::handoff::{AcceptorHandle, PendingConnection, Phase, WAKEUP_KEY};
+use super::request::AdmittedRequest;
 use crate::api::auth::Listener;
 use crate::api::error::{ApiError, Code};
 use crate::api::http::connection::Connection;
-use crate::api::http::decode;
-use crate::api::http::head::{self, BodyLength, RequestHead};
+use crate::api::http::head;
 use crate::api::http::response::Reply;
-use crate::api::route::Action;
-use crate::api::server::handoff::{AcceptorHandle, PendingConnection, Phase, WAKEUP_KEY};
-use crate::api::server::request::AdmittedRequest;
 use crate::api::state::ThreadGuard;
-use crate::limits;
+use crate::limits::{self, BODY_DRAIN_BYTES};
 use crate::os::{clock, thread};
 
+/// The epoll keys of the two listeners. All higher keys identify pending connections or streaming
+/// requests.
 const UNIX_LISTENER_KEY: u64 = 1;
 const TCP_LISTENER_KEY: u64 = 2;
 
@@ -35,9 +35,8 @@ const TCP_LISTENER_KEY: u64 = 2;
 struct Acceptor {
     local: UnixListener,
     network: Option<TcpListener>,
-    /// Connections held by the acceptor, oldest first, each with its deadline in boot-clock
-    /// milliseconds.
-    connections: BTreeMap<u64, (PendingConnection, Phase, u64)>,
+    /// Connections held by the acceptor, oldest first.
+    connections: BTreeMap<u64, PendingConnection>,
     last_number: u64,
     /// A reserved file descriptor. When the process runs out of descriptors, it is released briefly
     /// to accept one client and send it an error.
@@ -46,12 +45,12 @@ struct Acceptor {
 }
 
 /// Spawns the acceptor thread, which runs until [`AcceptorHandle::close`] is called.
-pub(in crate::api) fn start(
+pub fn start(
     local: UnixListener,
     network: Option<TcpListener>,
     guard: ThreadGuard,
 ) -> io::Result<()> {
-    let epoll = &guard.shared.acceptor.epoll;
+    let epoll = &guard.state.acceptor.epoll;
     local.set_nonblocking(true)?;
     epoll.add(&local, EpollEvent::new(EpollFlags::EPOLLIN, UNIX_LISTENER_KEY))?;
     if let Some(network) = &network {
@@ -59,15 +58,9 @@ pub(in crate::api) fn start(
         set_tcp_options(network)?;
         epoll.add(network, EpollEvent::new(EpollFlags::EPOLLIN, TCP_LISTENER_KEY))?;
     }
-    let (connections, spare) = (BTreeMap::new(), open_spare_fd());
-    let mut acceptor = Acceptor {
-        local,
-        network,
-        connections,
-        last_number: TCP_LISTENER_KEY,
-        spare_fd: spare,
-        guard,
-    };
+    let (connections, last_number) = (BTreeMap::new(), TCP_LISTENER_KEY);
+    let mut acceptor =
+        Acceptor { local, network, connections, last_number, spare_fd: open_spare_fd(), guard };
     thread::spawn("guard", move || while acceptor.poll_once() {}).map(drop)
 }
 
@@ -87,7 +80,7 @@ fn open_spare_fd() -> Option<File> {
 
 impl Acceptor {
     fn handle(&self) -> &AcceptorHandle {
-        &self.guard.shared.acceptor
+        &self.guard.state.acceptor
     }
 
     /// Waits for socket events and handles them, then closes timed-out connections. Returns false
@@ -96,7 +89,7 @@ impl Acceptor {
         // Reopen the spare descriptor if it is missing: another thread may have taken its slot
         // while it was released.
         self.spare_fd = self.spare_fd.take().or_else(open_spare_fd);
-        let deadline_ms = self.connections.values().map(|(_, _, deadline_ms)| *deadline_ms).min();
+        let deadline_ms = self.connections.values().map(|pending| pending.deadline_ms).min();
         let wait = deadline_ms.map(|deadline_ms| deadline_ms.saturating_sub(clock::boot_ms()));
         let wait = wait.and_then(|ms| ms.try_into().ok()).unwrap_or(EpollTimeout::NONE);
         let mut events = [EpollEvent::empty(); 64];
@@ -104,32 +97,22 @@ impl Acceptor {
         let count = self.handle().epoll.wait(&mut events, wait).unwrap_or(0);
         for number in events[..count].iter().map(EpollEvent::data) {
             match number {
-                WAKEUP_KEY if !self.collect_returned() => return false,
-                WAKEUP_KEY => {}
+                WAKEUP_KEY => match self.handle().take_returned() {
+                    Some(returned) => returned.into_iter().for_each(|pending| self.add(pending)),
+                    None => return false,
+                },
                 UNIX_LISTENER_KEY => self.accept_batch(Listener::Unix),
                 TCP_LISTENER_KEY => self.accept_batch(Listener::Tcp),
                 key if self.connections.contains_key(&key) => self.read_from(key),
-                request_number => self.guard.shared.access.on_client_disconnected(request_number),
+                request_number => self.guard.state.access.on_client_disconnected(request_number),
             }
         }
         let now_ms = clock::boot_ms();
-        let expired =
-            self.connections.iter().filter(|(_, (_, _, deadline_ms))| *deadline_ms <= now_ms);
+        let expired = self.connections.iter().filter(|(_, pending)| pending.deadline_ms <= now_ms);
         for number in expired.map(|(number, _)| *number).collect::<Vec<_>>() {
             let seconds = limits::HEAD_MS / 1_000;
             let text = format!("timed out after {seconds}s waiting for the request head");
-            self.close_connection(number, &ApiError::new(Code::RequestTimeout, text));
-        }
-        true
-    }
-
-    fn collect_returned(&mut self) -> bool {
-        let _ = self.handle().wakeup.read();
-        let Some(returned) = self.handle().returned.lock().as_mut().map(std::mem::take) else {
-            return false;
-        };
-        for (pending, phase) in returned {
-            self.add_connection(pending, phase);
+            self.close(number, ApiError::new(Code::RequestTimeout, text));
         }
         true
     }
@@ -137,7 +120,7 @@ impl Acceptor {
     fn accept_batch(&mut self, listener: Listener) {
         for _ in 0..limits::MAX_ACCEPTS_PER_POLL {
             match self.accept(listener) {
-                Ok(pending) => self.add_connection(pending, Phase::ReadingHead),
+                Ok(pending) => self.add(pending),
                 Err(error) => match error.raw_os_error().map(Errno::from_raw) {
                     Some(Errno::EMFILE | Errno::ENFILE | Errno::ENOMEM | Errno::ENOBUFS) => {
                         return self.handle_fd_exhaustion(listener);
@@ -157,12 +140,8 @@ impl Acceptor {
             }
             _ => (self.local.accept()?.0.into(), "socket".to_owned()),
         };
-        Ok(PendingConnection {
-            connection: Arc::new(Connection::new(socket)),
-            peer,
-            unread: Vec::new(),
-            listener,
-        })
+        let (connection, phase) = (Arc::new(Connection::new(socket)), Phase::ReadingHead);
+        Ok(PendingConnection { connection, peer, listener, unread: vec![], phase, deadline_ms: 0 })
     }
 
     fn handle_fd_exhaustion(&mut self, listener: Listener) {
@@ -171,7 +150,7 @@ impl Acceptor {
         match self.accept(listener) {
             Ok(pending) => {
                 let text = "the agent is out of file descriptors; raise its open file limit";
-                send_final_error(&pending, &ApiError::new(Code::Unavailable, text));
+                send_last_error(&pending, ApiError::unavailable(text));
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(_) => std::thread::park_timeout(Duration::from_millis(limits::ACCEPT_BACKOFF_MS)),
@@ -179,25 +158,28 @@ impl Acceptor {
         self.spare_fd = open_spare_fd();
     }
 
-    fn add_connection(&mut self, pending: PendingConnection, phase: Phase) {
+    /// Starts watching a connection, under a new number and with the timeout of its phase.
+    fn add(&mut self, mut pending: PendingConnection) {
         self.evict_if_full(pending.listener);
-        if matches!(phase, Phase::Closing(_)) {
+        if matches!(pending.phase, Phase::Closing { .. }) {
             pending.connection.shutdown_write();
         }
         self.last_number += 1;
-        let (number, has_more) = (self.last_number, !pending.unread.is_empty());
+        let (number, phase, has_more) =
+            (self.last_number, pending.phase, !pending.unread.is_empty());
         let event = EpollEvent::new(EpollFlags::EPOLLIN, number);
         if self.handle().epoll.add(pending.connection.as_fd(), event).is_err() {
             return;
         }
         let timeout_ms = if phase == Phase::Idle { limits::KEEP_ALIVE_MS } else { limits::HEAD_MS };
-        self.connections.insert(number, (pending, phase, clock::boot_ms() + timeout_ms));
+        pending.deadline_ms = clock::boot_ms() + timeout_ms;
+        self.connections.insert(number, pending);
         match phase {
             // Most clients have already sent their request, so read now instead of keeping the
             // connection waiting.
             Phase::ReadingHead => self.read_from(number),
             Phase::Idle if has_more => self.process_head(number),
-            Phase::Idle | Phase::Closing(_) => {}
+            Phase::Idle | Phase::Closing { .. } => {}
         }
     }
 
@@ -205,118 +187,97 @@ impl Acceptor {
     /// the oldest. A new connection is more likely to carry a request than the one that has waited
     /// longest.
     fn evict_if_full(&mut self, listener: Listener) {
-        let limit = if listener == Listener::Unix {
-            limits::MAX_IDLE_UNIX_CONNECTIONS
-        } else {
-            limits::MAX_IDLE_TCP_CONNECTIONS
+        let limit = match listener {
+            Listener::Unix => limits::MAX_IDLE_UNIX_CONNECTIONS,
+            Listener::Tcp => limits::MAX_IDLE_TCP_CONNECTIONS,
         };
-        let waiting = || {
-            self.connections.iter().filter(move |(_, (pending, ..))| pending.listener == listener)
-        };
+        let waiting = || self.connections.iter().filter(|(_, other)| other.listener == listener);
         if waiting().count() < limit {
             return;
         }
-        let closing = waiting().find(|(_, (_, phase, _))| matches!(phase, Phase::Closing(_)));
+        let closing = waiting().find(|(_, other)| matches!(other.phase, Phase::Closing { .. }));
         if let Some((&number, _)) = closing.or_else(|| waiting().next()) {
             let text = format!("too many waiting connections (limit {limit}); try again");
-            self.close_connection(number, &ApiError::new(Code::Unavailable, text));
+            self.close(number, ApiError::unavailable(text));
         }
     }
 
     /// Closes a connection. If the client is waiting for a response, sends it `error` first.
-    fn close_connection(&mut self, number: u64, error: &ApiError) {
-        if let Some((pending, Phase::ReadingHead)) = self.remove_connection(number) {
-            send_final_error(&pending, error);
+    fn close(&mut self, number: u64, error: ApiError) {
+        if let Some(pending) = self.remove(number).filter(|old| old.phase == Phase::ReadingHead) {
+            send_last_error(&pending, error);
         }
     }
 
-    fn remove_connection(&mut self, number: u64) -> Option<(PendingConnection, Phase)> {
-        let (pending, phase, _) = self.connections.remove(&number)?;
+    fn remove(&mut self, number: u64) -> Option<PendingConnection> {
+        let pending = self.connections.remove(&number)?;
         let _ = self.handle().epoll.delete(pending.connection.as_fd());
-        Some((pending, phase))
+        Some(pending)
     }
 
     fn read_from(&mut self, number: u64) {
-        let Some((pending, phase, _)) = self.connections.get_mut(&number) else { return };
+        let Some(pending) = self.connections.get_mut(&number) else { return };
         let mut buffer = [0; limits::HEAD_BYTES];
-        match (pending.connection.try_receive(&mut buffer), phase) {
+        match (pending.connection.try_receive(&mut buffer), &mut pending.phase) {
             (Err(error), _) if error.kind() == ErrorKind::WouldBlock => {}
-            (Ok(count @ 1..), Phase::Closing(sent)) if *sent < limits::BODY_DRAIN_BYTES => {
-                *sent += count;
+            (Ok(count @ 1..), Phase::Closing { discarded }) if *discarded < BODY_DRAIN_BYTES => {
+                *discarded += count;
             }
             (Ok(count @ 1..), Phase::ReadingHead | Phase::Idle) => {
                 pending.unread.extend_from_slice(&buffer[..count]);
                 self.process_head(number);
             }
-            _ => drop(self.remove_connection(number)),
+            _ => drop(self.remove(number)),
         }
     }
 
     /// Parses a connection's buffered bytes. Dispatches or rejects the request once its head is
     /// complete or known to be invalid.
     fn process_head(&mut self, number: u64) {
-        let Some((pending, phase, deadline_ms)) = self.connections.get_mut(&number) else { return };
-        if *phase == Phase::Idle {
-            (*phase, *deadline_ms) = (Phase::ReadingHead, clock::boot_ms() + limits::HEAD_MS);
+        let Some(pending) = self.connections.get_mut(&number) else { return };
+        if pending.phase == Phase::Idle {
+            pending.phase = Phase::ReadingHead;
+            pending.deadline_ms = clock::boot_ms() + limits::HEAD_MS;
         }
         let Some(parsed) = head::parse(&pending.unread).transpose() else { return };
-        let Some((mut pending, _)) = self.remove_connection(number) else { return };
+        let Some(mut pending) = self.remove(number) else { return };
         let admitted = parsed.and_then(|(head, length)| {
             pending.unread.drain(..length);
-            self.admit(number, head, pending.listener)
+            AdmittedRequest::new(&self.guard.state, number, head, pending.listener)
         });
         match admitted {
-            Ok(admitted) => self.spawn_request_thread(pending, admitted),
+            Ok(request) => self.spawn_request_thread(pending, request),
             Err(error) => {
                 // Log at debug level only, so that unauthenticated clients cannot fill the log or
                 // wear out the flash storage.
                 log::debug!("API: rejected request from {}: {}", pending.peer, error.code.as_str());
-                let _ =
-                    pending.connection.send_with_timeout(&Reply::from(&error).to_final_bytes(), 0);
-                self.add_connection(
-                    PendingConnection { unread: Vec::new(), ..pending },
-                    Phase::Closing(0),
-                );
+                send_error(&pending.connection, error);
+                self.add(PendingConnection { unread: vec![], phase: Phase::CLOSING, ..pending });
             }
         }
     }
 
-    fn admit(
-        &self,
-        number: u64,
-        head: RequestHead,
-        listener: Listener,
-    ) -> Result<AdmittedRequest, ApiError> {
-        let shared = &self.guard.shared;
-        let (principal, action) = shared.access.authorize(&head, listener)?;
-        let is_too_large =
-            matches!(head.length, BodyLength::Fixed(n) if n > limits::BODY_BYTES as u64);
-        if is_too_large && !action.as_ref().is_some_and(Action::has_unlimited_body) {
-            return Err(decode::too_large());
-        }
-        let permits = shared.quotas.acquire(&principal, action.as_ref())?;
-        Ok(AdmittedRequest { number, head, principal, action, permits })
-    }
-
-    fn spawn_request_thread(&self, pending: PendingConnection, admitted: AdmittedRequest) {
-        let is_stream = admitted.action.as_ref().is_some_and(Action::is_stream);
-        let name = if is_stream { "api-stream" } else { "api-request" };
+    fn spawn_request_thread(&self, pending: PendingConnection, request: AdmittedRequest) {
         let (connection, guard) = (Arc::clone(&pending.connection), self.guard.clone());
-        let serve = move || {
-            crate::api::server::request::serve(pending, admitted, &guard.shared);
+        let spawned = thread::spawn(request.thread_name(), move || {
+            request.serve(&guard.state, pending);
             drop(guard);
-        };
-        if let Err(error) = thread::spawn(name, serve) {
+        });
+        if let Err(error) = spawned {
             let text = format!("failed to spawn a thread: {error}; try again");
-            let reply = Reply::from(&ApiError::new(Code::Unavailable, text));
-            let _ = connection.send_with_timeout(&reply.to_final_bytes(), 0);
+            send_error(&connection, ApiError::unavailable(text));
         }
     }
 }
 
-/// Sends `error` to a client whose connection is about to be closed, as far as possible without
-/// blocking.
-fn send_final_error(pending: &PendingConnection, error: &ApiError) {
+/// Sends `error` as far as possible without blocking.
+fn send_error(connection: &Connection, error: ApiError) {
+    let _ = connection.send_with_timeout(&Reply::from(error).into_final_bytes(), 0);
+}
+
+/// Sends `error` to a client whose connection is closed right afterwards. Reads its request first,
+/// because closing a socket with unread input would reset the connection.
+fn send_last_error(pending: &PendingConnection, error: ApiError) {
     let _ = pending.connection.try_receive(&mut [0; limits::HEAD_BYTES]);
-    let _ = pending.connection.send_with_timeout(&Reply::from(error).to_final_bytes(), 0);
+    send_error(&pending.connection, error);
 }

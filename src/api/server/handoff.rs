@@ -1,18 +1,34 @@
-//! Passes client connections between the acceptor thread and the request threads.
+//! The values that the server's threads pass to each other: connections between the acceptor and
+//! the request threads, and requests from those to the tiny_http workers.
+
+use std::io;
+use std::sync::Arc;
 
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use parking_lot::Mutex;
 
-use std::io;
-use std::sync::Arc;
-
 use crate::api::auth::Listener;
+use crate::api::backend::role::Role;
+use crate::api::error::ApiError;
 use crate::api::http::connection::Connection;
+use crate::api::http::head::RequestHead;
+use crate::api::route::UnaryRoute;
 
-/// The epoll keys of the wakeup eventfd and the two listeners. All higher keys identify pending
-/// connections or streaming requests.
+/// The epoll key of the eventfd that wakes the acceptor thread.
 pub const WAKEUP_KEY: u64 = 0;
+
+/// An authorized request with its complete body, waiting for a tiny_http worker.
+pub struct UnaryRequest {
+    pub number: u64,
+    /// The client's address, or `socket` for the Unix socket.
+    pub peer: String,
+    pub role: Role,
+    pub head: RequestHead,
+    /// The route, or the error to respond with if the request matches none.
+    pub route: Result<UnaryRoute, ApiError>,
+    pub body: Vec<u8>,
+}
 
 /// An accepted client connection, with the bytes received from it so far.
 #[derive(Debug)]
@@ -20,9 +36,12 @@ pub struct PendingConnection {
     pub connection: Arc<Connection>,
     /// The client's address, or `socket` for the Unix socket.
     pub peer: String,
+    pub listener: Listener,
     /// Bytes received from the client that have not been parsed yet.
     pub unread: Vec<u8>,
-    pub listener: Listener,
+    pub phase: Phase,
+    /// When the current phase times out, in milliseconds on the boot clock.
+    pub deadline_ms: u64,
 }
 
 /// The event that the acceptor thread is waiting for on a connection.
@@ -32,19 +51,23 @@ pub enum Phase {
     ReadingHead,
     /// Keeping the connection alive in case the client sends another request.
     Idle,
-    /// Discarding input until the client disconnects; holds the number of bytes discarded. Closing
-    /// a socket with unread input would reset the connection, and the client could lose the last
+    /// Discarding input, and counting its bytes, until the client disconnects. Closing a socket
+    /// with unread input would reset the connection, and the client could lose the last
     /// response.
-    Closing(usize),
+    Closing { discarded: usize },
+}
+
+impl Phase {
+    pub const CLOSING: Self = Self::Closing { discarded: 0 };
 }
 
 /// A handle through which other threads return connections to the acceptor thread, or stop it.
 pub struct AcceptorHandle {
     pub epoll: Epoll,
-    pub wakeup: EventFd,
+    wakeup: EventFd,
     /// Connections handed back by request threads, or `None` once the acceptor has been told to
     /// stop.
-    pub returned: Mutex<Option<Vec<(PendingConnection, Phase)>>>,
+    returned: Mutex<Option<Vec<PendingConnection>>>,
 }
 
 impl AcceptorHandle {
@@ -64,14 +87,22 @@ impl AcceptorHandle {
     }
 
     /// Returns a connection to the acceptor thread after its response has been sent.
-    pub fn return_connection(&self, pending: PendingConnection, phase: Phase) {
+    pub fn return_connection(&self, pending: PendingConnection) {
         // Only connections of streaming requests are registered with epoll here, so a failure is
         // expected for the others.
         let _ = self.epoll.delete(&*pending.connection);
         if let Some(returned) = &mut *self.returned.lock() {
-            returned.push((pending, phase));
+            returned.push(pending);
         }
         self.wake();
+    }
+
+    /// Takes the connections that were returned since the last call. Returns `None` once the
+    /// acceptor has been told to stop.
+    pub fn take_returned(&self) -> Option<Vec<PendingConnection>> {
+        // Reading the eventfd fails only if no wakeup is pending.
+        let _ = self.wakeup.read();
+        self.returned.lock().as_mut().map(std::mem::take)
     }
 
     /// Stops the acceptor thread, which closes the connections that it holds.

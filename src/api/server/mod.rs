@@ -2,12 +2,12 @@
 //! length, and aborts the process on some.
 //!
 //! A single acceptor thread accepts connections, reads request heads and rejects bad requests. Only
-//! a complete, authorized request gets its own thread, which reads the body and proxies a freshly
-//! built request to tiny_http. The connection then returns to the acceptor.
+//! a complete, authorized request gets its own thread, which reads the body and either streams the
+//! response or proxies the request to tiny_http. The connection then returns to the acceptor.
 
-pub(super) mod acceptor;
+pub mod acceptor;
 pub mod handoff;
 pub mod pool;
 mod proxy;
-pub mod request;
-pub(crate) mod tiny_http;
+mod request;
+pub mod tiny_http;

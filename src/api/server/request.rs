@@ -1,74 +1,108 @@
 //! Serves one admitted request on its own thread.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use super::proxy;
-use crate::api::auth::Principal;
+use super::handoff::{PendingConnection, Phase, UnaryRequest};
+use super::proxy::proxy;
+use crate::api::auth::{Listener, Principal};
 use crate::api::context::RequestContext;
-use crate::api::dispatch::dispatch_stream;
-use crate::api::error::ApiError;
+use crate::api::dispatch;
+use crate::api::error::{ApiError, catch_panic};
 use crate::api::http::body::{BodyReader, TimedReader};
 use crate::api::http::decode;
-use crate::api::http::head::RequestHead;
+use crate::api::http::head::{BodyLength, RequestHead};
 use crate::api::http::response::Reply;
-use crate::api::quota::Permit;
-use crate::api::route::Action;
-use crate::api::server::handoff::{PendingConnection, Phase};
+use crate::api::quota::Permits;
+use crate::api::route::{Route, parse_route};
 use crate::api::state::ApiState;
+use crate::limits;
 use crate::os::log_context;
 
-/// A request that has passed authorization and concurrency limits.
+/// A request that has passed authorization and the limits on size and concurrency.
 pub struct AdmittedRequest {
     /// Request number, which increases for as long as the agent runs.
-    pub number: u64,
-    pub head: RequestHead,
-    pub principal: Principal,
-    pub action: Option<Action>,
-    pub permits: Vec<Permit>,
+    number: u64,
+    head: RequestHead,
+    principal: Principal,
+    /// The route, or the error to respond with if the request matches none.
+    route: Result<Route, ApiError>,
+    permits: Permits,
 }
 
-/// Serves one request, then returns its connection to the acceptor thread.
-pub(super) fn serve(
-    mut pending: PendingConnection,
-    admitted: AdmittedRequest,
-    shared: &Arc<ApiState>,
-) {
-    let AdmittedRequest { number, head, principal, action, permits } = admitted;
-    log_context::set(&pending.peer, format!("request {number}"));
-    let (connection, permits) = (Arc::clone(&pending.connection), Arc::new(permits));
-    let active_request = shared.access.register_request(number, principal, &connection);
-    let respond = || {
-        let timed_reader =
-            TimedReader::new(&connection, &mut pending.unread, &head, action.as_ref());
-        let mut body_reader = BodyReader::new(timed_reader, head.length);
-        let Some(action) = action.filter(Action::is_stream) else {
-            let body = decode::read(&mut body_reader)?;
-            let caller_header = format!("{} {number} {}", principal.role.as_str(), pending.peer);
-            return proxy::proxy(&shared.http_server, (&head, &body), &caller_header, &connection);
+impl AdmittedRequest {
+    /// Routes and authorizes a request. Never blocks, because it runs on the acceptor thread.
+    pub fn new(
+        state: &ApiState,
+        number: u64,
+        head: RequestHead,
+        listener: Listener,
+    ) -> Result<Self, ApiError> {
+        let route = parse_route(&head.method, &head.target);
+        let principal = state.access.authorize(&head, listener, route.as_ref().ok())?;
+        let is_too_large =
+            matches!(head.length, BodyLength::Fixed(n) if n > limits::BODY_BYTES as u64);
+        if is_too_large && !route.as_ref().is_ok_and(Route::has_unlimited_body) {
+            return Err(decode::too_large());
+        }
+        let permits = state.quotas.acquire(&principal, route.as_ref().ok())?;
+        Ok(Self { number, head, principal, route, permits })
+    }
+
+    pub fn thread_name(&self) -> &'static str {
+        if matches!(self.route, Ok(Route::Streaming(_))) { "api-stream" } else { "api-request" }
+    }
+
+    /// Serves the request, then returns its connection to the acceptor thread.
+    pub fn serve(self, state: &ApiState, mut pending: PendingConnection) {
+        log_context::set(&pending.peer, format!("request {}", self.number));
+        let connection = Arc::clone(&pending.connection);
+        let active = state.access.register_request(self.number, self.principal, &connection);
+        let RequestHead { method, target, .. } = &self.head;
+        pending.phase = match catch_panic(method, target, || self.respond(state, &mut pending)) {
+            Ok(phase) if !connection.cancel.is_cancelled() => phase,
+            Ok(_) => Phase::CLOSING,
+            Err(error) => {
+                // A send failure means that the client is gone and needs no response.
+                let _ = connection.send(&Reply::from(error).into_final_bytes());
+                Phase::CLOSING
+            }
         };
-        let context = RequestContext {
-            shared,
-            connection: &connection,
-            head: &head,
-            number,
-            principal,
-            permits: &permits,
+        // Free the quota before the client can send its next request.
+        drop((active, self.permits));
+        state.acceptor.return_connection(pending);
+    }
+
+    /// Sends the response and returns the next phase of the connection. On error, nothing has been
+    /// sent.
+    fn respond(&self, state: &ApiState, client: &mut PendingConnection) -> Result<Phase, ApiError> {
+        let &Self { number, ref head, principal, ref route, ref permits } = self;
+        let connection = &client.connection;
+        let reader = TimedReader::new(connection, &mut client.unread, head, route.as_ref().ok());
+        let mut body = BodyReader::new(reader, head.length);
+        let recovered = route.as_ref().map_or(Ok(()), |route| require_recovered(state, route));
+        let route = match route.clone() {
+            Ok(Route::Streaming(route)) => {
+                recovered?;
+                let context =
+                    RequestContext { state, connection, head, number, principal, permits };
+                return dispatch::streaming(&context, route, body).map(|()| Phase::CLOSING);
+            }
+            Ok(Route::Unary(route)) => recovered.map(|()| route),
+            // A worker sends the error as an ordinary response, which keeps the connection usable.
+            Err(error) => Err(error),
         };
-        dispatch_stream(&context, action, body_reader).map(|()| false)
-    };
-    let result = catch_unwind(AssertUnwindSafe(respond));
-    let result = result.unwrap_or_else(|_| Err(ApiError::bug(&head.method, &head.target)));
-    let keep_alive = result.unwrap_or_else(|error| {
-        // A send failure means that the client is gone and needs no response.
-        let _ = connection.send(&Reply::from(&error).to_final_bytes());
-        false
-    });
-    drop((active_request, permits));
-    let phase = if keep_alive && !connection.cancel.is_cancelled() {
-        Phase::Idle
-    } else {
-        Phase::Closing(0)
-    };
-    shared.acceptor.return_connection(pending, phase);
+        let (peer, role, body) = (client.peer.clone(), principal.role, decode::read(&mut body)?);
+        let request = UnaryRequest { number, peer, role, head: head.clone(), route, body };
+        proxy(&state.http_server, request, connection)
+    }
+}
+
+/// Fails if the journal is still being replayed and `route` cannot be served until that finishes.
+fn require_recovered(state: &ApiState, route: &Route) -> Result<(), ApiError> {
+    match state.backend.status().recovering {
+        Some((done, total)) if !route.is_allowed_during_recovery() => {
+            Err(ApiError::recovering(done, total))
+        }
+        _ => Ok(()),
+    }
 }

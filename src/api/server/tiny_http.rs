@@ -1,7 +1,11 @@
-//! Runs tiny_http on a private Unix socket, along with the worker threads that handle its requests.
+//! Runs tiny_http on a private Unix socket.
+//!
+//! tiny_http receives only the method and the number of each request. The rest, including the
+//! client's role, waits in a table under that number, so nothing sent to the socket can forge it.
 
+use std::collections::HashMap;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
@@ -11,10 +15,12 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 use tiny_http::{Request, Server};
 
+use super::handoff::UnaryRequest;
 use crate::limits;
 use crate::os::{clock, unix_socket};
 
 const SOCKET: &str = "http.sock";
+const TIMEOUT: Duration = Duration::from_millis(limits::PROXY_TIMEOUT_MS);
 
 /// The internal tiny_http server. Its accept loop exits permanently when the process runs out of
 /// file descriptors, so the server is recreated whenever it is found dead.
@@ -25,6 +31,8 @@ pub(crate) struct TinyHttpServer {
     _directory: Option<File>,
     state: Mutex<State>,
     changed: Condvar,
+    /// The requests that no worker has picked up yet, by number.
+    waiting: Mutex<HashMap<u64, UnaryRequest>>,
 }
 
 struct State {
@@ -45,17 +53,34 @@ impl TinyHttpServer {
             io::Error::new(error.kind(), format!("failed to listen on {}: {error}", path.display()))
         })?;
         let state = Mutex::new(State { http: Some(http), is_stopped: false });
-        Ok(Self { socket, _directory: open, state, changed: Condvar::new() })
+        let waiting = Mutex::default();
+        Ok(Self { socket, _directory: open, state, changed: Condvar::new(), waiting })
+    }
+
+    /// Passes `request` to a worker and returns the raw response. The response is buffered, so that
+    /// a slow client blocks only its own thread and none of the workers.
+    pub fn call(&self, request: UnaryRequest) -> io::Result<Vec<u8>> {
+        let (number, method) = (request.number, &request.head.method);
+        let head = format!("{method} /{number} HTTP/1.1\r\nConnection: close\r\n\r\n");
+        let mut stream = self.connect()?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        self.waiting.lock().insert(number, request);
+        let mut response = Vec::new();
+        let read =
+            stream.write_all(head.as_bytes()).and_then(|()| stream.read_to_end(&mut response));
+        self.waiting.lock().remove(&number);
+        read.map(|_| response)
+    }
+
+    /// Takes the request that `proxied` stands for. Returns `None` if it has timed out.
+    pub fn take_request(&self, proxied: &Request) -> Option<UnaryRequest> {
+        let number = proxied.url().strip_prefix('/')?.parse().ok()?;
+        self.waiting.lock().remove(&number)
     }
 
     /// Opens a connection to tiny_http for one request, restarting the server if it has died.
-    pub fn connect(&self) -> io::Result<UnixStream> {
-        let connect = || {
-            unix_socket::connect(
-                &self.socket,
-                Some(Duration::from_millis(limits::PROXY_TIMEOUT_MS)),
-            )
-        };
+    fn connect(&self) -> io::Result<UnixStream> {
+        let connect = || unix_socket::connect(&self.socket, Some(TIMEOUT));
         let is_dead = |result: &io::Result<UnixStream>| {
             let kind = result.as_ref().err().map(io::Error::kind);
             matches!(kind, Some(io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound))

@@ -40,11 +40,9 @@ pub struct ErrorDetail {
 }
 
 impl ErrorDetail {
-    /// Deserializes the error details as `T`, or returns `None` if they have another shape. Goes
-    /// through a JSON string to keep the binary small, because the code that deserializes from a
-    /// string is already linked in.
+    /// Deserializes the error details as `T`, or returns `None` if they have another shape.
     pub fn read<T: serde::de::DeserializeOwned>(&self) -> Option<T> {
-        serde_json::from_str(&self.details.to_string()).ok()
+        serde_json::from_value(self.details.clone()).ok()
     }
 }
 

@@ -130,11 +130,11 @@ fn rejects_browser_requests_and_unknown_hosts() {
 }
 
 #[test]
-fn read_only_token_sees_no_manifest_and_cannot_spoof_role() {
+fn read_only_token_sees_no_manifest() {
     let test_server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
     for path in ["/v1/ms", "/v1/ms/web"] {
         let sees_manifest = |token| {
-            let headers = format!("Host: x\r\nBargee-Caller: full 1 x\r\n{}", bearer(Some(token)));
+            let headers = format!("Host: x\r\n{}", bearer(Some(token)));
             get(&test_server, path, &headers).body.contains("manifest")
         };
         assert_eq!((sees_manifest(READ_ONLY_TOKEN), sees_manifest(ADMIN_TOKEN)), (false, true));
@@ -202,4 +202,16 @@ fn revoking_a_token_ends_its_streams() {
     test_server.access.set_tokens(Role::ReadOnly, &["another".to_owned()]);
     assert_eq!(stream.read_to_end(), "", "an aborted stream has no final chunk");
     assert_eq!(Terminal::of(&test_server).run("token rotate --read-only").out, "new-read\n");
+}
+
+#[test]
+fn internal_socket_executes_nothing_that_the_front_end_did_not_authorize() {
+    let test_server = serve(FakeBackend::new());
+    let internal_socket = test_server.socket.with_file_name("http.sock");
+    for path in ["/v1/system/resume", "/3"] {
+        let mut client = Connection::open(&internal_socket);
+        client.request("POST", path, "", b"");
+        assert_eq!(client.head().status, 500, "{path}");
+    }
+    test_server.fake.set(|state| assert!(state.requests.is_empty()));
 }

@@ -68,7 +68,7 @@ impl Connection {
         self.reader.get_mut().write_all(bytes).unwrap();
     }
 
-    /// Sends a request with a `Content-BodyLength` header and the given body.
+    /// Sends a request with a `Content-Length` header and the given body.
     pub fn request(&mut self, method: &str, path: &str, headers: &str, body: &[u8]) {
         let length = body.len();
         let head = format!(
@@ -98,7 +98,7 @@ impl Connection {
         HttpResponse { status, headers, body: String::new() }
     }
 
-    /// Reads a response that has a `Content-BodyLength` header.
+    /// Reads a response that has a `Content-Length` header.
     pub fn read_response(&mut self) -> HttpResponse {
         let mut response = self.head();
         let length = response.header("Content-Length").unwrap().parse().unwrap();

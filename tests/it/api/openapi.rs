@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use bargee::api::route::route;
-use bargee::api::wire;
+use bargee::api::{parse_route, wire};
 use bargee::yaml::{self, Bounds, Diagnostics, Node, Value as Yaml};
 use serde::de::{self, Deserialize, Visitor};
 use serde_json::Value;
@@ -78,9 +77,10 @@ fn documented_operations_match_route_methods_and_parameters() {
     let all = operations();
     for operation in &all {
         let target = operation.target(true);
-        assert!(route(&operation.method, &target).is_ok(), "{} {target}", operation.method);
+        assert!(parse_route(&operation.method, &target).is_ok(), "{} {target}", operation.method);
         // The error for an unknown query parameter lists the parameters that the route accepts.
-        let message = route(&operation.method, &format!("{target}unknown=1")).unwrap_err().message;
+        let message =
+            parse_route(&operation.method, &format!("{target}unknown=1")).unwrap_err().message;
         let accepted =
             message.split_once("allowed: ").map_or(0, |(_, names)| names.split(", ").count());
         let documented =
@@ -90,7 +90,7 @@ fn documented_operations_match_route_methods_and_parameters() {
             let is_documented =
                 all.iter().any(|other| other.path == operation.path && other.method == method);
             assert_eq!(
-                route(method, &operation.target(false)).is_ok(),
+                parse_route(method, &operation.target(false)).is_ok(),
                 is_documented,
                 "{method} {target}"
             );
@@ -102,7 +102,8 @@ fn documented_operations_match_route_methods_and_parameters() {
 fn each_route_is_documented() {
     let paths: BTreeSet<_> = operations().into_iter().map(|one| one.path).collect();
     let source = include_str!("../../../src/api/route.rs");
-    let arms = source.lines().filter_map(|line| line.strip_prefix("        [\"")?.split_once(']'));
+    let routes = source.lines().filter(|line| !line.contains("Err(not_found("));
+    let arms = routes.filter_map(|line| line.strip_prefix("        [\"")?.split_once(']'));
     let arms: Vec<_> = arms.map(|(segments, _)| format!("\"{segments}")).collect();
     assert!(arms.len() > 30, "{arms:?}");
     for arm in arms {

@@ -15,13 +15,15 @@ use bargee::api::auth::AccessControl;
 use bargee::api::backend::counters::Counters;
 use bargee::api::backend::role::Role;
 use bargee::api::backend::{
-    ApplyOptions, Backend, BackendError, ExecInput, ExecOutput, Identity, LogEntries, LogSelection,
-    ManifestFile, PruneResult, Usage, WithUsers,
+    ApplyOptions, Backend, BackendError, BackendResult, Changes, Commands, Exec, Identity,
+    Inventory, LogEntries, LogSelection, ManifestFile, NumberedTransition, PruneResult,
+    StatusReader, Streams, Usage, WithUsers,
 };
+use bargee::api::wire::{Accepted, Done, Settings};
 use bargee::api::{self, Server, ServerOptions};
 use bargee::domain::ids::{ContainerId, TaskId, Uid};
 use bargee::domain::protocol::request::{Request, WorkloadAction};
-use bargee::domain::protocol::response::{Applied, AppliedRegistry};
+use bargee::domain::protocol::response::Applied;
 use bargee::domain::reconciler::capacity::Capacity;
 use bargee::domain::record::journal_entry::Entry;
 use bargee::domain::record::one_off::OneOffRun;
@@ -62,9 +64,9 @@ pub struct FakeState {
     /// The arguments of every one-off run request. These requests take their results from
     /// `apply_results`.
     pub runs: Vec<(Vec<ManifestFile>, OneOffRun, Option<u128>)>,
-    /// The framed container output returned by successive `output` calls.
+    /// The framed container output returned by successive `framed_logs` calls.
     pub outputs: VecDeque<Vec<u8>>,
-    /// Number of `output` calls that fail before one succeeds.
+    /// Number of `framed_logs` calls that fail before one succeeds.
     pub output_failures: u32,
     /// If set, every workload action fails with this error.
     pub action_error: Option<BackendError>,
@@ -78,9 +80,9 @@ pub struct FakeState {
     pub task_message: String,
     pub transitions: Vec<Arc<Transition>>,
     pub journal: Vec<Arc<Entry>>,
-    /// If set, every `submit_request` call (journal, adopt, ...) fails with this error.
+    /// If set, every `submit` call (journal, adopt, ...) fails with this error.
     pub request_error: Option<BackendError>,
-    /// The requests accepted by `submit_request`.
+    /// The requests accepted by `submit`.
     pub requests: Vec<Request>,
     pub images: Vec<WithUsers<StoredImage>>,
     pub volumes: Vec<WithUsers<StoredVolume>>,
@@ -120,11 +122,12 @@ pub struct FakeState {
 }
 
 impl FakeState {
-    fn next_apply(&mut self) -> Result<Vec<Applied>, BackendError> {
+    fn next_apply(&mut self) -> BackendResult<Changes> {
         let last = self.apply_results.len() < 2;
         let result =
             if last { self.apply_results.front().cloned() } else { self.apply_results.pop_front() };
-        result.unwrap_or_else(|| Ok(Vec::new()))
+        let workloads = result.transpose()?.unwrap_or_default();
+        Ok(Changes { workloads, registries: Vec::new(), revision: 43 })
     }
 }
 
@@ -167,34 +170,18 @@ impl FakeBackend {
         self.set(|state| state.views.extend(views.into_iter().map(Arc::new)));
         self
     }
-}
 
-impl FakeBackend {
-    fn remove(&self, kind: &str, name: &str) -> Result<String, BackendError> {
+    fn remove(&self, kind: &str, name: &str) -> BackendResult<()> {
         let mut state = self.state.lock();
         if let Some(error) = &state.removal_error {
             return Err(error.clone());
         }
-        let what = format!("{kind} {name}");
-        state.removed.push(what.clone());
-        Ok(format!("{what} was removed"))
+        state.removed.push(format!("{kind} {name}"));
+        Ok(())
     }
 }
 
-impl Backend for FakeBackend {
-    fn set_resources(
-        &self,
-        uid: &Uid,
-        expected_generation: u64,
-        manifest: &ManifestFile,
-    ) -> Result<(Vec<Applied>, u64), BackendError> {
-        let options =
-            ApplyOptions { dry_run: false, prune: false, start: false, overcommit: false };
-        let (applied, _, revision) = self.apply(std::slice::from_ref(manifest), options)?;
-        assert!(applied.iter().all(|one| one.uid == *uid && one.generation >= expected_generation));
-        Ok((applied, revision))
-    }
-
+impl StatusReader for FakeBackend {
     fn workloads(&self) -> Vec<Arc<WorkloadStatus>> {
         let state = self.state.lock();
         assert!(!state.panics, "panic injected by the test");
@@ -259,14 +246,42 @@ impl Backend for FakeBackend {
         }))
     }
 
-    fn apply(
-        &self,
-        files: &[ManifestFile],
-        options: ApplyOptions,
-    ) -> Result<(Vec<Applied>, Vec<AppliedRegistry>, u64), BackendError> {
+    fn journal(&self) -> Vec<Arc<Entry>> {
+        self.state.lock().journal.clone()
+    }
+
+    fn counters(&self) -> Counters {
+        let mut counters = Counters::default();
+        counters.steps.add(50);
+        counters
+    }
+
+    fn config(&self) -> Settings {
+        Settings(vec![("node".into(), "gate-1".into()), ("engine".into(), "docker".into())])
+    }
+
+    fn now(&self) -> Now {
+        NOW
+    }
+}
+
+impl Commands for FakeBackend {
+    fn apply(&self, files: &[ManifestFile], options: ApplyOptions) -> BackendResult<Changes> {
         let mut state = self.state.lock();
         state.applied.push((files.to_vec(), options));
-        state.next_apply().map(|applied| (applied, Vec::new(), 43))
+        state.next_apply()
+    }
+
+    fn set_resources(
+        &self,
+        current: &WorkloadStatus,
+        file: ManifestFile,
+    ) -> BackendResult<Changes> {
+        let changes = self.apply(&[file], ApplyOptions::default())?;
+        for changed in &changes.workloads {
+            assert!(changed.uid == current.uid && changed.generation >= current.generation);
+        }
+        Ok(changes)
     }
 
     fn run_one_off(
@@ -274,54 +289,52 @@ impl Backend for FakeBackend {
         files: &[ManifestFile],
         one_off: OneOffRun,
         id: Option<u128>,
-    ) -> Result<(Vec<Applied>, u64), BackendError> {
+    ) -> BackendResult<Changes> {
         let mut state = self.state.lock();
         state.runs.push((files.to_vec(), one_off, id));
-        state.next_apply().map(|applied| (applied, 43))
+        state.next_apply()
     }
 
-    fn request_action(
-        &self,
-        uid: &Uid,
-        action: WorkloadAction,
-    ) -> Result<(TaskId, u64), BackendError> {
+    fn start_task(&self, request: Request) -> BackendResult<Accepted> {
         let mut state = self.state.lock();
+        if let Request::Pull(image) = &request {
+            state.pulled.push(image.name.to_string());
+            return Ok(Accepted { task: PULL.0, revision: 45 });
+        }
         if let Some(error) = &state.action_error {
             return Err(error.clone());
         }
-        state.actions.push((uid.as_str().to_owned(), action));
-        let id = state.actions.len() as u64;
-        state.tasks.entry(id).or_insert_with(|| [TaskState::Done].into());
-        Ok((TaskId(id), 44))
+        let (Request::Action(action, uid) | Request::Cascade(action, uid)) = &request else {
+            panic!("{request:?} does not start a task");
+        };
+        if matches!(request, Request::Cascade(..)) {
+            state.cascades.push(action.clone());
+        }
+        state.actions.push((uid.to_string(), action.clone()));
+        let task = state.actions.len() as u64;
+        state.tasks.entry(task).or_insert_with(|| [TaskState::Done].into());
+        Ok(Accepted { task, revision: 44 })
     }
 
-    fn request_cascading_action(
-        &self,
-        uid: &Uid,
-        action: WorkloadAction,
-    ) -> Result<(TaskId, u64), BackendError> {
-        let accepted = self.request_action(uid, action.clone())?;
-        self.set(|state| state.cascades.push(action));
-        Ok(accepted)
-    }
-
-    fn journal(&self) -> Vec<Arc<Entry>> {
-        self.state.lock().journal.clone()
-    }
-
-    fn damaged_rows(&self) -> Result<Vec<Uid>, BackendError> {
-        Ok(Vec::new())
-    }
-
-    fn submit_request(&self, request: Request) -> Result<String, BackendError> {
+    fn submit(&self, request: Request) -> BackendResult<Done> {
         let mut state = self.state.lock();
         if let Some(error) = &state.request_error {
             return Err(error.clone());
         }
         state.requests.push(request);
-        Ok(format!("act {} was carried out", state.requests.len()))
+        Ok(Done { message: format!("act {} was carried out", state.requests.len()) })
     }
 
+    fn find_damaged_rows(&self) -> Result<Vec<Uid>, BackendError> {
+        Ok(Vec::new())
+    }
+
+    fn rotate_token(&self, role: Role) -> Result<String, BackendError> {
+        Ok(if role == Role::ReadOnly { "new-read" } else { "new-full" }.to_owned())
+    }
+}
+
+impl Inventory for FakeBackend {
     fn images(&self) -> Result<Vec<WithUsers<StoredImage>>, BackendError> {
         Ok(self.state.lock().images.clone())
     }
@@ -330,7 +343,7 @@ impl Backend for FakeBackend {
         Ok(self.state.lock().volumes.clone())
     }
 
-    fn remove_image(&self, name: &str) -> Result<String, BackendError> {
+    fn remove_image(&self, name: &str) -> Result<(), BackendError> {
         self.remove("image", name)
     }
 
@@ -338,11 +351,6 @@ impl Backend for FakeBackend {
         let mut state = self.state.lock();
         state.prunes.push(dry_run);
         Ok(state.pruned.clone())
-    }
-
-    fn pull_image(&self, image: &str) -> Result<(TaskId, u64), BackendError> {
-        self.state.lock().pulled.push(image.to_owned());
-        Ok((PULL, 45))
     }
 
     fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<StoredImage>, BackendError> {
@@ -362,10 +370,12 @@ impl Backend for FakeBackend {
         Ok(state.images.iter().map(|held| held.item.clone()).collect())
     }
 
-    fn remove_volume(&self, name: &str) -> Result<String, BackendError> {
+    fn remove_volume(&self, name: &str) -> Result<(), BackendError> {
         self.remove("volume", name)
     }
+}
 
+impl Streams for FakeBackend {
     fn logs(
         &self,
         container: &ContainerId,
@@ -405,10 +415,10 @@ impl Backend for FakeBackend {
         Ok(Box::new(lines.chain(breaks.then(|| Err(io::Error::other("the engine went away"))))))
     }
 
-    fn output(
+    fn framed_logs(
         &self,
         _: &ContainerId,
-        _: bool,
+        _: LogSelection,
         _: &Cancel,
     ) -> Result<Box<dyn Read + Send>, EngineError> {
         let mut state = self.state.lock();
@@ -430,7 +440,7 @@ impl Backend for FakeBackend {
         container: &ContainerId,
         command: &[String],
         _: Attach,
-    ) -> Result<(ExecOutput, Option<ExecInput>), EngineError> {
+    ) -> Result<Exec, EngineError> {
         let mut state = self.state.lock();
         state.commands.push((container.to_string(), command.to_vec()));
         let not_running = || {
@@ -438,28 +448,16 @@ impl Backend for FakeBackend {
         };
         let output = state.command.clone().ok_or_else(not_running)?;
         // A receive timeout means that the command produced no output in that time.
-        Ok((Box::new(move |wait| output.recv_timeout(wait).ok().transpose()), None))
+        let output = Box::new(move |wait| output.recv_timeout(wait).ok().transpose());
+        Ok(Exec { output, input: None })
     }
 
-    fn last_transition(&self) -> u64 {
-        self.state.lock().transitions.len() as u64
-    }
-
-    fn counters(&self) -> Counters {
-        let mut counters = Counters::default();
-        counters.steps.add(50);
-        counters
-    }
-
-    fn rotate_token(&self, role: Role) -> Result<String, BackendError> {
-        Ok(format!("new-{}", role.as_str()))
-    }
-
-    fn transitions(&self, since: u64, wait: Duration) -> Vec<(u64, Arc<Transition>)> {
+    fn transitions(&self, since: u64, wait: Duration) -> Vec<NumberedTransition> {
         let mut state = self.state.lock();
         let new_transitions = |state: &FakeState| {
             let numbered = (1..).zip(state.transitions.iter().cloned());
-            numbered.filter(|(seq, _)| *seq > since).collect::<Vec<_>>()
+            let numbered = numbered.map(|(seq, transition)| NumberedTransition { seq, transition });
+            numbered.filter(|item| item.seq > since).collect::<Vec<_>>()
         };
         if let Some(left) = state.empty_polls.checked_sub(1) {
             state.empty_polls = left;
@@ -470,12 +468,8 @@ impl Backend for FakeBackend {
         if state.stopping { Vec::new() } else { new_transitions(&state) }
     }
 
-    fn config(&self) -> Vec<(&'static str, String)> {
-        vec![("node", "gate-1".into()), ("engine", "docker".into())]
-    }
-
-    fn now(&self) -> Now {
-        NOW
+    fn last_transition(&self) -> u64 {
+        self.state.lock().transitions.len() as u64
     }
 
     fn is_stopping(&self) -> bool {

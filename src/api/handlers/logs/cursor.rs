@@ -4,12 +4,18 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use crate::domain::runtime::streams::LogItem;
 use crate::limits::MAX_LOG_LINES_PER_TIMESTAMP;
 
 /// Identifies one log line by its timestamp, a hash of its text, and its occurrence number among
 /// identical lines with that timestamp. Timestamps alone are not unique, because engines give the
 /// same one to all lines that they read at once.
-pub type LogCursor = (u64, u64, u32);
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LogCursor {
+    at_ns: u64,
+    hash: u64,
+    occurrence: u32,
+}
 
 /// Assigns a [`LogCursor`] to each line during one pass over a log.
 #[derive(Debug, Default)]
@@ -19,8 +25,9 @@ pub struct CursorGenerator {
 }
 
 impl CursorGenerator {
-    /// Returns the cursor of the next log line, given its timestamp and text.
-    pub fn next(&mut self, at_ns: u64, text: &[u8]) -> LogCursor {
+    /// Returns the cursor of the next item in the log, or `None` if the item is not a line.
+    pub fn next(&mut self, item: &LogItem) -> Option<LogCursor> {
+        let &LogItem::Text(at_ns, ref text) = item else { return None };
         if at_ns != self.timestamp_ns || self.counts.len() >= MAX_LOG_LINES_PER_TIMESTAMP {
             self.timestamp_ns = at_ns;
             self.counts.clear();
@@ -30,6 +37,6 @@ impl CursorGenerator {
         let hash = hasher.finish();
         let count = self.counts.entry(hash).or_default();
         *count = count.saturating_add(1);
-        (at_ns, hash, *count)
+        Some(LogCursor { at_ns, hash, occurrence: *count })
     }
 }

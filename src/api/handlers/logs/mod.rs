@@ -8,20 +8,18 @@ use std::io;
 use std::time::Duration;
 
 use self::cursor::{CursorGenerator, LogCursor};
-use crate::api::backend::{LogEntries, LogSelection};
-use crate::api::context::{BodyWriter, RequestContext, StreamAborted};
-use crate::api::error::{ApiError, Code};
+use crate::api::backend::{LogEntries, LogSelection, NumberedTransition};
+use crate::api::context::{BodyWriter, POLL_INTERVAL, RequestContext};
+use crate::api::error::ApiError;
 use crate::api::route::LogsQuery;
-use crate::api::select::select;
+use crate::api::select::find;
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::runtime::streams::LogItem;
 use crate::domain::status::state::State;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::time::rfc3339;
-use crate::limits::{
-    EXEC_POLL_INTERVAL_MS, LOG_CHUNK_BYTES, MAX_LOG_CURSORS, MAX_LOG_READ_ATTEMPTS,
-};
+use crate::limits::{LOG_CHUNK_BYTES, MAX_LOG_CURSORS, MAX_LOG_READ_ATTEMPTS};
 
 const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 const ROTATED_NOTE: &str = "lines may be missing here: the log was rotated before they were read";
@@ -30,23 +28,24 @@ const REMOVED_NOTE: &str =
 
 /// Streams the requested log of a workload. Fails if the workload does not exist or has no
 /// container, or if the engine fails.
-pub(crate) fn send(context: &RequestContext, query: &LogsQuery) -> Result<(), ApiError> {
+pub fn send(context: &RequestContext, query: &LogsQuery) -> Result<(), ApiError> {
     // Read the latest event number before the workload's status, so that a container started in
     // between is not missed.
     let since = context.backend().last_transition();
-    let view = select(&context.backend().workloads(), &query.name)?.clone();
-    if query.follow && (view.container.is_some() || !has_finished(&view)) {
+    let workload = find(context.backend(), &query.name)?;
+    if query.follow && (workload.container.is_some() || !has_finished(&workload)) {
         context.stream_response(TEXT_CONTENT_TYPE, |body| {
             let (printer, positions) = (Printer::new(body, query), Vec::new());
-            let failed_generation = view.failed_update.as_ref().map(|(generation, _)| *generation);
+            let failed_generation =
+                workload.failed_update.as_ref().map(|(generation, _)| *generation);
             Follower { context, printer, tail: query.tail, positions, since, failed_generation }
-                .follow(&view.uid)
+                .follow(&workload.uid)
         });
         return Ok(());
     }
-    let Some(container) = &view.container else {
-        let message = format!("{} has no container, so it has no log yet", view.manifest.key);
-        return Err(ApiError::new(Code::Conflict, message));
+    let Some(container) = &workload.container else {
+        let message = format!("{} has no container, so it has no log yet", workload.manifest.key);
+        return Err(ApiError::conflict(message));
     };
     let selection = LogSelection { follow: false, tail: query.tail };
     let mut entries = context.backend().logs(container, selection, &context.connection.cancel)?;
@@ -61,10 +60,10 @@ pub(crate) fn send(context: &RequestContext, query: &LogsQuery) -> Result<(), Ap
 }
 
 /// Returns true if the workload will write no more logs unless a user starts it again.
-fn has_finished(view: &WorkloadStatus) -> bool {
-    match view.state {
+fn has_finished(workload: &WorkloadStatus) -> bool {
+    match workload.state {
         State::SucceededOk | State::StoppedOk | State::FailedLost => true,
-        State::FailedExecFailed => view.next_attempt.is_none() && view.pid == 0,
+        State::FailedExecFailed => workload.next_attempt.is_none() && workload.pid == 0,
         _ => false,
     }
 }
@@ -83,7 +82,7 @@ impl<'a> Printer<'a> {
         Self { body, query, buffer: Vec::new(), is_mid_line: false }
     }
 
-    fn print(&mut self, entry: &LogItem) -> Result<(), StreamAborted> {
+    fn print(&mut self, entry: &LogItem) -> io::Result<()> {
         let (at_ns, text) = match entry {
             LogItem::Text(at_ns, text) => (at_ns, text),
             LogItem::Gap => return self.note(ROTATED_NOTE),
@@ -105,13 +104,13 @@ impl<'a> Printer<'a> {
     }
 
     /// Inserts a `[bargee: ...]` line into the log stream.
-    fn note(&mut self, text: &str) -> Result<(), StreamAborted> {
+    fn note(&mut self, text: &str) -> io::Result<()> {
         let end = if std::mem::take(&mut self.is_mid_line) { "\n" } else { "" };
         self.buffer.extend(format!("{end}[bargee: {text}]\n").bytes());
         self.flush()
     }
 
-    fn flush(&mut self) -> Result<(), StreamAborted> {
+    fn flush(&mut self) -> io::Result<()> {
         self.body.write_chunk(&std::mem::take(&mut self.buffer))
     }
 }
@@ -123,8 +122,15 @@ struct LogPosition {
     generation: u64,
     /// The last line read from this container's log.
     last: Option<LogCursor>,
-    /// The container run (start time and restart count) whose log has been read to its end.
-    completed_run: Option<(u64, u64)>,
+    /// The run whose log has been read to its end.
+    completed_run: Option<Run>,
+}
+
+/// Tells the runs of one container apart.
+#[derive(Clone, Copy, PartialEq)]
+struct Run {
+    started_at_ms: u64,
+    restart_count: u64,
 }
 
 /// Follows a workload's log across restarts and replacement containers.
@@ -147,37 +153,36 @@ struct Follower<'a> {
 type ReadResult = Result<(), EngineError>;
 
 impl Follower<'_> {
-    fn follow(&mut self, uid: &Uid) -> Result<(), StreamAborted> {
+    fn follow(&mut self, uid: &Uid) -> io::Result<()> {
         // Counters: consecutive log reads without new lines, how many of those failed, and poll
         // intervals to skip before the next read.
         let (mut empty_reads, mut failed_reads, mut ticks_to_skip) = (0_u32, 0, 0_u32);
         let mut wait = Duration::ZERO;
         loop {
             self.context.check_not_canceled()?;
-            self.catch_up(
-                uid,
-                std::mem::replace(&mut wait, Duration::from_millis(EXEC_POLL_INTERVAL_MS)),
-            )?;
-            let Some(view) = self.context.backend().workload(uid) else { return self.finish() };
-            if let Some(container) = &view.container {
-                self.switch_to(container, view.generation)?;
+            self.catch_up(uid, std::mem::replace(&mut wait, POLL_INTERVAL))?;
+            let Some(workload) = self.context.backend().workload(uid) else { return self.finish() };
+            if let Some(container) = &workload.container {
+                self.switch_to(container, workload.generation)?;
             }
-            self.print_failed_update_output(&view)?;
-            let run = Some((view.started_at_ms, view.restart_count));
-            let position = self.positions.last().filter(|_| view.container.is_some());
+            self.print_failed_update_output(&workload)?;
+            let WorkloadStatus { started_at_ms, restart_count, .. } = *workload;
+            let run = Some(Run { started_at_ms, restart_count });
+            let position = self.positions.last().filter(|_| workload.container.is_some());
             // Keep reading while the container is reported as running, even if its log appeared to
             // end.
             let Some(position) =
-                position.filter(|position| position.completed_run != run || view.pid != 0)
+                position.filter(|position| position.completed_run != run || workload.pid != 0)
             else {
-                if has_finished(&view) {
+                if has_finished(&workload) {
                     return self.finish();
                 }
                 continue;
             };
             // Read the log of a new run without delay, because the run may be short.
-            ticks_to_skip =
-                if position.completed_run != run && failed_reads == 0 { 0 } else { ticks_to_skip };
+            if position.completed_run != run && failed_reads == 0 {
+                ticks_to_skip = 0;
+            }
             if ticks_to_skip > 0 || !self.context.backend().status().engine_up {
                 ticks_to_skip = ticks_to_skip.saturating_sub(1);
                 continue;
@@ -185,7 +190,7 @@ impl Follower<'_> {
             let before = position.last;
             // Do not follow the log while a failed update's output is pending: following could
             // block forever, and that output would never be sent.
-            let read_result = self.read(!view.output_pending)?;
+            let read_result = self.read(!workload.output_pending)?;
             let Some(position) = self.positions.last_mut() else { continue };
             (empty_reads, failed_reads) =
                 if position.last == before { (empty_reads + 1, failed_reads) } else { (0, 0) };
@@ -201,7 +206,7 @@ impl Follower<'_> {
                 }
                 Err(engine_error) if failed_reads + 1 >= MAX_LOG_READ_ATTEMPTS => {
                     self.printer.note(&format!("failed to read the log: {engine_error}"))?;
-                    return Err(io::Error::other(engine_error).into());
+                    return Err(io::Error::other(engine_error));
                 }
                 Err(_) => (position.completed_run, failed_reads) = (None, failed_reads + 1),
             }
@@ -210,8 +215,10 @@ impl Follower<'_> {
 
     /// Waits for state transitions, then reads the logs of containers that started since the last
     /// poll, so that short-lived containers are not missed.
-    fn catch_up(&mut self, uid: &Uid, wait: Duration) -> Result<(), StreamAborted> {
-        for (seq, transition) in self.context.backend().transitions(self.since, wait) {
+    fn catch_up(&mut self, uid: &Uid, wait: Duration) -> io::Result<()> {
+        for NumberedTransition { seq, transition } in
+            self.context.backend().transitions(self.since, wait)
+        {
             self.since = seq;
             let ran = transition.uid == *uid && transition.to == State::RunningOk;
             let is_new = |id: &&ContainerId| {
@@ -226,8 +233,8 @@ impl Follower<'_> {
 
     /// Sends the saved last output lines of a failed update. A container that fails immediately is
     /// never reported as running, so its log would otherwise be missed.
-    fn print_failed_update_output(&mut self, view: &WorkloadStatus) -> Result<(), StreamAborted> {
-        let failed = view.failed_update.as_ref().filter(|_| !view.output_pending);
+    fn print_failed_update_output(&mut self, workload: &WorkloadStatus) -> io::Result<()> {
+        let failed = workload.failed_update.as_ref().filter(|_| !workload.output_pending);
         let Some(&(generation, _)) = failed else { return Ok(()) };
         let was_read =
             |position: &LogPosition| position.generation == generation && position.last.is_some();
@@ -236,7 +243,7 @@ impl Follower<'_> {
         {
             return Ok(());
         }
-        for line in view.failed_output.lines() {
+        for line in workload.failed_output.lines() {
             self.printer.note(&format!("output of failed generation {generation}: {line}"))?;
         }
         Ok(())
@@ -244,7 +251,7 @@ impl Follower<'_> {
 
     /// Switches the log stream to `container`, after reading the rest of the previous container's
     /// log.
-    fn switch_to(&mut self, container: &ContainerId, generation: u64) -> Result<(), StreamAborted> {
+    fn switch_to(&mut self, container: &ContainerId, generation: u64) -> io::Result<()> {
         if self.positions.last().is_some_and(|position| position.container == *container) {
             return Ok(());
         }
@@ -254,21 +261,17 @@ impl Follower<'_> {
             self.printer.note(&format!("switching to container {:.12}", container.as_str()))?;
         }
         let index = self.positions.iter().position(|position| position.container == *container);
-        let new = || LogPosition {
-            container: container.clone(),
-            generation,
-            last: None,
-            completed_run: None,
-        };
-        let position = index.map_or_else(new, |at| self.positions.remove(at));
-        self.positions.push(LogPosition { completed_run: None, ..position });
+        let known = index.map(|index| self.positions.remove(index));
+        let (generation, last) = known.map_or((generation, None), |old| (old.generation, old.last));
+        let container = container.clone();
+        self.positions.push(LogPosition { container, generation, last, completed_run: None });
         self.positions.drain(..self.positions.len().saturating_sub(MAX_LOG_CURSORS));
         Ok(())
     }
 
     /// Reads the rest of the current container's log. Always rereads it, because an engine that
     /// shuts down can end a log stream as if it were complete.
-    fn finish(&mut self) -> Result<(), StreamAborted> {
+    fn finish(&mut self) -> io::Result<()> {
         let was_read =
             self.positions.last().is_some_and(|position| position.completed_run.is_some());
         match self.read(false)? {
@@ -281,28 +284,22 @@ impl Follower<'_> {
     }
 
     /// Reads the current container's log from the last known position.
-    fn read(&mut self, follow: bool) -> Result<ReadResult, StreamAborted> {
+    fn read(&mut self, follow: bool) -> io::Result<ReadResult> {
         let Some(mut position) = self.positions.pop() else { return Ok(Ok(())) };
-        let (mut stalled_attempts, mut before) = (0, position.last);
+        let mut stalled_attempts = 0;
         let read_result = loop {
-            match self.open(&mut position, follow).map(|opened| self.print(&mut position, opened)) {
-                Ok(printed) => {
-                    if let Some(read_result) = printed? {
-                        break read_result;
-                    }
-                }
+            let before = position.last;
+            let opened = match self.open(&mut position, follow) {
+                Ok(opened) => opened,
                 Err(engine_error) => break Err(engine_error),
-            }
-            stalled_attempts = if std::mem::replace(&mut before, position.last) == position.last {
-                stalled_attempts + 1
-            } else {
-                0
             };
+            if let Some(read_result) = self.print(&mut position, opened)? {
+                break read_result;
+            }
+            stalled_attempts = if position.last == before { stalled_attempts + 1 } else { 0 };
             if stalled_attempts >= MAX_LOG_READ_ATTEMPTS {
-                break Err(log_read_error(
-                    &position.container,
-                    &io::Error::other("the log is rotating too fast"),
-                ));
+                let error = io::Error::other("the log is rotating too fast");
+                break Err(log_read_error(&position.container, &error));
             }
         };
         self.positions.push(position);
@@ -315,7 +312,7 @@ impl Follower<'_> {
         &mut self,
         position: &mut LogPosition,
         opened: OpenedLog,
-    ) -> Result<Option<ReadResult>, StreamAborted> {
+    ) -> io::Result<Option<ReadResult>> {
         let OpenedLog { entries, mut already_sent, has_gap } = opened;
         if has_gap {
             self.printer.note(ROTATED_NOTE)?;
@@ -327,7 +324,7 @@ impl Follower<'_> {
                 Ok(entry) => entry,
                 Err(error) => return Ok(Some(Err(log_read_error(&position.container, &error)))),
             };
-            let cursor = cursor_of(&mut cursors, &entry);
+            let cursor = cursors.next(&entry);
             match already_sent {
                 // The log was rotated between locating the last sent line and reopening it.
                 Some(SentRange { first, .. })
@@ -356,13 +353,11 @@ impl Follower<'_> {
     /// last of them; if that line has been rotated away, everything in the log is new.
     fn open(&mut self, position: &mut LogPosition, follow: bool) -> Result<OpenedLog, EngineError> {
         let (backend, cancel) = (self.context.backend(), &self.context.connection.cancel);
-        let open =
-            |follow, tail| backend.logs(&position.container, LogSelection { follow, tail }, cancel);
+        let open = |selection| backend.logs(&position.container, selection, cancel);
         let open_cursors = |tail| {
             let mut cursors = CursorGenerator::default();
-            let to_cursor =
-                move |entry: io::Result<LogItem>| entry.map(|one| cursor_of(&mut cursors, &one));
-            open(false, tail).map(|entries| entries.map(to_cursor))
+            let to_cursor = move |entry: io::Result<LogItem>| entry.map(|item| cursors.next(&item));
+            open(LogSelection { follow: false, tail }).map(|entries| entries.map(to_cursor))
         };
         let to_engine_error = |error| log_read_error(&position.container, &error);
         let (mut already_sent, mut has_gap) = (None, false);
@@ -383,7 +378,7 @@ impl Follower<'_> {
             }
             has_gap = already_sent.is_none();
         }
-        let entries = open(follow, self.tail)?;
+        let entries = open(LogSelection { follow, tail: self.tail })?;
         self.tail = None;
         position.last = position.last.filter(|_| !has_gap);
         Ok(OpenedLog { entries, already_sent, has_gap })
@@ -408,22 +403,10 @@ struct SentRange {
     last: LogCursor,
 }
 
-fn cursor_of(cursors: &mut CursorGenerator, entry: &LogItem) -> Option<LogCursor> {
-    match entry {
-        LogItem::Text(at_ns, text) => Some(cursors.next(*at_ns, text)),
-        LogItem::Gap | LogItem::PossibleDuplicates => None,
-    }
-}
-
 fn log_read_error(container: &ContainerId, error: &io::Error) -> EngineError {
     let engine_error = error.get_ref().and_then(|inner| inner.downcast_ref::<EngineError>());
-    let other = || {
-        EngineError::new(
-            EngineErrorKind::Unreachable,
-            "read the log of",
-            container.as_str(),
-            error.to_string(),
-        )
-    };
-    engine_error.cloned().unwrap_or_else(other)
+    engine_error.cloned().unwrap_or_else(|| {
+        let kind = EngineErrorKind::Unreachable;
+        EngineError::new(kind, "read the log of", container.as_str(), error.to_string())
+    })
 }

@@ -1,35 +1,48 @@
-//! Changes a workload's resource limits (`bargee set`) by patching `spec.resources` in its
-//! manifest.
+//! Handlers that change the desired state through manifests: apply, one-off runs and resizing.
 
 use serde_json::{Map, Value};
-use tiny_http::Request;
 
-use crate::api::backend::{Backend, ManifestFile};
-use crate::api::convert::deploy;
+use crate::api::backend::{ApplyOptions, Backend, ManifestFile};
+use crate::api::convert::deploy::applied;
 use crate::api::error::ApiError;
-use crate::api::http::decode;
 use crate::api::http::response::Reply;
-use crate::api::select::select;
+use crate::api::select::find;
+use crate::domain::record::one_off::OneOffRun;
 
-/// Applies the resource fields in the request body to the workload `name`. A `null` value removes
-/// that limit. Fails if the body is invalid, the workload does not exist, or the agent rejects the
-/// change.
-pub fn set(backend: &dyn Backend, request: &mut Request, name: &str) -> Result<Reply, ApiError> {
-    let patch = parse_patch(&decode::read_proxied(request)?)?;
-    let views = backend.workloads();
-    let view = select(&views, name)?;
-    let text = patch_resources(&view.manifest.json, patch)
+pub fn apply(
+    backend: &dyn Backend,
+    files: &[ManifestFile],
+    options: ApplyOptions,
+) -> Result<Reply, ApiError> {
+    Ok(Reply::ok(&applied(backend, &backend.apply(files, options)?)))
+}
+
+pub fn run(
+    backend: &dyn Backend,
+    files: &[ManifestFile],
+    one_off: OneOffRun,
+    id: Option<u128>,
+) -> Result<Reply, ApiError> {
+    Ok(Reply::ok(&applied(backend, &backend.run_one_off(files, one_off, id)?)))
+}
+
+/// Changes a workload's resource limits (`bargee set`) by merging the fields in `body` into
+/// `spec.resources` of its manifest. A `null` value removes that limit.
+pub fn set_resources(backend: &dyn Backend, name: &str, body: &[u8]) -> Result<Reply, ApiError> {
+    let patch = parse_patch(body)?;
+    let workload = find(backend, name)?;
+    let text = patch_resources(&workload.manifest.json, patch)
         .ok_or_else(|| ApiError::invalid("failed to parse the workload's manifest"))?;
-    let file = ManifestFile { name: view.manifest.key.to_string(), text };
-    let (applied, revision) = backend.set_resources(&view.uid, view.generation, &file)?;
-    Ok(Reply::json(200, &deploy::applied(backend, &applied, &[], revision)))
+    let file = ManifestFile { name: workload.manifest.key.to_string(), text };
+    Ok(Reply::ok(&applied(backend, &backend.set_resources(&workload, file)?)))
 }
 
 fn parse_patch(body: &[u8]) -> Result<Map<String, Value>, ApiError> {
     match serde_json::from_slice(body) {
         Ok(Value::Object(fields)) if !fields.is_empty() => Ok(fields),
         _ => Err(ApiError::invalid(
-            r#"the body must be an object with fields of spec.resources, such as {"cpus": 0.5, "memory": "64Mi"}"#,
+            "the body must be an object with fields of spec.resources, such as \
+             {\"cpus\": 0.5, \"memory\": \"64Mi\"}",
         )),
     }
 }

@@ -1,0 +1,49 @@
+//! Handlers that concern the agent as a whole: health checks, metrics, status and tokens.
+
+use crate::api::backend::role::Role;
+use crate::api::backend::{Backend, Commands, StatusReader};
+use crate::api::convert::system;
+use crate::api::error::ApiError;
+use crate::api::http::response::Reply;
+use crate::api::metrics::{collect, prometheus};
+use crate::api::select::find;
+use crate::api::wire;
+use crate::domain::protocol::request::Request;
+
+pub fn live() -> Reply {
+    health(None)
+}
+
+/// The readiness check, which fails while the agent cannot reconcile workloads.
+pub fn ready(backend: &dyn StatusReader) -> Reply {
+    health(system::not_ready_reason(&backend.status()))
+}
+
+fn health(failure: Option<String>) -> Reply {
+    let status = if failure.is_none() { 200 } else { 503 };
+    Reply::json(status, &wire::Health { ok: failure.is_none(), cause: failure.unwrap_or_default() })
+}
+
+pub fn metrics(backend: &dyn StatusReader) -> Reply {
+    let body = prometheus::render(&collect::snapshot(backend)).into_bytes();
+    Reply { status: 200, content_type: prometheus::CONTENT_TYPE, body, headers: Vec::new() }
+}
+
+pub fn status(backend: &dyn StatusReader) -> Reply {
+    Reply::ok(&system::status(backend))
+}
+
+pub fn version(backend: &dyn StatusReader) -> Reply {
+    Reply::ok(&wire::Version { version: backend.identity().version.to_owned() })
+}
+
+/// Adopts containers that were created under another store, either for the workload `name` or for
+/// all workloads blocked by such containers.
+pub fn adopt(backend: &dyn Backend, name: Option<&str>) -> Result<Reply, ApiError> {
+    let workload = name.map(|name| find(backend, name)).transpose()?;
+    Ok(Reply::ok(&backend.submit(Request::Adopt(workload.map(|found| found.uid.clone())))?))
+}
+
+pub fn rotate_token(backend: &dyn Commands, role: Role) -> Result<Reply, ApiError> {
+    Ok(Reply::ok(&wire::Token { token: backend.rotate_token(role)? }))
+}

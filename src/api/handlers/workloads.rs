@@ -1,0 +1,68 @@
+//! Handlers that list, show and act on workloads, and report the tasks that carry out the actions.
+
+use std::sync::Arc;
+
+use crate::api::backend::role::Role;
+use crate::api::backend::{Backend, StatusReader};
+use crate::api::convert::dependencies::DependencyIndex;
+use crate::api::convert::workload::{ResponseContext, matches_filter, redact, workload};
+use crate::api::convert::{system, task};
+use crate::api::error::ApiError;
+use crate::api::http::response::Reply;
+use crate::api::route::Filter;
+use crate::api::select::{find, select};
+use crate::api::wire;
+use crate::domain::ids::TaskId;
+use crate::domain::protocol::request::{Request, WorkloadAction};
+use crate::domain::status::workload::WorkloadStatus;
+
+pub fn list(backend: &dyn StatusReader, filter: &Filter, role: Role) -> Reply {
+    let all = backend.workloads();
+    let shown: Vec<_> = all.iter().filter(|status| matches_filter(status, filter)).collect();
+    Reply::list(to_wire(backend, &all, &shown, role))
+}
+
+pub fn show(backend: &dyn StatusReader, name: &str, role: Role) -> Result<Reply, ApiError> {
+    let all = backend.workloads();
+    Ok(Reply::ok(&to_wire(backend, &all, &[select(&all, name)?], role)[0]))
+}
+
+/// Converts the `shown` workloads to their JSON form. Their dependencies are looked up in `all`.
+fn to_wire(
+    backend: &dyn StatusReader,
+    all: &[Arc<WorkloadStatus>],
+    shown: &[&Arc<WorkloadStatus>],
+    role: Role,
+) -> Vec<wire::Workload> {
+    let context = ResponseContext {
+        node: &backend.identity().node,
+        status: &backend.status(),
+        now: backend.now(),
+        dependency_index: &DependencyIndex::new(all, shown),
+        is_admin: role == Role::Admin,
+    };
+    shown.iter().map(|status| workload(status, context, backend.usage(&status.uid))).collect()
+}
+
+/// Starts the task that performs `action` on a workload and, with `cascade`, on its dependents.
+pub fn change(
+    backend: &dyn Backend,
+    name: &str,
+    action: WorkloadAction,
+    cascade: bool,
+) -> Result<Reply, ApiError> {
+    let uid = find(backend, name)?.uid.clone();
+    let request = if cascade { Request::Cascade } else { Request::Action };
+    Ok(Reply::json(202, &backend.start_task(request(action, uid))?))
+}
+
+pub fn task(backend: &dyn StatusReader, id: TaskId, role: Role) -> Result<Reply, ApiError> {
+    let Some(task) = backend.task(id) else {
+        let reason = "it finished long ago or before the agent restarted";
+        return Err(ApiError::not_found(format!("task {} not found: {reason}", id.0)));
+    };
+    let quiesce_message = system::quiesce_message(&backend.status(), backend.now());
+    let task = task::task(&task, quiesce_message, task::blocking_dependents(backend, &task));
+    let message = redact(&task.message, role == Role::Admin);
+    Ok(Reply::ok(&wire::Task { message, ..task }))
+}
