@@ -119,17 +119,8 @@ string_id! {
 
 impl Uid {
     /// Builds a version 4 UUID from 16 random bytes.
-    pub fn from_random(mut bytes: [u8; 16]) -> Self {
-        bytes[6] = (bytes[6] & 0x0f) | 0x40;
-        bytes[8] = (bytes[8] & 0x3f) | 0x80;
-        let mut text = String::with_capacity(36);
-        for (i, byte) in bytes.iter().enumerate() {
-            if matches!(i, 4 | 6 | 8 | 10) {
-                text.push('-');
-            }
-            text.push_str(&format!("{byte:02x}"));
-        }
-        Self(text.into())
+    pub fn from_random(bytes: [u8; 16]) -> Self {
+        Self::new(uuid::Builder::from_random_bytes(bytes).into_uuid().to_string())
     }
 }
 

@@ -1,180 +1,80 @@
-//! Files in a tar archive, one after the other as they come: those of `ustar`, with the long names
-//! of GNU and of POSIX. Pure but for its source.
+//! Streams the entries of an untrusted tar archive, with bounded memory.
 
-use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::cell::Cell;
+use std::io::{self, ErrorKind, Read};
+
+use tar::EntryType;
 
 use crate::limits::MAX_ARCHIVE_METADATA_BYTES;
 
-const BLOCK: usize = 512;
-
-/// An archive, of which one file at a time can be read.
-pub struct Archive<'a> {
-    source: &'a mut dyn Read,
-    /// What is left of the present file, and behind it up to the next block.
-    left: u64,
-    padding: u64,
-}
-
-/// Something in the archive.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Entry {
-    /// Its path.
-    pub name: String,
-    /// What it is.
-    pub kind: Kind,
-}
-
-/// What can be in an archive.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Kind {
-    /// A file of so many bytes.
+/// The type of an archive entry.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Kind {
+    /// A regular file, with its size in bytes.
     File(u64),
-    /// A link to another path.
+    /// A hard or symbolic link, with its target as a path from the root of the archive.
     Link(String),
-    /// Folders, devices.
+    /// A directory or special file.
     Other,
 }
 
-impl<'a> Archive<'a> {
-    /// The archive that `source` gives.
-    pub fn new(source: &'a mut dyn Read) -> Self {
-        Self { source, left: 0, padding: 0 }
-    }
-
-    /// The next thing in it; what was not read of the one before is left out. `None`: that was all.
-    ///
-    /// # Errors
-    /// `InvalidData`: it is no archive; `UnexpectedEof`: it broke off; and those of the source.
-    pub fn next(&mut self) -> io::Result<Option<Entry>> {
-        let mut long = BTreeMap::new();
-        loop {
-            self.skip()?;
-            let mut head = [0; BLOCK];
-            self.source.read_exact(&mut head)?;
-            if head.iter().all(|byte| *byte == 0) {
-                // Another one follows, and then nothing that counts.
-                return Ok(None);
-            }
-            let head = Head::read(&head).ok_or(io::ErrorKind::InvalidData)?;
-            self.begin(head.size)?;
-            match head.kind {
-                b'L' => drop(long.insert("path".to_owned(), self.words()?)),
-                b'K' => drop(long.insert("linkpath".to_owned(), self.words()?)),
-                b'x' => long.extend(records(&self.words()?)),
-                b'g' => {}
-                _ => return self.entry(head, long).map(Some),
-            }
-        }
-    }
-
-    fn entry(&mut self, head: Head, mut long: BTreeMap<String, String>) -> io::Result<Entry> {
-        if let Some(size) = long.get("size") {
-            self.begin(size.parse().map_err(|_| io::ErrorKind::InvalidData)?)?;
-        }
-        let name = long.remove("path").unwrap_or(head.name);
-        let kind = match head.kind {
-            b'0' | 0 => Kind::File(self.left),
-            b'1' => Kind::Link(long.remove("linkpath").unwrap_or(head.link)),
-            b'2' => {
-                let target = long.remove("linkpath").unwrap_or(head.link);
-                Kind::Link(beside(&name, &target))
-            }
+/// Calls `visit` with the normalized path, type and content of each entry.
+///
+/// `to_error` converts a read failure: `InvalidData` if `source` is not a tar archive,
+/// `UnexpectedEof` if it is truncated, or an error of `source` itself.
+pub(super) fn for_each_entry<E>(
+    source: &mut dyn Read,
+    to_error: impl Fn(io::Error) -> E,
+    mut visit: impl FnMut(String, Kind, &mut dyn Read) -> Result<(), E>,
+) -> Result<(), E> {
+    let (budget, failed) = (Cell::new(MAX_ARCHIVE_METADATA_BYTES), Cell::new(false));
+    let to_error =
+        |error| to_error(if failed.get() { error } else { ErrorKind::InvalidData.into() });
+    let mut archive = tar::Archive::new(BoundedReader { source, budget: &budget, failed: &failed });
+    for entry in archive.entries().map_err(to_error)? {
+        let mut entry = entry.map_err(to_error)?;
+        let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+        let target =
+            String::from_utf8_lossy(&entry.link_name_bytes().unwrap_or_default()).into_owned();
+        let dir = path.rsplit_once('/').map_or("", |(dir, _)| dir);
+        let kind = match entry.header().entry_type() {
+            EntryType::Regular => Kind::File(entry.size()),
+            EntryType::Link => Kind::Link(target),
+            EntryType::Symlink => Kind::Link(normalize(&format!("{dir}/{target}"))),
             _ => Kind::Other,
         };
-        Ok(Entry { name: plain(&name), kind })
+        let size = if let Kind::File(size) = kind { size } else { 0 };
+        budget.set(size.saturating_add(MAX_ARCHIVE_METADATA_BYTES));
+        visit(normalize(&path), kind, &mut entry)?;
     }
-
-    /// A file of `size` bytes comes.
-    fn begin(&mut self, size: u64) -> io::Result<()> {
-        let end = size.checked_next_multiple_of(BLOCK as u64).ok_or(io::ErrorKind::InvalidData)?;
-        (self.left, self.padding) = (size, end - size);
-        Ok(())
-    }
-
-    /// The rest of the present file as text.
-    fn words(&mut self) -> io::Result<String> {
-        if self.left > MAX_ARCHIVE_METADATA_BYTES {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-        let mut text = String::new();
-        self.read_to_string(&mut text)?;
-        Ok(text.trim_end_matches('\0').to_owned())
-    }
-
-    fn skip(&mut self) -> io::Result<()> {
-        let rest = std::mem::take(&mut self.left) + std::mem::take(&mut self.padding);
-        let skipped = io::copy(&mut (&mut *self.source).take(rest), &mut io::sink())?;
-        if skipped == rest { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
-    }
+    Ok(())
 }
 
-/// The present file.
-impl Read for Archive<'_> {
-    fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
-        let wanted = room.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
-        let length = self.source.read(&mut room[..wanted])?;
-        if length == 0 && wanted > 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        self.left -= length as u64;
-        Ok(length)
-    }
+/// Closes two gaps in the `tar` crate, which reads long names and PAX headers into memory without a
+/// limit, and accepts an archive that is cut off between two entries.
+struct BoundedReader<'a> {
+    source: &'a mut dyn Read,
+    /// The number of bytes within which the next entry must begin.
+    budget: &'a Cell<u64>,
+    /// Set if `source` failed or ended, to tell that apart from a format error.
+    failed: &'a Cell<bool>,
 }
 
-/// What stands in the block before a file.
-struct Head {
-    name: String,
-    size: u64,
-    kind: u8,
-    link: String,
-}
-
-impl Head {
-    /// `None`: it is none.
-    fn read(block: &[u8; BLOCK]) -> Option<Self> {
-        let text = |from: usize, length: usize| {
-            let field = &block[from..from + length];
-            let end = field.iter().position(|byte| *byte == 0).unwrap_or(length);
-            String::from_utf8_lossy(&field[..end]).into_owned()
+impl Read for BoundedReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = match self.source.read(buffer) {
+            Ok(0) if !buffer.is_empty() => Err(ErrorKind::UnexpectedEof.into()),
+            result => result,
         };
-        let sum = |at: usize| if (148..156).contains(&at) { b' ' } else { block[at] };
-        let sum: u64 = (0..BLOCK).map(|at| u64::from(sum(at))).sum();
-        if number(&block[148..156])? != sum {
-            return None;
-        }
-        let (name, before) = (text(0, 100), text(345, 155));
-        let is_posix = &block[257..263] == b"ustar\0";
-        let name = if is_posix && !before.is_empty() { format!("{before}/{name}") } else { name };
-        Some(Self { name, size: number(&block[124..136])?, kind: block[156], link: text(157, 100) })
+        self.failed.set(count.is_err());
+        let count = count?;
+        self.budget.set(self.budget.get().checked_sub(count as u64).ok_or(ErrorKind::InvalidData)?);
+        Ok(count)
     }
 }
 
-/// A number in octal digits, or, with the first bit set, as it is.
-fn number(field: &[u8]) -> Option<u64> {
-    if field.first()? & 0x80 != 0 {
-        let (high, low) = field.split_at(field.len() - 8);
-        let is_small = high[0] == 0x80 && high[1..].iter().all(|byte| *byte == 0);
-        return is_small.then_some(u64::from_be_bytes(low.try_into().ok()?));
-    }
-    let text = std::str::from_utf8(field).ok()?;
-    u64::from_str_radix(text.trim_matches([' ', '\0']), 8).ok()
-}
-
-/// `LENGTH KEY=VALUE` lines, as POSIX has them.
-fn records(text: &str) -> impl Iterator<Item = (String, String)> {
-    let pairs = text.lines().filter_map(|line| line.split_once(' ')?.1.split_once('='));
-    pairs.map(|(key, value)| (key.to_owned(), value.to_owned()))
-}
-
-/// Where a link leads that is `at` a path and names `target`.
-fn beside(at: &str, target: &str) -> String {
-    let folder = at.rsplit_once('/').map_or("", |(folder, _)| folder);
-    plain(&format!("{folder}/{target}"))
-}
-
-/// A path without detours.
-fn plain(path: &str) -> String {
+/// Resolves the `.` and `..` components of a path.
+fn normalize(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/') {
         match part {
@@ -190,7 +90,9 @@ fn plain(path: &str) -> String {
 mod tests {
     use super::*;
 
-    /// A block, with its checksum.
+    const BLOCK: usize = 512;
+
+    /// Returns a ustar header block with a valid checksum.
     fn head(name: &str, kind: u8, size: &[u8], link: &str) -> Vec<u8> {
         let mut block = vec![0; BLOCK];
         let mut put = |at: usize, bytes: &[u8]| block[at..at + bytes.len()].copy_from_slice(bytes);
@@ -199,7 +101,7 @@ mod tests {
         put(148, b"        ");
         put(156, &[kind]);
         put(157, link.as_bytes());
-        put(257, b"ustar\0");
+        put(257, b"ustar\x0000");
         let sum: u64 = block.iter().map(|byte| u64::from(*byte)).sum();
         block[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
         block
@@ -213,16 +115,21 @@ mod tests {
         bytes
     }
 
-    fn all(mut bytes: &[u8]) -> io::Result<Vec<(Entry, String)>> {
-        let (mut archive, mut all) = (Archive::new(&mut bytes), Vec::new());
-        while let Some(entry) = archive.next()? {
-            let mut text = String::new();
-            // Of every second one nothing is read.
-            if all.len() % 2 == 0 {
-                archive.read_to_string(&mut text)?;
-            }
-            all.push((entry, text));
-        }
+    /// Lists the entries, and reads the content of only every second one.
+    fn all(mut bytes: &[u8]) -> io::Result<Vec<(String, Kind, String)>> {
+        let mut all = Vec::new();
+        for_each_entry(
+            &mut bytes,
+            |error| error,
+            |name, kind, content| {
+                let mut text = String::new();
+                if all.len() % 2 == 0 {
+                    content.read_to_string(&mut text)?;
+                }
+                all.push((name, kind, text));
+                Ok(())
+            },
+        )?;
         Ok(all)
     }
 
@@ -242,8 +149,7 @@ mod tests {
             end.to_vec(),
         ];
         let found = all(&bytes.concat()).unwrap();
-        let of =
-            |name: &str, kind, text: &str| (Entry { name: name.to_owned(), kind }, text.to_owned());
+        let of = |name: &str, kind, text: &str| (name.to_owned(), kind, text.to_owned());
         let expected = [
             of("a/layer.tar", Kind::File(5), "first"),
             of("skipped", Kind::File(700), ""),
@@ -256,14 +162,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_or_no_archive_is_told_apart() {
+    fn truncated_archive_differs_from_invalid_archive() {
         let whole = file("a", b'0', &"x".repeat(700));
         let kind = |bytes: &[u8]| all(bytes).unwrap_err().kind();
         for length in [0, 100, BLOCK, BLOCK + 600, whole.len()] {
             assert_eq!(kind(&whole[..length]), io::ErrorKind::UnexpectedEof, "{length}");
         }
         assert_eq!(kind(&[b'x'; BLOCK]), io::ErrorKind::InvalidData);
-        // No file ends where no number leads.
+        // Sizes that overflow when they are rounded up to a block.
         let absurd = [[0x80, 0, 0, 0].as_slice(), &[0xff; 8]].concat();
         assert_eq!(kind(&head("a", b'0', &absurd, "")), io::ErrorKind::InvalidData);
         let absurd = file("@", b'x', &format!("29 size={}\n", u64::MAX));
@@ -271,10 +177,11 @@ mod tests {
     }
 
     #[test]
-    fn a_size_may_be_a_number_as_it_is() {
-        let large = [0x80, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 1];
-        assert_eq!(number(&large), Some((3 << 32) + 1));
-        assert_eq!(number(b"0000644\0"), Some(0o644));
-        assert_eq!(number(b"junk"), None);
+    fn metadata_is_bounded_but_content_is_not() {
+        let large = "x".repeat(2 * MAX_ARCHIVE_METADATA_BYTES as usize);
+        let (content, end) = (file("a", b'0', &large), vec![0; BLOCK]);
+        assert_eq!(all(&[&content[..], &content, &end].concat()).unwrap().len(), 2);
+        let long_name = [content, file("@", b'L', &large), file("b", b'0', ""), end].concat();
+        assert_eq!(all(&long_name).unwrap_err().kind(), io::ErrorKind::InvalidData);
     }
 }

@@ -13,29 +13,10 @@ pub fn nearest<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) -> Opti
     let allowed = if normalized.len() < 4 { 1 } else { 2 };
     known
         .into_iter()
-        .map(|known| (distance(normalized.as_bytes(), normalize(known).as_bytes()), known))
+        .map(|known| (strsim::osa_distance(&normalized, &normalize(known)), known))
         .filter(|(distance, known)| *distance <= allowed && *distance < known.len())
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, known)| known)
-}
-
-/// Returns the edit distance from `a` to `b`, counting insertions, deletions, substitutions and
-/// swaps of adjacent characters.
-fn distance(a: &[u8], b: &[u8]) -> usize {
-    let mut before: Vec<usize> = Vec::new();
-    let mut above: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, y) in b.iter().enumerate() {
-            let mut least = (above[j] + usize::from(x != y)).min(above[j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && *x == b[j - 1] && a[i - 1] == *y {
-                least = least.min(before[j - 1] + 1);
-            }
-            row.push(least);
-        }
-        before = std::mem::replace(&mut above, row);
-    }
-    above[b.len()]
 }
 
 #[cfg(test)]

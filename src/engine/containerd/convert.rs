@@ -10,8 +10,8 @@ use crate::domain::ids::ContainerId;
 use crate::domain::runtime::container::{
     ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
 };
-use crate::domain::time::rfc3339;
 use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
+use crate::util::rfc3339;
 use crate::util::text::truncate;
 
 /// Builds the container list from the CRI's sandboxes and containers, omitting those without

@@ -21,7 +21,7 @@ use super::state_dirs::StateDirs;
 use super::transport::{Rpc, decode};
 use super::wire::containerd::{self, WriteContentRequest};
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::engine::archive::{Archive, Entry, Kind};
+use crate::engine::archive::{self, Kind};
 use crate::limits::{
     ARCHIVE_FILES, ENGINE_LOADED_MS, ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS,
     MAX_ARCHIVE_METADATA_BYTES, UPLOAD_CHUNK_BYTES,
@@ -116,19 +116,17 @@ struct ArchiveLoader<'a> {
 
 impl ArchiveLoader<'_> {
     fn load(mut self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
-        let mut archive = Archive::new(archive);
         let (mut files, mut links) = (BTreeMap::new(), BTreeMap::new());
         let mut manifests = None;
-        while let Some(Entry { name, kind }) =
-            archive.next().map_err(|error| self.read_error(&error))?
-        {
+        let rpc = self.rpc;
+        let to_error = |error| read_error(&rpc, &error);
+        archive::for_each_entry(archive, to_error, |name, kind, content| {
             match kind {
                 Kind::File(size) if name == "manifest.json" => {
-                    manifests = Some(self.read_manifests(size, &mut archive)?);
+                    manifests = Some(self.read_manifests(size, content)?);
                 }
                 Kind::File(size) if size > 0 => {
-                    let blob = self.write_blob(size, &mut archive, BTreeMap::new())?;
-                    files.insert(name, blob);
+                    files.insert(name, self.write_blob(size, content, BTreeMap::new())?);
                 }
                 Kind::Link(target) => drop(links.insert(name, target)),
                 Kind::File(_) | Kind::Other => {}
@@ -136,7 +134,8 @@ impl ArchiveLoader<'_> {
             if files.len() + links.len() > ARCHIVE_FILES {
                 return Err(self.invalid_archive(format!("more than {ARCHIVE_FILES} files")));
             }
-        }
+            Ok(())
+        })?;
         let manifests = manifests.ok_or_else(|| {
             self.invalid_archive(
                 "manifest.json is missing; create the archive with `docker save`".to_owned(),
@@ -156,13 +155,13 @@ impl ArchiveLoader<'_> {
     fn read_manifests(
         &self,
         size: u64,
-        file: &mut Archive<'_>,
+        file: &mut dyn Read,
     ) -> Result<Vec<ArchiveManifest>, EngineError> {
         if size > MAX_ARCHIVE_METADATA_BYTES {
             return Err(self.invalid_archive("manifest.json is too large".to_owned()));
         }
         let mut text = Vec::new();
-        file.read_to_end(&mut text).map_err(|error| self.read_error(&error))?;
+        file.read_to_end(&mut text).map_err(|error| read_error(&self.rpc, &error))?;
         serde_json::from_slice(&text).map_err(|error| {
             self.invalid_archive(format!("failed to parse manifest.json: {error}"))
         })
@@ -258,7 +257,7 @@ impl ArchiveLoader<'_> {
         let mut blob = Blob { digest: String::new(), size };
         let mut chunk = vec![0; UPLOAD_CHUNK_BYTES];
         loop {
-            let length = content.read(&mut chunk).map_err(|error| self.read_error(&error))?;
+            let length = content.read(&mut chunk).map_err(|error| read_error(&self.rpc, &error))?;
             request.data = chunk[..length].to_vec();
             if length == 0 {
                 request.action = containerd::COMMIT;
@@ -286,14 +285,14 @@ impl ArchiveLoader<'_> {
     fn invalid_archive(&self, reason: String) -> EngineError {
         self.rpc.error(EngineErrorKind::InvalidSpec, format!("invalid image archive: {reason}"))
     }
+}
 
-    fn read_error(&self, error: &io::Error) -> EngineError {
-        let text = match error.kind() {
-            io::ErrorKind::InvalidData => "the upload is not a tar archive".to_owned(),
-            _ => format!("the upload was interrupted: {error}"),
-        };
-        self.rpc.error(EngineErrorKind::InvalidSpec, text)
-    }
+fn read_error(rpc: &Rpc, error: &io::Error) -> EngineError {
+    let text = match error.kind() {
+        io::ErrorKind::InvalidData => "the upload is not a tar archive".to_owned(),
+        _ => format!("the upload was interrupted: {error}"),
+    };
+    rpc.error(EngineErrorKind::InvalidSpec, text)
 }
 
 fn manifest(config: &Blob, layers: &[Blob]) -> Value {

@@ -7,7 +7,7 @@ use crate::domain::ids::ContainerId;
 use crate::domain::runtime::container::{
     ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
 };
-use crate::domain::time::rfc3339;
+use crate::util::rfc3339;
 
 /// Converts Docker's container list, skipping entries that are malformed or lack bargee's labels. A
 /// response that is not a list has already failed to parse, so it is never mistaken for an empty

@@ -3,9 +3,9 @@
 use std::io::{self, Read};
 
 use crate::domain::runtime::streams::LogItem;
-use crate::domain::time::rfc3339;
 use crate::limits::{ENGINE_LINE_BYTES, MAX_ENGINE_MESSAGE_BYTES};
 use crate::os::http::stdcopy::{self, Frames, GAP};
+use crate::util::rfc3339;
 
 /// The maximum length in bytes of a log timestamp, including the space after it.
 const MAX_TIMESTAMP_BYTES: usize = 36;

@@ -71,27 +71,8 @@ pub(super) fn parse(headers: &HeaderMap) -> Option<Result<(), Status>> {
 
 /// Percent-decodes a `grpc-message` header value and truncates it to a maximum length.
 fn decode_message(encoded: &[u8]) -> String {
-    let mut decoded = Vec::with_capacity(encoded.len().min(MAX_ENGINE_MESSAGE_BYTES));
-    let mut rest = encoded;
-    while let [first, after @ ..] = rest {
-        if decoded.len() >= MAX_ENGINE_MESSAGE_BYTES {
-            break;
-        }
-        let digits = after.get(..2).and_then(|two| std::str::from_utf8(two).ok());
-        let is_hex = |two: &&str| two.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let byte = digits.filter(|_| *first == b'%').filter(is_hex);
-        match byte.and_then(|two| u8::from_str_radix(two, 16).ok()) {
-            Some(byte) => {
-                decoded.push(byte);
-                rest = &after[2..];
-            }
-            None => {
-                decoded.push(*first);
-                rest = after;
-            }
-        }
-    }
-    String::from_utf8_lossy(&decoded).into_owned()
+    let decoded = percent_encoding::percent_decode(encoded).take(MAX_ENGINE_MESSAGE_BYTES);
+    String::from_utf8_lossy(&decoded.collect::<Vec<u8>>()).into_owned()
 }
 
 #[cfg(test)]
