@@ -6,7 +6,7 @@
 //! them.
 
 use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
-use crate::domain::spec::image_ref::path_of;
+use crate::domain::spec::image_ref::{host_of, path_of};
 
 /// Substrings of pull error messages and the cause that each indicates. The first match wins.
 const PATTERNS: &[(&str, PullErrorReason)] = &[
@@ -71,14 +71,23 @@ pub(super) fn classify(error: EngineError) -> EngineError {
     }
     // Remove text that could match a pattern by accident: the image's own name, and `permission
     // denied`, which is about a local file and not the registry.
-    let path = path_of(&error.object);
-    let text = error.message.replace(path.strip_prefix("library/").unwrap_or(&path), "");
-    let text = text.replace("permission denied", "");
+    let text = without_references(&error.message, &error.object).replace("permission denied", "");
     let known = PATTERNS.iter().find(|(part, _)| text.contains(part)).map(|(_, cause)| *cause);
     let kind =
         known.or_else(|| classify_by_status(&text)).map_or(error.kind, EngineErrorKind::Pull);
     let message = strip_wrappers(&error.message).to_owned();
     EngineError { kind, message, ..error }
+}
+
+/// Removes whole references to `image` from an error message. The bare name must stay, because it
+/// can be an ordinary word of the message, such as `auth` or `tcp`.
+fn without_references(message: &str, image: &str) -> String {
+    let (host, path) = (host_of(image), path_of(image));
+    let last_component = image.rsplit('/').next().unwrap_or(image);
+    let tag = last_component.find([':', '@']).map_or(":latest", |at| &last_component[at..]);
+    let tagged = format!("{}{tag}", path.strip_prefix("library/").unwrap_or(&path));
+    let references = [tagged, format!("{host}/{path}"), format!("/v2/{path}/")];
+    references.iter().fold(message.to_owned(), |text, reference| text.replace(reference, ""))
 }
 
 /// Classifies a pull error by the HTTP status code in its message. This is needed because a
@@ -240,5 +249,18 @@ mod tests {
         );
         let rejected = EngineError::new(EngineErrorKind::InvalidSpec, "pull", "a b", "denied");
         assert_eq!(classify(rejected.clone()), rejected);
+    }
+
+    #[test]
+    fn image_name_does_not_change_the_reason() {
+        for name in ["auth", "found", "tcp", "denied", "tls", "o"] {
+            let image = format!("192.0.2.2:5000/{name}:1");
+            for (expected, messages) in RECORDED {
+                for message in *messages {
+                    let message = message.replace("HOST", "192.0.2.2:5000").replace("x/y", name);
+                    assert_eq!(reason_for(&image, &message), Some(*expected), "{name}: {message}");
+                }
+            }
+        }
     }
 }
