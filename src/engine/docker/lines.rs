@@ -12,41 +12,44 @@ const RETAINED_BYTES: usize = 8 << 10;
 pub(super) struct Lines<R> {
     reader: BufReader<R>,
     line: Vec<u8>,
+    /// Whether `line` has been returned. If not, it holds the part of a line read before an error.
+    is_returned: bool,
+    /// Whether the rest of a line that is too long is being skipped.
+    is_skipping: bool,
 }
 
 impl<R: Read> Lines<R> {
     pub fn new(reader: R) -> Self {
-        Self { reader: BufReader::new(reader), line: Vec::new() }
+        Self {
+            reader: BufReader::new(reader),
+            line: Vec::new(),
+            is_returned: false,
+            is_skipping: false,
+        }
     }
 
     /// Returns the next line without its newline, or `None` at the end of the stream. Text after
-    /// the last newline is returned as a final line.
+    /// the last newline is returned as a final line. After an error such as a timeout, the next
+    /// call continues with the same line.
     pub fn next(&mut self) -> io::Result<Option<&[u8]>> {
-        self.line.clear();
-        self.line.shrink_to(RETAINED_BYTES);
-        let mut too_long = false;
+        if std::mem::take(&mut self.is_returned) {
+            self.line.clear();
+            self.line.shrink_to(RETAINED_BYTES);
+        }
         loop {
-            let bytes = self.reader.fill_buf()?;
-            if bytes.is_empty() {
-                let rest = !too_long && !self.line.is_empty();
-                return Ok(rest.then_some(&self.line[..]));
+            if self.is_skipping {
+                self.reader.skip_until(b'\n')?;
             }
-            let end = bytes.iter().position(|byte| *byte == b'\n');
-            let part = &bytes[..end.unwrap_or(bytes.len())];
-            too_long |= self.line.len() + part.len() > ENGINE_LINE_BYTES;
-            if !too_long {
-                self.line.extend_from_slice(part);
+            self.is_skipping = false;
+            let room = (ENGINE_LINE_BYTES + 1).saturating_sub(self.line.len());
+            (&mut self.reader).take(room as u64).read_until(b'\n', &mut self.line)?;
+            let has_newline = self.line.pop_if(|byte| *byte == b'\n').is_some();
+            if self.line.len() <= ENGINE_LINE_BYTES {
+                self.is_returned = true;
+                return Ok((has_newline || !self.line.is_empty()).then_some(&self.line));
             }
-            let used = part.len() + usize::from(end.is_some());
-            self.reader.consume(used);
-            match end {
-                Some(_) if !too_long => return Ok(Some(&self.line)),
-                Some(_) => {
-                    self.line.clear();
-                    too_long = false;
-                }
-                None => {}
-            }
+            self.line.clear();
+            self.is_skipping = true;
         }
     }
 }
@@ -87,5 +90,25 @@ mod tests {
         lines.next().unwrap();
         assert_eq!(lines.next().unwrap(), Some(&b"short"[..]));
         assert!(lines.line.capacity() <= RETAINED_BYTES);
+    }
+
+    /// Times out once, and is then at its end.
+    struct TimeoutOnce(bool);
+
+    impl Read for TimeoutOnce {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            if std::mem::take(&mut self.0) { Err(io::ErrorKind::TimedOut.into()) } else { Ok(0) }
+        }
+    }
+
+    #[test]
+    fn timeout_in_the_middle_of_a_line_loses_nothing() {
+        let too_long = "x".repeat(ENGINE_LINE_BYTES + 1);
+        for (start, expected) in [("first ", "first half"), (&too_long, "next")] {
+            let stream = start.as_bytes().chain(TimeoutOnce(true)).chain(&b"half\nnext\n"[..]);
+            let mut lines = Lines::new(stream);
+            assert_eq!(lines.next().unwrap_err().kind(), io::ErrorKind::TimedOut);
+            assert_eq!(lines.next().unwrap(), Some(expected.as_bytes()));
+        }
     }
 }
