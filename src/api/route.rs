@@ -1,7 +1,5 @@
 //! Maps an HTTP method and URL to a [`Route`]. Does no I/O.
 
-use nix::sys::signal::Signal;
-
 use self::{InventoryRoute::*, Route::*, StreamingRoute::*, UnaryRoute::*};
 use super::backend::ApplyOptions;
 use super::backend::role::Role;
@@ -320,15 +318,9 @@ fn change_workload(name: &str, action: &str, query: &mut Query) -> Result<Route,
 /// to `SIGKILL`.
 fn signal(text: Option<&str>) -> Result<String, ApiError> {
     let Some(text) = text else { return Ok("SIGKILL".to_owned()) };
-    let upper = text.to_ascii_uppercase();
-    let named = if upper.starts_with("SIG") { upper } else { format!("SIG{upper}") };
-    let signal = match text.parse::<i32>() {
-        Ok(number) => Signal::try_from(number),
-        Err(_) => named.parse::<Signal>(),
-    };
-    signal.map(|signal| signal.as_str().to_owned()).map_err(|_| {
+    crate::util::signal::normalize(text).ok_or_else(|| {
         ApiError::invalid(format!(
-            "signal={text}: must be a name like SIGHUP or a number from 1 to 31"
+            "signal={text}: must be a name like SIGHUP or a number from 1 to 64"
         ))
     })
 }

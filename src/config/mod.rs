@@ -12,9 +12,10 @@ use std::time::Duration;
 use log::LevelFilter;
 
 use crate::limits::{AGENT_LOG_BYTES, BODY_BYTES, WORKERS};
+use crate::util::size::format_size;
+use crate::util::text::quoted;
 use crate::yaml::field::{Field, Schema};
 use crate::yaml::nearest::nearest;
-use crate::yaml::size::format_size;
 use crate::yaml::{self, Bounds, Diagnostics};
 
 mod keys;
@@ -411,7 +412,7 @@ impl ConfigBuilder {
     fn default_node_name(&mut self, host_name: Option<String>) -> String {
         let name = host_name.unwrap_or_default();
         values::node(&name).unwrap_or_else(|_| {
-            let name = yaml::quoted(&name);
+            let name = quoted(&name);
             self.warnings.push(format!(
                 "node: host name {name} is not a valid node name, using localhost; set node to \
                  override"

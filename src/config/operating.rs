@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::keys::*;
 use super::{ConfigBuilder, Origin, Setting, values};
 use crate::telemetry::sentry::dsn::Dsn;
-use crate::yaml::quoted;
+use crate::util::text::{must_be, quoted};
 
 /// The value that stands for an unset optional key.
 const NONE: &str = "none";
@@ -97,7 +97,7 @@ impl ConfigBuilder {
             statsd: self.resolve(&STATSD, None, |text| optional(text, host_and_port)),
             sentry_dsn: self.resolve(&SENTRY_DSN, None, |text| optional(text, Dsn::parse)),
             debug: self.resolve(&DEBUG, false, |text| {
-                text.parse().map_err(|_| format!("must be true or false, found {}", quoted(text)))
+                text.parse().map_err(|_| must_be("true or false", text))
             }),
         }
     }
@@ -127,7 +127,7 @@ fn address(text: &str) -> Result<SocketAddr, String> {
 
 fn public(text: &str) -> Result<&'static str, String> {
     let found = ["health", "metrics"].into_iter().find(|word| *word == text);
-    found.ok_or_else(|| format!("must be health, metrics, both or none, found {}", quoted(text)))
+    found.ok_or_else(|| must_be("health, metrics, both or none", text))
 }
 
 fn host_and_port(text: &str) -> Result<String, String> {
@@ -137,5 +137,5 @@ fn host_and_port(text: &str) -> Result<String, String> {
     if is_named || address(text).is_ok() {
         return Ok(text.to_owned());
     }
-    Err(format!("must be a host and a port, such as 127.0.0.1:8125, found {}", quoted(text)))
+    Err(must_be("a host and a port, such as 127.0.0.1:8125", text))
 }

@@ -377,3 +377,10 @@ fn engine_url_accepts_up_to_eight_sockets() {
     let many = format!("engineUrl: {}", ["unix:///a"; 9].join(","));
     assert_rejected(&many, &["c.yaml:1: engineUrl: lists 9 sockets; at most 8 are allowed"]);
 }
+
+#[test]
+fn durations_have_the_same_syntax_as_in_manifests() {
+    for text in ["90", "90s", "1m30s"] {
+        assert_eq!(values::per_container(text), Ok(Some(Duration::from_secs(90))));
+    }
+}

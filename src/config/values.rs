@@ -10,8 +10,9 @@ use crate::limits::{
     AGENT_LOG_MAX_BYTES, AGENT_LOG_MIN_BYTES, DRAIN_MS, MAX_ENGINE_SOCKETS, NODE_BYTES,
     RECONCILE_EVERY_MAX, SOCKET_PATH_BYTES, WORKERS_MAX,
 };
-use crate::yaml::quoted;
-use crate::yaml::size::{digits, format_size, number_and_unit, size};
+use crate::util::duration;
+use crate::util::size::{format_size, size};
+use crate::util::text::{must_be, number_in, quoted};
 
 /// The `log.file` value that selects standard error instead of a file.
 const STDERR: &str = "stderr";
@@ -35,7 +36,7 @@ pub fn engine(text: &str) -> Result<EngineSetting, String> {
         "docker" => Ok(EngineSetting::Docker),
         "podman" => Ok(EngineSetting::Podman),
         "containerd" => Ok(EngineSetting::Containerd),
-        _ => Err(format!("must be auto, docker, podman or containerd, found {}", quoted(text))),
+        _ => Err(must_be("auto, docker, podman or containerd", text)),
     }
 }
 
@@ -71,7 +72,7 @@ pub fn absolute_path(text: &str) -> Result<PathBuf, String> {
     if text.starts_with('/') && !text.contains('\0') {
         return Ok(PathBuf::from(text));
     }
-    Err(format!("must be an absolute path, found {}", quoted(text)))
+    Err(must_be("an absolute path", text))
 }
 
 /// Parses the path of a Unix socket, such as `api.socket`.
@@ -87,10 +88,7 @@ pub fn socket(text: &str) -> Result<PathBuf, String> {
 
 /// Parses the `workers` setting.
 pub fn workers(text: &str) -> Result<usize, String> {
-    match digits(text) {
-        Some(number) if (1..=WORKERS_MAX).contains(&number) => Ok(number),
-        _ => Err(format!("must be a number from 1 to {WORKERS_MAX}, found {}", quoted(text))),
-    }
+    number_in(1..=WORKERS_MAX, text)
 }
 
 /// Parses the `log.level` setting.
@@ -101,7 +99,7 @@ pub fn log_level(text: &str) -> Result<LevelFilter, String> {
         "info" => Ok(LevelFilter::Info),
         "debug" => Ok(LevelFilter::Debug),
         "trace" => Ok(LevelFilter::Trace),
-        _ => Err(format!("must be error, warn, info, debug or trace, found {}", quoted(text))),
+        _ => Err(must_be("error, warn, info, debug or trace", text)),
     }
 }
 
@@ -135,9 +133,7 @@ pub fn log_max_size(text: &str) -> Result<u64, String> {
 
 /// Parses the `log.reconcileEvery` setting.
 pub fn reconcile_every(text: &str) -> Result<u64, String> {
-    digits(text).filter(|number| *number <= RECONCILE_EVERY_MAX).ok_or_else(|| {
-        format!("must be a number from 0 to {RECONCILE_EVERY_MAX}, found {}", quoted(text))
-    })
+    number_in(0..=RECONCILE_EVERY_MAX, text)
 }
 
 /// The `memory` value that selects the default share of the device's memory.
@@ -158,7 +154,7 @@ pub fn format_memory(value: Option<u64>) -> String {
 pub fn shutdown_policy(text: &str) -> Result<ShutdownPolicy, String> {
     let mut known = [ShutdownPolicy::LeaveRunning, ShutdownPolicy::Drain].into_iter();
     let found = known.find(|policy| policy.as_str() == text);
-    found.ok_or_else(|| format!("must be leave-running or drain, found {}", quoted(text)))
+    found.ok_or_else(|| must_be("leave-running or drain", text))
 }
 
 /// The `shutdown.perContainer` value that selects each manifest's own grace period.
@@ -170,10 +166,7 @@ pub fn per_container(text: &str) -> Result<Option<Duration>, String> {
     if text == MANIFEST_GRACE {
         return Ok(None);
     }
-    let (number, unit) = number_and_unit(text);
-    let scale = [("ms", 1), ("s", 1_000), ("m", 60_000)].into_iter().find(|(u, _)| *u == unit);
-    let ms = number.parse::<u64>().ok().zip(scale).and_then(|(n, (_, scale))| n.checked_mul(scale));
-    match ms.filter(|ms| (1..=DRAIN_MS).contains(ms)) {
+    match duration::parse_ms(text).filter(|ms| (1..=DRAIN_MS).contains(ms)) {
         Some(ms) => Ok(Some(Duration::from_millis(ms))),
         None => Err(format!(
             "must be a duration such as 20s (at most {}s) or {MANIFEST_GRACE}, found {}",
@@ -185,9 +178,6 @@ pub fn per_container(text: &str) -> Result<Option<Duration>, String> {
 
 /// Formats the `shutdown.perContainer` setting. The inverse of [`per_container`].
 pub fn format_per_container(value: Option<Duration>) -> String {
-    match value.map(|value| value.as_millis()) {
-        None => MANIFEST_GRACE.to_owned(),
-        Some(ms) if ms.is_multiple_of(1_000) => format!("{}s", ms / 1_000),
-        Some(ms) => format!("{ms}ms"),
-    }
+    let ms = value.and_then(|value| value.as_millis().try_into().ok());
+    ms.map_or_else(|| MANIFEST_GRACE.to_owned(), duration::format_ms)
 }

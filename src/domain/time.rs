@@ -8,6 +8,7 @@ use std::fmt;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
+use crate::util::duration;
 pub use crate::util::rfc3339;
 
 /// A point in time on the boot clock, in milliseconds since boot.
@@ -76,20 +77,9 @@ impl Millis {
         }
     }
 
-    /// Parses a positive duration such as `500ms`, `60s`, `5m` or `1h`. A bare number means
-    /// seconds.
+    /// Parses a positive duration such as `500ms` or `1h30m`. A bare number means seconds.
     pub fn parse(text: &str) -> Option<Millis> {
-        let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, unit) = text.split_at(digits);
-        let scale = match unit {
-            "ms" => 1,
-            "" | "s" => 1_000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            _ => return None,
-        };
-        let ms = number.parse::<u64>().ok()?.checked_mul(scale)?;
-        (ms > 0).then_some(Millis(ms))
+        duration::parse_ms(text).filter(|ms| *ms > 0).map(Millis)
     }
 }
 
@@ -100,14 +90,8 @@ impl From<Millis> for Duration {
 }
 
 impl fmt::Display for Millis {
-    /// Formats the duration in manifest syntax: as seconds if it is a whole number of them (`32s`),
-    /// and otherwise as milliseconds (`850ms`).
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.is_multiple_of(1_000) {
-            write!(f, "{}s", self.0 / 1_000)
-        } else {
-            write!(f, "{}ms", self.0)
-        }
+        f.write_str(&duration::format_ms(self.0))
     }
 }
 
@@ -118,7 +102,7 @@ mod tests {
     #[test]
     fn parses_durations_with_and_without_unit() {
         let good = [("500ms", 500), ("60s", 60_000), ("60", 60_000), ("5m", 300_000)];
-        for (text, ms) in good.into_iter().chain([("1h", 3_600_000)]) {
+        for (text, ms) in good.into_iter().chain([("1m30s", 90_000)]) {
             assert_eq!(Millis::parse(text), Some(Millis(ms)), "{text}");
         }
         for bad in ["", "0", "0s", "s", "-1s", "1.5s", "1d", "1 s", "99999999999999999999s"] {

@@ -4,8 +4,9 @@ use crate::domain::runtime::container::NETWORK_PREFIX;
 use crate::domain::spec::engine_support;
 use crate::domain::spec::workload::{CrashLoopPolicy, Network, PullPolicy, Rerun, RestartPolicy};
 use crate::limits::MANIFEST_NAME_BYTES;
+use crate::util::text::{must_be, quoted};
+use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
-use crate::yaml::{Diagnostics, quoted};
 
 /// The allowed values of `spec.pull`.
 pub const PULL: &[(&str, PullPolicy)] = &[
@@ -35,7 +36,7 @@ pub fn host_namespace(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Optio
     field.parse(expected, diagnostics, |text| match text {
         "" => Ok(false),
         "host" => Ok(true),
-        _ => Err(format!("must be {expected}, found {}", quoted(text))),
+        _ => Err(must_be(expected, text)),
     })
 }
 
@@ -47,7 +48,7 @@ pub fn choice<T: Copy>(
 ) -> Option<T> {
     let expected = join_names(names);
     field.parse(&expected, diagnostics, |text| {
-        find(names, text).ok_or_else(|| format!("must be {expected}, found {}", quoted(text)))
+        find(names, text).ok_or_else(|| must_be(&expected, text))
     })
 }
 
@@ -70,7 +71,7 @@ pub fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Netwo
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
             let is_valid =
                 first && text.len() <= MANIFEST_NAME_BYTES && text.bytes().all(is_allowed);
-            let invalid = || format!("must be {expected}, found {}", quoted(text));
+            let invalid = || must_be(expected, text);
             is_valid.then(|| Network::Named(text.to_owned())).ok_or_else(invalid)
         }
     })
@@ -84,7 +85,7 @@ pub fn log_driver(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<St
         if text.is_empty() || all.contains(&text) {
             return Ok(text.to_owned());
         }
-        Err(format!("must be {expected}, found {}", quoted(text)))
+        Err(must_be(&expected, text))
     })
 }
 

@@ -13,7 +13,6 @@ mod enums;
 mod quantity;
 mod registry;
 mod schema;
-mod signal;
 mod strings;
 mod validate_set;
 mod workload;

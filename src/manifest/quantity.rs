@@ -1,76 +1,61 @@
-//! Parses sizes, durations, CPU amounts and counts in manifests.
+//! Decodes the manifest fields that hold a size, duration, CPU amount, count or signal.
+
+use std::ops::RangeInclusive;
 
 use crate::domain::time::Millis;
-use crate::limits::{MAX_LOG_FILES, MAX_MANIFEST_DURATION_MS, SCHEDULE_MAX};
-use crate::yaml::quoted;
-use crate::yaml::size::number_and_unit;
+use crate::limits::MAX_MANIFEST_DURATION_MS;
+use crate::util::text::{digits, must_be, number_in, quoted};
+use crate::util::{duration, signal, size};
+use crate::yaml::Diagnostics;
+use crate::yaml::field::{Decoder, Field};
+use crate::yaml::nearest::did_you_mean;
 
-pub use crate::yaml::size::{SIZE, digits, format_size, size};
-
-/// Describes a valid duration, for error messages.
-pub const DURATION: &str = "a duration such as 500ms, 10s, 2m or 1h30m";
-/// Describes a valid CPU amount, for error messages.
-pub const CPUS: &str = "a number of CPUs such as 0.5 or 2, at least 0.01, in steps of 0.001";
-
-/// Duration units with their length in milliseconds, largest first, which is the order they must be
-/// written in.
-const DURATION_UNITS: &[(&str, u64)] = &[("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
-
-/// Parses a duration such as `1h30m`. Zero is allowed.
-pub fn duration(text: &str) -> Result<Millis, String> {
-    let invalid = || format!("must be {DURATION}, found {}", quoted(text));
-    let (mut rest, mut units, mut total) = (text, DURATION_UNITS, 0_u64);
-    while !rest.is_empty() {
-        let (number, after) = number_and_unit(rest);
-        let end = after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len());
-        let (unit, next) = after.split_at(end);
-        let at = units.iter().position(|(name, _)| *name == unit).ok_or_else(invalid)?;
-        let number: u64 = digits(number).ok_or_else(invalid)?;
-        total = total.saturating_add(number.saturating_mul(units[at].1));
-        (rest, units) = (next, &units[at + 1..]);
-    }
-    if text.is_empty() {
-        return Err(invalid());
-    }
-    if total > MAX_MANIFEST_DURATION_MS {
-        let hours = MAX_MANIFEST_DURATION_MS / 3_600_000;
-        return Err(format!("{} is longer than {hours}h", quoted(text)));
-    }
-    Ok(Millis(total))
+/// Decodes a size into bytes.
+pub fn size(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<u64> {
+    field.parse(size::SIZE, diagnostics, size::size)
 }
 
-/// Parses a duration that must be at least `min`.
-pub fn duration_at_least(min: Millis, text: &str) -> Result<Millis, String> {
-    let parsed = duration(text)?;
-    let short = || format!("must be at least {min}, found {}", quoted(text));
-    (parsed >= min).then_some(parsed).ok_or_else(short)
-}
-
-/// Parses a CPU amount such as `0.5` into thousandths of a CPU.
-pub fn cpus(text: &str) -> Result<u32, String> {
-    let invalid = || format!("must be {CPUS}, found {}", quoted(text));
-    let (integer, fraction) = text.split_once('.').unwrap_or((text, "0"));
-    let cores: u32 = digits(integer).ok_or_else(invalid)?;
-    let significant = fraction.trim_end_matches('0');
-    if fraction.is_empty() || significant.len() > 3 || !fraction.bytes().all(|b| b.is_ascii_digit())
-    {
-        return Err(invalid());
+/// Returns a decoder for a duration of at least `min_ms`.
+pub fn duration(min_ms: u64) -> impl Decoder<Millis> {
+    let expected = "a duration such as 500ms, 10s, 2m or 1h30m";
+    let max_hours = MAX_MANIFEST_DURATION_MS / 3_600_000;
+    move |field, diagnostics| {
+        field.parse(expected, diagnostics, |text| match duration::parse_ms(text) {
+            None => Err(must_be(expected, text)),
+            Some(ms) if ms < min_ms => Err(must_be(&format!("at least {}", Millis(min_ms)), text)),
+            Some(ms @ ..=MAX_MANIFEST_DURATION_MS) => Ok(Millis(ms)),
+            Some(_) => Err(format!("{} is longer than {max_hours}h", quoted(text))),
+        })
     }
-    let thousandths: u32 = digits(&format!("{significant:0<3}")).ok_or_else(invalid)?;
-    let milli = cores.checked_mul(1_000).and_then(|milli| milli.checked_add(thousandths));
-    milli.filter(|milli| *milli >= 10).ok_or_else(invalid)
 }
 
-/// Parses `log.maxFiles`.
-pub fn log_files(text: &str) -> Result<u32, String> {
-    digits(text).filter(|number| (1..=MAX_LOG_FILES).contains(number)).ok_or_else(|| {
-        format!("must be a number from 1 to {MAX_LOG_FILES}, found {}", quoted(text))
+/// Returns a decoder for a whole number within `range`.
+pub fn number(range: RangeInclusive<u32>) -> impl Decoder<u32> {
+    move |field, diagnostics| field.parse("a number", diagnostics, |text| number_in(range, text))
+}
+
+/// Decodes a CPU amount such as `0.5` into thousandths of a CPU.
+pub fn cpus(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<u32> {
+    let expected = "a number of CPUs such as 0.5 or 2, at least 0.01, in steps of 0.001";
+    field.parse_opt(expected, diagnostics, |text| {
+        let (cores, fraction) = text.split_once('.').unwrap_or((text, "0"));
+        let significant = fraction.trim_end_matches('0');
+        let is_valid = !cores.is_empty() && !fraction.is_empty() && significant.len() <= 3;
+        digits(&format!("{cores}{significant:0<3}")).filter(|milli| is_valid && *milli >= 10)
     })
 }
 
-/// Parses `spec.schedule`, the workload's position in the start order.
-pub fn schedule(text: &str) -> Result<u32, String> {
-    digits(text)
-        .filter(|number| *number <= SCHEDULE_MAX)
-        .ok_or_else(|| format!("must be a number from 0 to {SCHEDULE_MAX}, found {}", quoted(text)))
+/// Decodes a signal name or number into the standard name, such as `SIGTERM`.
+pub fn signal(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+    let expected = "a signal such as SIGTERM or a number from 1 to 64";
+    field.parse(expected, diagnostics, |text| {
+        signal::normalize(text).ok_or_else(|| {
+            if digits::<u64>(text).is_some() {
+                return must_be(&format!("{expected} that has a name"), text);
+            }
+            let names: Vec<String> = (1..32).filter_map(signal::name).collect();
+            let name = format!("SIG{}", text.to_ascii_uppercase().trim_start_matches("SIG"));
+            must_be(expected, text) + &did_you_mean(&name, names.iter().map(String::as_str))
+        })
+    })
 }

@@ -7,8 +7,9 @@ use crate::domain::ids::{EngineKind, Source};
 use crate::domain::spec::image_ref::DOCKER_HUB;
 use crate::domain::spec::registry::{Login, Password, Registry, Secret};
 use crate::limits::MAX_REGISTRY_CREDENTIAL_BYTES;
+use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Field, Members};
-use crate::yaml::{Diagnostics, Value, quoted};
+use crate::yaml::{Diagnostics, Value};
 
 /// Decodes a `Registry` document. Returns `None` after reporting an error.
 pub fn registry(document: &Members<'_>, context: &mut ParseContext<'_>) -> Option<Registry> {
@@ -58,7 +59,7 @@ fn host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
             );
         }
         if host.is_empty() || !host.bytes().all(plain) {
-            return Err(format!("must be {expected}, found {}", quoted(text)));
+            return Err(must_be(expected, text));
         }
         Ok(match host {
             "index.docker.io" | "registry-1.docker.io" => DOCKER_HUB.to_owned(),
@@ -119,7 +120,7 @@ fn insecure(
     diagnostics: &mut Diagnostics,
 ) -> Option<bool> {
     let is_insecure = field.parse("true or false", diagnostics, |text| {
-        text.parse().map_err(|_| format!("must be true or false, found {}", quoted(text)))
+        text.parse().map_err(|_| must_be("true or false", text))
     })?;
     if is_insecure && engine == Some(EngineKind::Docker) {
         let message = "is not supported on Docker; add the registry to insecure-registries in \

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::domain::runtime::container::label;
 use crate::limits::MANIFEST_NAME_BYTES;
+use crate::util::text::{must_be, quoted};
+use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
-use crate::yaml::{Diagnostics, quoted};
 
 /// Parses an image reference. Only obviously invalid references are rejected; the engine validates
 /// the rest.
@@ -52,7 +53,7 @@ pub fn absolute(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Stri
         if text.starts_with('/') {
             return Ok(text.to_owned());
         }
-        Err(format!("must be {expected}, found {}", quoted(text)))
+        Err(must_be(expected, text))
     })
 }
 
@@ -62,7 +63,7 @@ pub fn user(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> 
     field.parse(expected, diagnostics, |text| {
         let mut parts = text.split(':');
         if parts.clone().count() > 2 || !parts.all(is_single_word) {
-            return Err(format!("must be {expected}, found {}", quoted(text)));
+            return Err(must_be(expected, text));
         }
         Ok(text.to_owned())
     })
@@ -82,7 +83,7 @@ pub fn platform(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Stri
             !part.is_empty() && part.bytes().all(plain)
         };
         let count = text.split('/').count();
-        let invalid = || format!("must be {expected}, found {}", quoted(text));
+        let invalid = || must_be(expected, text);
         let is_valid = (2..=3).contains(&count) && text.split('/').all(part);
         is_valid.then(|| text.to_owned()).ok_or_else(invalid)
     })

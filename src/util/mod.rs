@@ -1,4 +1,7 @@
 //! Small pure helpers for text and units, shared by all other modules.
 
+pub(crate) mod duration;
 pub mod rfc3339;
+pub(crate) mod signal;
+pub(crate) mod size;
 pub(crate) mod text;

@@ -1,6 +1,8 @@
-//! Shortens text and lists for messages.
+//! Parses numbers, and formats text and lists for messages.
 
 use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
 
 /// Returns at most the first `max_bytes` bytes of `text`, without splitting a character.
 pub(crate) fn truncate(text: &str, max_bytes: usize) -> &str {
@@ -21,6 +23,39 @@ pub(crate) fn join_limited(items: &[impl Display], max_listed: usize) -> String 
         0 => listed.join(", "),
         more => format!("{} and {more} more", listed.join(", ")),
     }
+}
+
+/// Quotes and escapes `text` for an error message, truncating it if it is long.
+pub(crate) fn quoted(text: &str) -> String {
+    const MAX_CHARS: usize = 60;
+    match text.char_indices().nth(MAX_CHARS) {
+        Some((end, _)) => format!("{:?}...", &text[..end]),
+        None => format!("{text:?}"),
+    }
+}
+
+/// Formats the error for an invalid value, to be printed after the name of the field.
+pub(crate) fn must_be(expected: &str, found: &str) -> String {
+    format!("must be {expected}, found {}", quoted(found))
+}
+
+/// Parses a number that consists only of digits. `FromStr` alone would also accept a sign.
+pub(crate) fn digits<N: FromStr>(text: &str) -> Option<N> {
+    if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
+}
+
+/// Parses a number within `range`. Fails with a message that states the range.
+pub(crate) fn number_in<N>(range: RangeInclusive<N>, text: &str) -> Result<N, String>
+where
+    N: FromStr + PartialOrd + Display,
+{
+    let expected = format!("a number from {} to {}", range.start(), range.end());
+    digits(text).filter(|number| range.contains(number)).ok_or_else(|| must_be(&expected, text))
+}
+
+/// Splits `text` into its leading digits and the rest.
+pub(crate) fn number_and_unit(text: &str) -> (&str, &str) {
+    text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()))
 }
 
 #[cfg(test)]

@@ -4,7 +4,13 @@
 use std::fmt::Display;
 
 use super::nearest::nearest;
-use super::{Diagnostics, Entry, Node, Scalar, Value, quoted};
+use super::{Diagnostics, Entry, Node, Scalar, Value};
+use crate::util::text::{must_be, quoted};
+
+/// A function that reads a field's value. Returns `None` after reporting an error.
+pub trait Decoder<T>: FnOnce(&Field<'_>, &mut Diagnostics) -> Option<T> {}
+
+impl<T, F: FnOnce(&Field<'_>, &mut Diagnostics) -> Option<T>> Decoder<T> for F {}
 
 /// A YAML node together with its path from the document root. The path is only formatted when an
 /// error is reported.
@@ -129,6 +135,17 @@ impl<'a> Field<'a> {
         parse(text).map_err(|message| self.report(diagnostics, message)).ok()
     }
 
+    /// Parses a scalar with `parse`. If that returns `None`, reports that the field must be
+    /// `expected`.
+    pub fn parse_opt<T>(
+        &self,
+        expected: &str,
+        diagnostics: &mut Diagnostics,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Option<T> {
+        self.parse(expected, diagnostics, |text| parse(text).ok_or_else(|| must_be(expected, text)))
+    }
+
     /// Returns the items of a list, or reports an error if the value is not a list.
     pub fn items<'s>(
         &'s self,
@@ -223,7 +240,7 @@ impl<'a> Members<'a> {
         &self,
         key: &str,
         diagnostics: &mut Diagnostics,
-        read: impl FnOnce(&Field<'_>, &mut Diagnostics) -> Option<T>,
+        read: impl Decoder<T>,
     ) -> Option<Option<T>> {
         match self.get(key) {
             Some(field) => read(&field, diagnostics).map(Some),
@@ -238,7 +255,7 @@ impl<'a> Members<'a> {
         key: &str,
         default: T,
         diagnostics: &mut Diagnostics,
-        read: impl FnOnce(&Field<'_>, &mut Diagnostics) -> Option<T>,
+        read: impl Decoder<T>,
     ) -> Option<T> {
         Some(self.optional(key, diagnostics, read)?.unwrap_or(default))
     }
@@ -248,7 +265,7 @@ impl<'a> Members<'a> {
         &self,
         key: &str,
         diagnostics: &mut Diagnostics,
-        read: impl FnOnce(&Field<'_>, &mut Diagnostics) -> Option<T>,
+        read: impl Decoder<T>,
     ) -> Option<T> {
         let value = self.optional(key, diagnostics, read)?;
         if value.is_none() {

@@ -7,12 +7,12 @@
 use std::rc::Rc;
 
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_INDICATORS, MANIFEST_NODES};
+use crate::util::text::quoted;
 
 pub mod field;
 mod json;
 pub mod nearest;
 mod read;
-pub mod size;
 
 #[cfg(test)]
 mod tests;
@@ -136,15 +136,6 @@ impl Node {
             Value::Sequence(_) => "a list".to_owned(),
             Value::Mapping(_) => "a mapping".to_owned(),
         }
-    }
-}
-
-/// Quotes and escapes `text` for an error message, truncating it if it is long.
-pub fn quoted(text: &str) -> String {
-    const MAX_CHARS: usize = 60;
-    match text.char_indices().nth(MAX_CHARS) {
-        Some((end, _)) => format!("{:?}...", &text[..end]),
-        None => format!("{text:?}"),
     }
 }
 

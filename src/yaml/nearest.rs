@@ -19,6 +19,11 @@ pub fn nearest<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) -> Opti
         .map(|(_, known)| known)
 }
 
+/// Returns `; did you mean X?` for the end of an error message, or nothing if no word is similar.
+pub fn did_you_mean<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) -> String {
+    nearest(word, known).map(|word| format!("; did you mean {word}?")).unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -69,6 +69,7 @@ fn every_route_is_parsed() {
         ("POST", "/v1/ms/web/kill", kill("SIGKILL")),
         ("POST", "/v1/ms/web/kill?signal=hup", kill("SIGHUP")),
         ("POST", "/v1/ms/web/kill?signal=SIGUSR1", kill("SIGUSR1")),
+        ("POST", "/v1/ms/web/kill?signal=37", kill("SIGRTMIN+3")),
         ("POST", "/v1/ms/web/kill?signal=15", kill("SIGTERM")),
         ("GET", "/v1/ms/web/logs", logs(false, None)),
         ("GET", "/v1/ms/web/logs?follow=true&tail=10", logs(true, Some(10))),

@@ -25,7 +25,6 @@ mod remove;
 mod resources;
 mod runtime_spec;
 mod security;
-mod signals;
 mod state_dirs;
 mod transport;
 mod wire;

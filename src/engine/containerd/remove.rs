@@ -2,12 +2,12 @@
 
 use super::client::{self, Client};
 use super::grpc::{Code, Status};
-use super::signals;
 use super::state_dirs::StateDirs;
 use super::transport::Rpc;
 use super::wire::containerd;
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::util::signal;
 
 const KILL: &str = "/containerd.services.tasks.v1.Tasks/Kill";
 const DELETE_TASK: &str = "/containerd.services.tasks.v1.Tasks/Delete";
@@ -20,7 +20,7 @@ const REMOVE_CONTAINER: &str = "/runtime.v1.RuntimeService/RemoveContainer";
 pub(super) fn signal(client: &Client, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
     // containerd sends the signal immediately, so the short read timeout is enough.
     let rpc = Rpc::read("signal container", id.as_str(), KILL);
-    let Some(signal) = signals::number(signal) else {
+    let Some(signal) = signal::number(signal) else {
         return Err(rpc.error(EngineErrorKind::InvalidSpec, format!("unknown signal {signal}")));
     };
     let request = containerd::KillRequest { container_id: id.to_string(), signal };

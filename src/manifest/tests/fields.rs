@@ -373,7 +373,7 @@ fn validates_sizes_durations_and_counts() {
         let error = format!("7: spec.resources.{field}: {message}");
         assert_each_rejected(&[(&format!("  resources: {{{field}: \"{input}\"}}\n"), &error)]);
     }
-    for input in ["10", "", "s", "1s1h", "1s1s", "1.5s", "-1s", "1 s", "1d"] {
+    for input in ["1m30", "", "s", "1s1h", "1s1s", "1.5s", "-1s", "1 s", "1d"] {
         let error = format!("7: spec.stop.grace: {duration} {input:?}");
         assert_each_rejected(&[(&format!("  stop: {{grace: \"{input}\"}}\n"), &error)]);
     }
@@ -398,6 +398,10 @@ fn validates_sizes_durations_and_counts() {
             "7: spec.log.maxFiles: must be a number from 1 to 100, found \"0\"",
         ),
     ]);
+    for input in ["90", "90s", "1m30s"] {
+        let manifest = accepted(&workload(&format!("  stop: {{grace: {input}}}\n")));
+        assert_eq!(manifest.spec.stop.grace.0, 90_000);
+    }
     for (input, milli) in [("0.01", 10), ("1", 1_000), ("2.50", 2_500), ("0.999000", 999)] {
         let manifest = accepted(&workload(&format!("  resources: {{cpus: {input}}}\n")));
         assert_eq!(manifest.spec.resources.cpus_milli, Some(milli));
@@ -420,6 +424,7 @@ fn signals_are_normalized_to_standard_names() {
         ("63", "SIGRTMAX-1"),
         ("64", "SIGRTMAX"),
         ("SIGRTMIN+3", "SIGRTMIN+3"),
+        ("RTMIN+16", "SIGRTMAX-14"),
         ("POLL", "SIGIO"),
     ] {
         let manifest = accepted(&workload(&format!("  stop: {{signal: {input}}}\n")));
@@ -432,8 +437,7 @@ fn signals_are_normalized_to_standard_names() {
         ("0", " that has a name, found \"0\""),
         ("32", " that has a name, found \"32\""),
         ("65", " that has a name, found \"65\""),
-        ("RTMIN+16", ", found \"RTMIN+16\""),
-        ("RTMIN+01", ", found \"RTMIN+01\""),
+        ("RTMIN+31", ", found \"RTMIN+31\""),
         ("SIG", ", found \"SIG\""),
     ] {
         let error = format!("7: spec.stop.signal: {signal}{rest}");

@@ -2,9 +2,10 @@
 
 use crate::domain::spec::security::SecurityOpt;
 use crate::manifest::strings::is_single_word;
+use crate::util::text::{must_be, quoted};
+use crate::yaml::Diagnostics;
 use crate::yaml::field::{Field, Members};
 use crate::yaml::nearest::nearest;
-use crate::yaml::{Diagnostics, quoted};
 
 /// The Linux capabilities, without the `CAP_` prefix.
 const CAPABILITIES: &[&str] = &[
@@ -60,7 +61,7 @@ pub fn flag(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
     field.parse("true or false", diagnostics, |text| match text {
         "true" => Ok(true),
         "false" => Ok(false),
-        _ => Err(format!("must be true or false, found {}", quoted(text))),
+        _ => Err(must_be("true or false", text)),
     })
 }
 
@@ -90,7 +91,7 @@ pub fn list<T: PartialEq>(
 pub fn groups(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
     let expected = "a group by name or number";
     list(field, ("a list of groups such as [dialout, 20]", expected), diagnostics, |text| {
-        let invalid = || format!("must be {expected}, found {}", quoted(text));
+        let invalid = || must_be(expected, text);
         (is_single_word(text) && !text.contains(':')).then(|| text.to_owned()).ok_or_else(invalid)
     })
 }
@@ -141,7 +142,7 @@ pub fn security_opts(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option
 }
 
 fn security_opt(text: &str) -> Result<SecurityOpt, String> {
-    let invalid = || format!("must be {SECURITY_OPT}, found {}", quoted(text));
+    let invalid = || must_be(SECURITY_OPT, text);
     let name = |name: &str| is_single_word(name).then(|| name.to_owned()).ok_or_else(invalid);
     match text.split_once('=') {
         None if text == "no-new-privileges" => Ok(SecurityOpt::NoNewPrivileges),

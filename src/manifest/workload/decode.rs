@@ -11,13 +11,14 @@ use crate::domain::spec::workload::{
     LogSpec, Network, PullPolicy, Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec,
     WorkloadManifest,
 };
-use crate::domain::time::Millis;
-use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
-use crate::manifest::quantity::{self, CPUS, DURATION, SIZE};
+use crate::limits::{DEFAULT_SCHEDULE, MAX_LOG_FILES, RESTART_DELAY_MIN_MS, SCHEDULE_MAX};
+use crate::manifest::quantity::{self, duration, number, size};
 use crate::manifest::validate_set::ParseContext;
-use crate::manifest::{enums, registry, schema, signal, strings};
+use crate::manifest::{enums, registry, schema, strings};
+use crate::util::size::format_size;
+use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Field, Members};
-use crate::yaml::{Diagnostics, Node, quoted};
+use crate::yaml::{Diagnostics, Node};
 
 const API_VERSION: &str = "bargee/v1";
 
@@ -92,13 +93,13 @@ fn kind(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Kind> {
     field.parse("Workload or Registry", diagnostics, |text| match text {
         "Workload" => Ok(Kind::Workload),
         "Registry" => Ok(Kind::Registry),
-        _ => Err(format!("must be Workload or Registry, found {}", quoted(text))),
+        _ => Err(must_be("Workload or Registry", text)),
     })
 }
 
 fn api_version(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<()> {
     field.parse(API_VERSION, diagnostics, |text| {
-        let invalid = || format!("must be {API_VERSION}, found {}", quoted(text));
+        let invalid = || must_be(API_VERSION, text);
         (text == API_VERSION).then_some(()).ok_or_else(invalid)
     })
 }
@@ -206,9 +207,7 @@ fn lifecycle(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnosti
     let policy = restart.map(|restart| restart.policy);
     let check =
         |f: &Field<'_>, diagnostics: &mut Diagnostics| health::health_check(f, policy, diagnostics);
-    let schedule = |f: &Field<'_>, diagnostics: &mut Diagnostics| {
-        f.parse("a number", diagnostics, quantity::schedule)
-    };
+    let schedule = number(0..=SCHEDULE_MAX);
     let parts = [
         set_parsed(&mut spec.restart, restart),
         set_parsed(&mut spec.rerun, rerun(members, restart, diagnostics)),
@@ -263,8 +262,8 @@ fn restart(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<RestartSp
     let policy = members.or("policy", default.policy, diagnostics, |f, diagnostics| {
         enums::choice(enums::RESTART_POLICY, f, diagnostics)
     });
-    let delay = members.or("delay", default.delay, diagnostics, delay);
-    let max_delay = members.or("maxDelay", default.max_delay, diagnostics, duration);
+    let delay = members.or("delay", default.delay, diagnostics, duration(RESTART_DELAY_MIN_MS));
+    let max_delay = members.or("maxDelay", default.max_delay, diagnostics, duration(0));
     let stuck = members.or("stuck", default.crash_loop_policy, diagnostics, |f, diagnostics| {
         enums::choice(enums::STUCK, f, diagnostics)
     });
@@ -300,39 +299,22 @@ fn rerun(
     Some(rerun)
 }
 
-fn delay(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Millis> {
-    field.parse(DURATION, diagnostics, |text| {
-        quantity::duration_at_least(Millis(RESTART_DELAY_MIN_MS), text)
-    })
-}
-
-fn duration(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Millis> {
-    field.parse(DURATION, diagnostics, quantity::duration)
-}
-
 fn stop(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<StopSpec> {
     let members = field.members(&schema::STOP, diagnostics)?;
-    let signal = members.optional("signal", diagnostics, |f, diagnostics| {
-        f.parse(signal::SIGNAL, diagnostics, signal::signal)
-    });
-    let grace = members.or("grace", StopSpec::default().grace, diagnostics, duration);
+    let signal = members.optional("signal", diagnostics, quantity::signal);
+    let grace = members.or("grace", StopSpec::default().grace, diagnostics, duration(0));
     Some(StopSpec { signal: signal?, grace: grace? })
 }
 
 fn resources(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Resources> {
     let members = field.members(&schema::RESOURCES, diagnostics)?;
-    let cpus = members
-        .optional("cpus", diagnostics, |f, diagnostics| f.parse(CPUS, diagnostics, quantity::cpus));
+    let cpus = members.optional("cpus", diagnostics, quantity::cpus);
     let memory = members.optional("memory", diagnostics, size);
     let reservation = members.optional("memoryReservation", diagnostics, size);
     let swap = members.optional("memorySwap", diagnostics, size);
-    let cpuset = members.optional("cpuset", diagnostics, |f, diagnostics| {
-        f.parse(kernel::CPUSET, diagnostics, kernel::cpuset)
-    });
+    let cpuset = members.optional("cpuset", diagnostics, kernel::cpuset);
     let cpu_bind = members.or("cpuBind", false, diagnostics, super::capabilities::flag);
-    let pids = members.optional("pids", diagnostics, |f, diagnostics| {
-        f.parse("a number of processes", diagnostics, kernel::pids)
-    });
+    let pids = members.optional("pids", diagnostics, number(1..=i32::MAX.unsigned_abs()));
     let resources = Resources {
         cpus_milli: cpus?,
         memory_bytes: memory?,
@@ -357,7 +339,7 @@ fn resource_conflict(resources: &Resources) -> Option<String> {
     if resources.cpu_bind && resources.cpuset.is_some() {
         return Some("cpuBind and cpuset are mutually exclusive".to_owned());
     }
-    let size = quantity::format_size;
+    let size = format_size;
     match (memory, resources.memory_swap_bytes) {
         (None, Some(_)) => {
             return Some(
@@ -380,18 +362,13 @@ fn resource_conflict(resources: &Resources) -> Option<String> {
     })
 }
 
-fn size(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<u64> {
-    field.parse(SIZE, diagnostics, quantity::size)
-}
-
 fn log(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<LogSpec> {
     let members = field.members(&schema::LOG, diagnostics)?;
     let default = LogSpec::default();
     let driver = members.or("driver", default.driver, diagnostics, enums::log_driver);
     let max_size = members.or("maxSize", default.max_size_bytes, diagnostics, size);
-    let max_files = members.or("maxFiles", default.max_files, diagnostics, |f, diagnostics| {
-        f.parse("a number of files", diagnostics, quantity::log_files)
-    });
+    let max_files =
+        members.or("maxFiles", default.max_files, diagnostics, number(1..=MAX_LOG_FILES));
     let log = LogSpec { driver: driver?, max_size_bytes: max_size?, max_files: max_files? };
     let limited = LogSpec { driver: log.driver.clone(), ..LogSpec::default() } != log;
     if limited && !engine_support::keeps_files(&log.driver) {

@@ -10,8 +10,9 @@ use crate::domain::spec::workload::Spec;
 use crate::limits::MAX_DEPENDENCIES;
 use crate::manifest::validate_set::ParseContext;
 use crate::manifest::{enums, schema};
+use crate::util::text::quoted;
 use crate::yaml::field::Field;
-use crate::yaml::{Diagnostics, Value, quoted};
+use crate::yaml::{Diagnostics, Value};
 
 /// The allowed values of `onUpdate`.
 const ON_UPDATE: &[(&str, OnUpdate)] =

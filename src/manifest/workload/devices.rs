@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use super::volumes::{is_target, normalize_path};
 use crate::domain::spec::security::{Device, Tmpfs};
-use crate::manifest::quantity::{format_size, size};
+use crate::util::size::{format_size, size};
+use crate::util::text::quoted;
+use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
-use crate::yaml::{Diagnostics, quoted};
 
 const DEVICE: &str = "a device such as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw";
 const TMPFS: &str = "a tmpfs mount such as /tmp or /tmp:size=8Mi,mode=1777";

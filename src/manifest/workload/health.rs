@@ -4,12 +4,12 @@ use serde::Serialize;
 
 use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
 use crate::domain::spec::workload::RestartPolicy;
-use crate::domain::time::Millis;
 use crate::limits::{HEALTH_RETRIES_MAX, MIN_HEALTH_PERIOD_MS};
-use crate::manifest::quantity::{self, DURATION};
+use crate::manifest::quantity::{duration, number};
 use crate::manifest::{enums, schema};
+use crate::util::text::quoted;
 use crate::yaml::field::{Field, Members};
-use crate::yaml::{Diagnostics, Value, quoted};
+use crate::yaml::{Diagnostics, Value};
 
 /// The allowed values of `onUnhealthy`.
 const ON_UNHEALTHY: &[(&str, OnUnhealthy)] =
@@ -31,15 +31,13 @@ pub fn health_check(
         return reject_other_keys(&members, diagnostics).then_some(HealthCheck::Off);
     }
     let default = Check::new(Test::Shell(String::new()));
-    let interval = members.or("interval", default.interval, diagnostics, period);
-    let timeout = members.or("timeout", default.timeout, diagnostics, period);
-    let start_period =
-        members.or("startPeriod", default.start_period, diagnostics, |f, diagnostics| {
-            f.parse(DURATION, diagnostics, quantity::duration)
-        });
-    let retries = members.or("retries", default.retries, diagnostics, |f, diagnostics| {
-        f.parse("a number of probes", diagnostics, retries)
-    });
+    let interval =
+        members.or("interval", default.interval, diagnostics, duration(MIN_HEALTH_PERIOD_MS));
+    let timeout =
+        members.or("timeout", default.timeout, diagnostics, duration(MIN_HEALTH_PERIOD_MS));
+    let start_period = members.or("startPeriod", default.start_period, diagnostics, duration(0));
+    let retries =
+        members.or("retries", default.retries, diagnostics, number(1..=HEALTH_RETRIES_MAX));
     let on_unhealthy = on_unhealthy(&members, policy, diagnostics);
     Some(HealthCheck::On(Check {
         test: test??,
@@ -119,19 +117,6 @@ fn shell(field: &Field<'_>, line: &str, diagnostics: &mut Diagnostics) -> Option
         return None;
     }
     Some(Test::Shell(line.to_owned()))
-}
-
-fn period(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Millis> {
-    field.parse(DURATION, diagnostics, |text| {
-        quantity::duration_at_least(Millis(MIN_HEALTH_PERIOD_MS), text)
-    })
-}
-
-fn retries(text: &str) -> Result<u32, String> {
-    let allowed = 1..=HEALTH_RETRIES_MAX;
-    quantity::digits(text).filter(|number| allowed.contains(number)).ok_or_else(|| {
-        format!("must be a number from 1 to {HEALTH_RETRIES_MAX}, found {}", quoted(text))
-    })
 }
 
 /// Parses `onUnhealthy`. With restart policy `never`, the default is `none` and `restart` is

@@ -5,8 +5,9 @@ use std::net::IpAddr;
 
 use super::capabilities::list;
 use crate::limits::{HOSTNAME_BYTES, MANIFEST_NAME_BYTES};
+use crate::util::text::{must_be, quoted};
+use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
-use crate::yaml::{Diagnostics, quoted};
 
 /// Parses `spec.hostname`.
 pub fn hostname(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
@@ -15,7 +16,7 @@ pub fn hostname(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Stri
         if text.len() > HOSTNAME_BYTES {
             return Err(format!("has more than {HOSTNAME_BYTES} bytes, found {}", quoted(text)));
         }
-        let invalid = || format!("must be {expected}, found {}", quoted(text));
+        let invalid = || must_be(expected, text);
         is_host_name(text).then(|| text.to_owned()).ok_or_else(invalid)
     })
 }
@@ -50,7 +51,7 @@ pub fn dns(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<IpAdd
 }
 
 fn address(text: &str) -> Result<IpAddr, String> {
-    text.parse().map_err(|_| format!("must be an IP address, found {}", quoted(text)))
+    text.parse().map_err(|_| must_be("an IP address", text))
 }
 
 /// Returns true if `text` consists of dot-separated parts of letters, digits, `-` and `_`, none of

@@ -1,13 +1,13 @@
-//! Parses sysctls, ulimits, cpusets and the process limit.
+//! Parses sysctls, ulimits and cpusets.
 
 use std::collections::BTreeMap;
 
 use crate::domain::spec::security::Ulimit;
-use crate::manifest::quantity::digits;
 use crate::manifest::schema;
+use crate::util::text::{digits, must_be, quoted};
 use crate::yaml::field::Field;
 use crate::yaml::nearest::nearest;
-use crate::yaml::{Diagnostics, Value, quoted};
+use crate::yaml::{Diagnostics, Value};
 
 /// Sysctls that belong to the IPC namespace, in addition to `fs.mqueue.*`.
 const IPC_SYSCTLS: &[&str] = &[
@@ -61,9 +61,7 @@ pub fn sysctls(
     for (name, value) in members.all() {
         let text = value.parse("a string or number", diagnostics, |text| {
             let is_valid = !text.is_empty() && !text.chars().any(char::is_control);
-            is_valid
-                .then(|| text.to_owned())
-                .ok_or_else(|| format!("must be one line of text, found {}", quoted(text)))
+            is_valid.then(|| text.to_owned()).ok_or_else(|| must_be("one line of text", text))
         });
         let is_known = (is_network_sysctl(name) || is_ipc_sysctl(name))
             && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-/".contains(c));
@@ -134,7 +132,7 @@ fn limit(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<u64>
         _ => digits::<u64>(text)
             .filter(|number| i64::try_from(*number).is_ok())
             .map(Some)
-            .ok_or_else(|| format!("must be {expected}, found {}", quoted(text))),
+            .ok_or_else(|| must_be(expected, text)),
     })
 }
 
@@ -143,27 +141,14 @@ pub fn limit_value(limit: Option<u64>) -> i64 {
     limit.map_or(-1, |limit| i64::try_from(limit).unwrap_or(i64::MAX))
 }
 
-/// Describes a valid cpuset, for error messages.
-pub const CPUSET: &str = "a set of CPUs such as 0, 0-1 or 0,2-3";
-
 /// Validates the syntax of a cpuset and returns it unchanged. The engine checks whether the CPUs
 /// exist.
-pub fn cpuset(text: &str) -> Result<String, String> {
-    let invalid = || format!("must be {CPUSET}, found {}", quoted(text));
-    for part in text.split(',') {
+pub fn cpuset(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+    let is_range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last): (u16, u16) = digits(first).zip(digits(last)).ok_or_else(invalid)?;
-        if first > last {
-            return Err(invalid());
-        }
-    }
-    Ok(text.to_owned())
-}
-
-/// Parses the maximum number of processes.
-pub fn pids(text: &str) -> Result<u32, String> {
-    let max = i32::MAX.unsigned_abs();
-    digits(text)
-        .filter(|number| (1..=max).contains(number))
-        .ok_or_else(|| format!("must be a number from 1 to {max}, found {}", quoted(text)))
+        digits::<u16>(first).zip(digits::<u16>(last)).is_some_and(|(first, last)| first <= last)
+    };
+    field.parse_opt("a set of CPUs such as 0, 0-1 or 0,2-3", diagnostics, |text| {
+        text.split(',').all(is_range).then(|| text.to_owned())
+    })
 }

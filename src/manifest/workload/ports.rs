@@ -3,10 +3,9 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use crate::domain::spec::workload::{Port, Protocol};
-use crate::manifest::quantity::digits;
 use crate::manifest::validate_set::ParseContext;
+use crate::util::text::{digits, quoted};
 use crate::yaml::field::Field;
-use crate::yaml::quoted;
 
 const EXPECTED: &str = "a port such as 8080:80, 127.0.0.1:5353:53/udp, [::1]:80:80 or 80";
 

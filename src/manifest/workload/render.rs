@@ -10,7 +10,7 @@ use super::{depends, health, ports, volumes};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::workload::{LogSpec, Resources, RestartSpec, Spec, StopSpec};
 use crate::manifest::enums;
-use crate::manifest::quantity::format_size;
+use crate::util::size::format_size;
 
 /// Renders a manifest as one line of JSON. Parsing the result gives the same workload.
 pub fn manifest(key: &WorkloadKey, labels: &BTreeMap<String, String>, spec: &Spec) -> String {

@@ -11,6 +11,7 @@ use super::{capabilities, devices, hosts, kernel};
 use crate::domain::spec::security::{SecurityContext, Ulimit};
 use crate::domain::spec::workload::{Network, Spec};
 use crate::manifest::{enums, quantity};
+use crate::util::size::format_size;
 use crate::yaml::Diagnostics;
 use crate::yaml::field::Members;
 
@@ -34,9 +35,7 @@ pub fn security_context(
     let ulimits = members.or("ulimits", Default::default(), diagnostics, kernel::ulimits);
     let host_pid = members.or("pid", false, diagnostics, enums::host_namespace);
     let host_ipc = members.or("ipc", false, diagnostics, enums::host_namespace);
-    let shm_bytes = members.optional("shmSize", diagnostics, |f, diagnostics| {
-        f.parse(quantity::SIZE, diagnostics, quantity::size)
-    });
+    let shm_bytes = members.optional("shmSize", diagnostics, quantity::size);
     let init = members.or("init", false, diagnostics, capabilities::flag);
     Some(SecurityContext {
         groups: groups?,
@@ -186,7 +185,7 @@ impl<'a> SecurityContextJson<'a> {
             ulimits: ulimits.map(|(name, limit)| (name.as_str(), ulimit(limit))).collect(),
             pid: host(isolation.host_pid),
             ipc: host(isolation.host_ipc),
-            shm_size: isolation.shm_bytes.map(quantity::format_size),
+            shm_size: isolation.shm_bytes.map(format_size),
             init: isolation.init,
         }
     }

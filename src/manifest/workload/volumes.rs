@@ -3,8 +3,9 @@
 use super::devices::list_with_unique_targets;
 use crate::domain::spec::workload::{Mount, MountSource};
 use crate::limits::MANIFEST_NAME_BYTES;
+use crate::util::text::quoted;
+use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
-use crate::yaml::{Diagnostics, quoted};
 
 const EXPECTED: &str =
     "a mount such as data:/var/lib/app, /etc/app:/etc/app:ro or /mnt/disk:/d:mounted";

@@ -20,6 +20,7 @@ use crate::domain::spec::health_check::HealthCheck;
 use crate::engine::LogRequest;
 use crate::engine::cancel_set::CancelSet;
 use crate::engine::logs::files::{self, ExitCheck, Follower};
+use crate::util::signal;
 
 /// The engine that serves the Docker API on the socket. It is configured and never guessed, because
 /// switching to the other engine would lose track of all containers.
@@ -157,19 +158,11 @@ pub(super) fn awaits_port_cleanup(container: &wire::Container) -> bool {
     awaits_cleanup(container) && bindings.any(|hosts| !hosts.is_empty())
 }
 
-/// Signal names in numeric order, starting at 1. The numbers are the same on every architecture
-/// that bargee is built for.
-const SIGNALS: [&str; 31] = [
-    "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2",
-    "PIPE", "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG",
-    "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
-];
-
 /// Converts the stop signal in an inspect response to a name. Podman always reports the signal as a
 /// number.
 pub(super) fn signal_name(reported: String) -> String {
-    let name = reported.parse().ok().and_then(|number: usize| SIGNALS.get(number.checked_sub(1)?));
-    name.map_or(reported, |name| format!("SIG{name}"))
+    // Real-time signals stay numbers, because their names depend on the C library.
+    reported.parse().ok().filter(|number| *number < 32).and_then(signal::name).unwrap_or(reported)
 }
 
 /// Derives a stable engine ID for Podman from its data directory and the database file in it. The

@@ -1,9 +1,9 @@
 //! Parses and formats byte sizes such as `64Mi`, as used in manifests and in the config.
 
-use super::quoted;
+use super::text::{digits, must_be, number_and_unit, quoted};
 
 /// Describes a valid size, for error messages.
-pub const SIZE: &str = "a size such as 64Mi, 1Gi, 500k or a number of bytes";
+pub(crate) const SIZE: &str = "a size such as 64Mi, 1Gi, 500k or a number of bytes";
 const SIZE_UNITS: &[(&str, u64)] = &[
     ("Ki", 1 << 10),
     ("Mi", 1 << 20),
@@ -16,8 +16,8 @@ const SIZE_UNITS: &[(&str, u64)] = &[
 ];
 
 /// Parses a size in bytes, which must be greater than zero.
-pub fn size(text: &str) -> Result<u64, String> {
-    let invalid = || format!("must be {SIZE}, found {}", quoted(text));
+pub(crate) fn size(text: &str) -> Result<u64, String> {
+    let invalid = || must_be(SIZE, text);
     let (number, unit) = number_and_unit(text);
     let factor = match unit {
         "" => 1,
@@ -35,21 +35,10 @@ pub fn size(text: &str) -> Result<u64, String> {
 
 /// Formats a size in the syntax that [`size`] parses, using the largest of Ti, Gi and Mi that
 /// divides it evenly, or else plain bytes.
-pub fn format_size(bytes: u64) -> String {
+pub(crate) fn format_size(bytes: u64) -> String {
     let units = SIZE_UNITS.iter().take(4).skip(1).rev();
     match units.into_iter().find(|(_, factor)| bytes.is_multiple_of(*factor)) {
         Some((unit, factor)) => format!("{}{unit}", bytes / factor),
         None => bytes.to_string(),
     }
-}
-
-/// Parses a number that consists only of digits. `FromStr` alone would also accept a sign.
-pub fn digits<N: std::str::FromStr>(text: &str) -> Option<N> {
-    let plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    if plain { text.parse().ok() } else { None }
-}
-
-/// Splits `text` into its leading digits and the rest.
-pub fn number_and_unit(text: &str) -> (&str, &str) {
-    text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()))
 }
