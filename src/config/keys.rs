@@ -20,18 +20,15 @@ pub(super) const ROOT: Schema = Schema {
         "sentryDsn",
         "debug",
     ],
-    reserved: &[],
 };
 pub(super) const API: Schema = Schema {
     path: "api",
     keys: &["socket", "group", "listen", "hosts", "public", "tokenFile", "readTokenFile"],
-    reserved: &[],
 };
 pub(super) const LOG: Schema =
-    Schema { path: "log", keys: &["level", "file", "maxSize", "reconcileEvery"], reserved: &[] };
+    Schema { path: "log", keys: &["level", "file", "maxSize", "reconcileEvery"] };
 
-pub(super) const SHUTDOWN: Schema =
-    Schema { path: "shutdown", keys: &["policy", "perContainer"], reserved: &[] };
+pub(super) const SHUTDOWN: Schema = Schema { path: "shutdown", keys: &["policy", "perContainer"] };
 
 /// A configuration key, with the environment variable and the flag that can also set it.
 pub(super) struct Key {

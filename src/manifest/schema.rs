@@ -1,15 +1,13 @@
-//! The keys allowed in each mapping of a manifest, including reserved keys that are not implemented
-//! yet. A test checks that `docs/manifest.md` lists the same fields.
+//! The keys allowed in each mapping of a manifest. A test checks that `docs/manifest.md` lists
+//! the same fields.
 
 use crate::yaml::field::Schema;
 
 /// The top-level keys of a manifest document.
-pub const DOCUMENT: Schema =
-    Schema { path: "", keys: &["apiVersion", "kind", "metadata", "spec"], reserved: &[] };
+pub const DOCUMENT: Schema = Schema { path: "", keys: &["apiVersion", "kind", "metadata", "spec"] };
 
 /// The keys of a workload's `metadata`.
-pub const METADATA: Schema =
-    Schema { path: "metadata", keys: &["name", "application", "labels"], reserved: &[] };
+pub const METADATA: Schema = Schema { path: "metadata", keys: &["name", "application", "labels"] };
 
 /// The keys of a workload's `spec`.
 pub const SPEC: Schema = Schema {
@@ -52,57 +50,49 @@ pub const SPEC: Schema = Schema {
         "schedule",
         "log",
     ],
-    reserved: &[],
 };
 
 /// The keys of a `spec.env` value that is given as a mapping.
-pub const ENV_VALUE: Schema = Schema { path: "spec.env.NAME", keys: &["file"], reserved: &[] };
+pub const ENV_VALUE: Schema = Schema { path: "spec.env.NAME", keys: &["file"] };
 
 /// The keys of `spec.resources`.
 pub const RESOURCES: Schema = Schema {
     path: "spec.resources",
     keys: &["cpus", "memory", "memoryReservation", "memorySwap", "cpuset", "cpuBind", "pids"],
-    reserved: &[],
 };
 
 /// The keys of a `spec.ulimits` value that is given as a mapping.
-pub const ULIMIT: Schema =
-    Schema { path: "spec.ulimits.NAME", keys: &["soft", "hard"], reserved: &[] };
+pub const ULIMIT: Schema = Schema { path: "spec.ulimits.NAME", keys: &["soft", "hard"] };
 
 /// The keys of `spec.restart`.
 pub const RESTART: Schema =
-    Schema { path: "spec.restart", keys: &["policy", "delay", "maxDelay", "stuck"], reserved: &[] };
+    Schema { path: "spec.restart", keys: &["policy", "delay", "maxDelay", "stuck"] };
 
 /// The keys of `spec.stop`.
-pub const STOP: Schema = Schema { path: "spec.stop", keys: &["signal", "grace"], reserved: &[] };
+pub const STOP: Schema = Schema { path: "spec.stop", keys: &["signal", "grace"] };
 
 /// The keys of `spec.healthCheck`.
 pub const HEALTH_CHECK: Schema = Schema {
     path: "spec.healthCheck",
     keys: &["test", "interval", "timeout", "startPeriod", "retries", "onUnhealthy"],
-    reserved: &[],
 };
 
 /// The keys of a `spec.dependsOn` value that is given as a mapping.
 pub const DEPENDENCY: Schema =
-    Schema { path: "spec.dependsOn.NAME", keys: &["condition", "onUpdate"], reserved: &[] };
+    Schema { path: "spec.dependsOn.NAME", keys: &["condition", "onUpdate"] };
 
 /// The keys of `spec.log`.
-pub const LOG: Schema =
-    Schema { path: "spec.log", keys: &["driver", "maxSize", "maxFiles"], reserved: &[] };
+pub const LOG: Schema = Schema { path: "spec.log", keys: &["driver", "maxSize", "maxFiles"] };
 
 /// The keys of a registry's `metadata`.
-pub const REGISTRY_METADATA: Schema = Schema { path: "metadata", keys: &["name"], reserved: &[] };
+pub const REGISTRY_METADATA: Schema = Schema { path: "metadata", keys: &["name"] };
 
 /// The keys of a registry's `spec`.
-pub const REGISTRY: Schema = Schema {
-    path: "spec",
-    keys: &["url", "username", "password", "ca", "insecure"],
-    reserved: &[],
-};
+pub const REGISTRY: Schema =
+    Schema { path: "spec", keys: &["url", "username", "password", "ca", "insecure"] };
 
 /// The keys of a registry's `spec.password` when it is given as a mapping.
-pub const PASSWORD: Schema = Schema { path: "spec.password", keys: &["file"], reserved: &[] };
+pub const PASSWORD: Schema = Schema { path: "spec.password", keys: &["file"] };
 
 /// The schemas of all mappings in a workload manifest.
 #[cfg(test)]

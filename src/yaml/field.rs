@@ -37,8 +37,6 @@ pub struct Schema {
     pub path: &'static str,
     /// The supported keys.
     pub keys: &'static [&'static str],
-    /// Keys that are reserved for features that are not implemented yet.
-    pub reserved: &'static [&'static str],
 }
 
 /// The entries of a YAML mapping, with helpers to read them by key.
@@ -207,16 +205,11 @@ impl Schema {
     }
 
     fn unknown_key_message(&self, key: &str) -> String {
-        if self.reserved.contains(&key) {
-            return "is not supported yet".to_owned();
-        }
-        let known = || self.keys.iter().chain(self.reserved).copied();
         let allowed = self.keys.join(", ");
-        match nearest(key, known()) {
+        match nearest(key, self.keys.iter().copied()) {
             Some(suggestion) => {
                 format!("is unknown; did you mean {suggestion}? Allowed keys: {allowed}")
             }
-            None if allowed.is_empty() => "is unknown; no keys are allowed here".to_owned(),
             None => format!("is unknown; allowed keys: {allowed}"),
         }
     }

@@ -35,7 +35,7 @@ fn cell(field: &str, engine: EngineKind) -> String {
         Support::Unsupported => "refused",
     };
     let rows = || TABLE.iter().filter(|row| row.field == field);
-    let Some(general) = rows().find(|row| row.values.is_empty()) else { return "not yet".into() };
+    let general = rows().find(|row| row.values.is_empty()).expect(field);
     let mut text = describe(general.support_on(engine)).to_owned();
     for row in rows().filter(|row| row.support_on(engine) != general.support_on(engine)) {
         text.push_str(&format!("; {}: {}", row.values, describe(row.support_on(engine))));
@@ -50,13 +50,9 @@ fn docs_list_the_same_fields_as_the_parser() {
         let path = |key: &str| {
             if schema.path.is_empty() { key.to_owned() } else { format!("{}.{key}", schema.path) }
         };
-        known.extend(schema.keys.iter().map(|key| (path(key), true)));
-        known.extend(schema.reserved.iter().map(|key| (path(key), false)));
+        known.extend(schema.keys.iter().map(|key| path(key)));
     }
-    let mut documented: Vec<(String, bool)> = documented()
-        .into_iter()
-        .map(|(field, engines)| (field, engines.iter().all(|cell| cell != "not yet")))
-        .collect();
+    let mut documented: Vec<String> = documented().into_iter().map(|(field, _)| field).collect();
     known.sort();
     documented.sort();
     assert_eq!(documented, known);

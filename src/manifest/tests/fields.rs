@@ -141,20 +141,6 @@ fn validates_names_and_labels() {
 }
 
 #[test]
-fn reserved_fields_are_rejected_with_any_value() {
-    for key in schema::SPEC.reserved {
-        for value in ["~", "{}", "[]", "false", "\"\"", "x"] {
-            let error = format!("7: spec.{key}: is not supported yet");
-            assert_each_rejected(&[(&format!("  {key}: {value}\n"), &error)]);
-        }
-    }
-    for key in schema::RESOURCES.reserved {
-        let error = format!("7: spec.resources.{key}: is not supported yet");
-        assert_each_rejected(&[(&format!("  resources: {{{key}: 0}}\n"), &error)]);
-    }
-}
-
-#[test]
 fn unknown_key_error_lists_allowed_keys() {
     assert_each_rejected(&[
         (
