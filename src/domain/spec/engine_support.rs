@@ -5,6 +5,7 @@
 //! A non-default value that the engine does not support is rejected. The default value of such a
 //! field is simply not sent to the engine.
 
+use self::Support::{Emulated, Native, Unsupported};
 use super::security::SecurityOpt;
 use super::workload::{MountSource, Network, Spec};
 use crate::domain::ids::EngineKind;
@@ -52,7 +53,7 @@ impl FieldSupport {
         let engine = engine.as_str();
         match self.values {
             "" => format!("is not supported on {engine}; remove it"),
-            values => format!("is not supported on {engine} for {values}; change it"),
+            values => format!("{values} is not supported on {engine}"),
         }
     }
 }
@@ -65,16 +66,23 @@ pub fn unsupported(spec: &Spec, engine: EngineKind) -> impl Iterator<Item = &'st
     })
 }
 
-use Support::{Emulated as A, Native as N, Unsupported as R};
+/// Rejected on Podman and containerd.
+const ONLY_DOCKER: [Support; 3] = [Native, Unsupported, Unsupported];
+/// Rejected on containerd.
+const NOT_ON_CONTAINERD: [Support; 3] = [Native, Native, Unsupported];
+/// Implemented by the agent on containerd.
+const AGENT_ON_CONTAINERD: [Support; 3] = [Native, Native, Emulated];
+/// Implemented by the agent on Podman and containerd.
+const AGENT_UNLESS_DOCKER: [Support; 3] = [Native, Emulated, Emulated];
 
 /// Returns an entry for a field that the agent implements on every engine.
 const fn emulated(field: &'static str) -> FieldSupport {
-    FieldSupport { field, values: "", support: [A; 3], is_used: None }
+    FieldSupport { field, values: "", support: [Emulated; 3], is_used: None }
 }
 
 /// Returns an entry for a field that every engine implements natively.
 const fn native(field: &'static str) -> FieldSupport {
-    FieldSupport { field, values: "", support: [N; 3], is_used: None }
+    FieldSupport { field, values: "", support: [Native; 3], is_used: None }
 }
 
 /// Returns an entry for a field that some engine rejects. `support` is in the order Docker, Podman,
@@ -117,7 +125,7 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.pull"),
     // The CRI always uses the node's platform, and Podman's Docker-compatible API ignores the
     // platform on create.
-    checked("spec.platform", [N, R, R], |s| s.platform.is_some()),
+    checked("spec.platform", ONLY_DOCKER, |s| s.platform.is_some()),
     native("spec.entrypoint"),
     native("spec.command"),
     native("spec.workingDir"),
@@ -125,29 +133,29 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.groupAdd"),
     // The CRI only accepts numeric group IDs, and resolving a group name would require reading the
     // image's files.
-    for_values(("spec.groupAdd", "a group by name"), [N, N, R], |s| {
+    for_values(("spec.groupAdd", "a group name"), NOT_ON_CONTAINERD, |s| {
         s.security_context.groups.iter().any(|group| is_name(group))
     }),
     native("spec.env"),
     emulated("spec.env.NAME.file"),
     native("spec.ports"),
-    for_values(("spec.ports", "one without a host port"), [N, N, A], |s| {
+    for_values(("spec.ports", "a port without a host port"), AGENT_ON_CONTAINERD, |s| {
         s.ports.iter().any(|port| port.host_port.is_none())
     }),
     native("spec.volumes"),
-    for_values(("spec.volumes", "a named volume"), [N, N, A], |s| {
+    for_values(("spec.volumes", "a named volume"), AGENT_ON_CONTAINERD, |s| {
         s.mounts.iter().any(|mount| matches!(mount.source, MountSource::Volume(_)))
     }),
     native("spec.tmpfs"),
     native("spec.devices"),
     native("spec.network"),
     // CRI pods always join the single network that the device's CNI configuration provides.
-    for_values(("spec.network", "the name of one"), [N, N, R], |s| {
+    for_values(("spec.network", "an external network"), NOT_ON_CONTAINERD, |s| {
         matches!(s.network, Network::Named(_))
     }),
     native("spec.hostname"),
     // The CRI expects its client to provide `/etc/hosts`.
-    checked("spec.extraHosts", [N, N, R], |s| !s.security_context.extra_hosts.is_empty()),
+    checked("spec.extraHosts", NOT_ON_CONTAINERD, |s| !s.security_context.extra_hosts.is_empty()),
     native("spec.dns"),
     native("spec.privileged"),
     native("spec.readOnly"),
@@ -156,7 +164,7 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.securityOpt"),
     // The CRI has fields for SELinux labels, but no device with SELinux and containerd was
     // available to test them.
-    for_values(("spec.securityOpt", "label"), [N, N, R], |s| {
+    for_values(("spec.securityOpt", "an SELinux label"), NOT_ON_CONTAINERD, |s| {
         s.security_context
             .security_opts
             .iter()
@@ -169,7 +177,7 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.pid"),
     native("spec.ipc"),
     native("spec.shmSize"),
-    checked("spec.init", [N, N, R], |s| s.security_context.init),
+    checked("spec.init", NOT_ON_CONTAINERD, |s| s.security_context.init),
     native("spec.resources"),
     native("spec.resources.cpus"),
     native("spec.resources.memory"),
@@ -189,30 +197,36 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.stop.grace"),
     // The agent runs health checks itself on Podman, which relies on systemd timers for them, and
     // on containerd, because the CRI has no health checks.
-    unchecked("spec.healthCheck", [N, A, A]),
-    unchecked("spec.healthCheck.test", [N, A, A]),
-    unchecked("spec.healthCheck.interval", [N, A, A]),
-    unchecked("spec.healthCheck.timeout", [N, A, A]),
-    unchecked("spec.healthCheck.startPeriod", [N, A, A]),
-    unchecked("spec.healthCheck.retries", [N, A, A]),
+    unchecked("spec.healthCheck", AGENT_UNLESS_DOCKER),
+    unchecked("spec.healthCheck.test", AGENT_UNLESS_DOCKER),
+    unchecked("spec.healthCheck.interval", AGENT_UNLESS_DOCKER),
+    unchecked("spec.healthCheck.timeout", AGENT_UNLESS_DOCKER),
+    unchecked("spec.healthCheck.startPeriod", AGENT_UNLESS_DOCKER),
+    unchecked("spec.healthCheck.retries", AGENT_UNLESS_DOCKER),
     emulated("spec.healthCheck.onUnhealthy"),
     emulated("spec.dependsOn"),
     emulated("spec.dependsOn.NAME.condition"),
     emulated("spec.dependsOn.NAME.onUpdate"),
     emulated("spec.schedule"),
     // With the CRI, a container log is a file that the client has to manage.
-    unchecked("spec.log", [N, N, A]),
-    unchecked("spec.log.driver", [N, N, A]),
-    for_values(("spec.log.driver", "json-file"), [N, N, R], |s| s.log.driver == "json-file"),
-    for_values(("spec.log.driver", "k8s-file"), [R, N, R], |s| s.log.driver == "k8s-file"),
-    for_values(("spec.log.driver", "journald"), [N, N, R], |s| s.log.driver == "journald"),
-    for_values(("spec.log.driver", "none"), [N, N, A], |s| s.log.driver == "none"),
-    for_values(("spec.log.driver", "local or another of Docker's"), [N, R, R], |s| {
+    unchecked("spec.log", AGENT_ON_CONTAINERD),
+    unchecked("spec.log.driver", AGENT_ON_CONTAINERD),
+    for_values(("spec.log.driver", "json-file"), NOT_ON_CONTAINERD, |s| {
+        s.log.driver == "json-file"
+    }),
+    for_values(("spec.log.driver", "k8s-file"), [Unsupported, Native, Unsupported], |s| {
+        s.log.driver == "k8s-file"
+    }),
+    for_values(("spec.log.driver", "journald"), NOT_ON_CONTAINERD, |s| s.log.driver == "journald"),
+    for_values(("spec.log.driver", "none"), AGENT_ON_CONTAINERD, |s| s.log.driver == "none"),
+    for_values(("spec.log.driver", "a Docker-only log driver"), ONLY_DOCKER, |s| {
         DOCKER_ONLY_LOG_DRIVERS.contains(&s.log.driver.as_str())
     }),
-    unchecked("spec.log.maxSize", [N, N, A]),
+    unchecked("spec.log.maxSize", AGENT_ON_CONTAINERD),
     // Podman keeps only one log file and starts it over when it is full.
-    checked("spec.log.maxFiles", [N, R, A], |s| s.log.max_files != crate::limits::LOG_FILES_KEPT),
+    checked("spec.log.maxFiles", [Native, Unsupported, Emulated], |s| {
+        s.log.max_files != crate::limits::LOG_FILES_KEPT
+    }),
 ];
 
 /// Log drivers that only Docker supports.
@@ -286,7 +300,7 @@ mod tests {
         let row = super::unsupported(&spec, EngineKind::Docker).next().unwrap();
         assert_eq!(
             row.unsupported_message(EngineKind::Docker),
-            "is not supported on docker for k8s-file; change it"
+            "k8s-file is not supported on docker"
         );
     }
 

@@ -408,17 +408,16 @@ fn unsupported_field_error_names_the_engine() {
     assert_eq!(messages(EngineKind::Docker), [""; 0]);
     assert_eq!(
         messages(EngineKind::Podman),
-        ["f.yaml:11: spec.log.driver: is not supported on podman for local or another of \
-             Docker's; change it"]
+        ["f.yaml:11: spec.log.driver: local or another of \
+             Docker's is not supported on podman"]
     );
     assert_eq!(
         messages(EngineKind::Containerd),
         [
             "f.yaml:7: spec.init: is not supported on containerd; remove it",
-            "f.yaml:8: spec.groupAdd: is not supported on containerd for a group by name; change \
-             it",
-            "f.yaml:11: spec.log.driver: is not supported on containerd for local or another of \
-             Docker's; change it",
+            "f.yaml:8: spec.groupAdd: a group name is not supported on containerd",
+            "f.yaml:11: spec.log.driver: local or another of \
+             Docker's is not supported on containerd",
         ]
     );
     // A stored manifest is parsed without checking engine support, because the engine may have
@@ -443,16 +442,16 @@ fn secret_digest_affects_spec_hash_but_is_not_rendered() {
 /// spec lines)`.
 const SAMPLES: &[(&str, &str, &str)] = &[
     ("spec.platform", "", "platform: linux/arm64"),
-    ("spec.groupAdd", "a group by name", "groupAdd: [20, dialout]"),
-    ("spec.network", "the name of one", "network: lan"),
+    ("spec.groupAdd", "a group name", "groupAdd: [20, dialout]"),
+    ("spec.network", "an external network", "network: lan"),
     ("spec.extraHosts", "", "extraHosts: {a: ::1}"),
-    ("spec.securityOpt", "label", "securityOpt: [label=disable]"),
+    ("spec.securityOpt", "an SELinux label", "securityOpt: [label=disable]"),
     ("spec.init", "", "init: true"),
     ("spec.healthCheck", "", "healthCheck: {test: [CMD, probe]}"),
     ("spec.log.driver", "json-file", "log: {driver: json-file}"),
     ("spec.log.driver", "k8s-file", "log: {driver: k8s-file}"),
     ("spec.log.driver", "journald", "log: {driver: journald}"),
-    ("spec.log.driver", "local or another of Docker's", "log: {driver: gelf}"),
+    ("spec.log.driver", "a Docker-only log driver", "log: {driver: gelf}"),
     ("spec.log.maxFiles", "", "log: {maxFiles: 5}"),
 ];
 

@@ -434,16 +434,16 @@ const FIELD_COVERAGE: &[(&str, &str)] = &[
     ("spec.workingDir", "runs_with_configured_command_environment_and_user"),
     ("spec.user", "runs_with_configured_command_environment_and_user"),
     ("spec.groupAdd", "sets_supplementary_groups"),
-    ("spec.groupAdd/a group by name", "resolves_supplementary_group_names"),
+    ("spec.groupAdd/a group name", "resolves_supplementary_group_names"),
     ("spec.env", "runs_with_configured_command_environment_and_user"),
     ("spec.ports", "port_conflict_is_a_transient_error"),
-    ("spec.ports/one without a host port", "published_port_accepts_connections"),
+    ("spec.ports/a port without a host port", "published_port_accepts_connections"),
     ("spec.volumes", "bind_mounts_host_path_read_only"),
     ("spec.volumes/a named volume", "named_volumes_outlive_their_containers"),
     ("spec.tmpfs", "mounts_tmpfs_with_options"),
     ("spec.devices", "exposes_device_with_permissions"),
     ("spec.network", "resolves_aliases_on_application_network"),
-    ("spec.network/the name of one", "uses_external_network_without_creating_it"),
+    ("spec.network/an external network", "uses_external_network_without_creating_it"),
     ("spec.hostname", "sets_hostname"),
     ("spec.extraHosts", "adds_extra_hosts"),
     ("spec.dns", "sets_dns_servers"),
@@ -454,7 +454,7 @@ const FIELD_COVERAGE: &[(&str, &str)] = &[
     ("spec.securityOpt", "applies_security_options"),
     // SELinux labels are passed to the engine unchanged. They are not tested directly, because no
     // test machine has SELinux.
-    ("spec.securityOpt/label", "applies_security_options"),
+    ("spec.securityOpt/an SELinux label", "applies_security_options"),
     ("spec.sysctls", "sets_sysctls"),
     ("spec.ulimits", "sets_ulimits"),
     ("spec.ulimits.NAME.soft", "sets_ulimits"),
@@ -485,7 +485,7 @@ const FIELD_COVERAGE: &[(&str, &str)] = &[
     // The `journald` driver name is passed to the engine in the same way as `none`. It is not
     // tested directly, because no test machine has a journal.
     ("spec.log.driver/journald", "log_driver_none_stores_nothing"),
-    ("spec.log.driver/local or another of Docker's", "limits_log_size"),
+    ("spec.log.driver/a Docker-only log driver", "limits_log_size"),
     ("spec.log.maxSize", "limits_log_size"),
     ("spec.log.maxFiles", "limits_log_size"),
 ];
