@@ -1,12 +1,12 @@
 //! Parses manifest fields whose value is one of a fixed set of keywords.
 
+use super::strings::is_object_name;
 use crate::domain::runtime::container::NETWORK_PREFIX;
 use crate::domain::spec::engine_support;
 use crate::domain::spec::workload::{CrashLoopPolicy, Network, PullPolicy, Rerun, RestartPolicy};
-use crate::limits::MANIFEST_NAME_BYTES;
 use crate::util::text::{must_be, quoted};
 use crate::yaml::Diagnostics;
-use crate::yaml::field::Field;
+use crate::yaml::field::{Decoder, Field};
 
 /// The allowed values of `spec.pull`.
 pub const PULL: &[(&str, PullPolicy)] = &[
@@ -32,24 +32,24 @@ pub const RERUN: &[(&str, Rerun)] = &[("never", Rerun::Never), ("boot", Rerun::B
 /// Parses `spec.pid` or `spec.ipc`. The result is true if the container shares the host's
 /// namespace.
 pub fn host_namespace(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
-    let expected = "host, or \"\" for a private namespace";
-    field.parse(expected, diagnostics, |text| match text {
-        "" => Ok(false),
-        "host" => Ok(true),
-        _ => Err(must_be(expected, text)),
+    field.parse_opt("host, or \"\" for a private namespace", diagnostics, |text| {
+        matches!(text, "" | "host").then_some(text == "host")
     })
 }
 
-/// Parses a field whose value must be one of `names`.
-pub fn choice<T: Copy>(
-    names: &[(&str, T)],
-    field: &Field<'_>,
-    diagnostics: &mut Diagnostics,
-) -> Option<T> {
-    let expected = join_names(names);
-    field.parse(&expected, diagnostics, |text| {
-        find(names, text).ok_or_else(|| must_be(&expected, text))
-    })
+/// Parses `true` or `false`. YAML's other booleans, such as `yes`, are rejected because they are
+/// plain text in all other fields.
+pub fn flag(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
+    field.parse_opt("true or false", diagnostics, |text| text.parse().ok())
+}
+
+/// Returns a decoder for a field whose value must be one of `names`.
+pub fn choice<T: Copy>(names: &'static [(&str, T)]) -> impl Decoder<T> {
+    move |field, diagnostics| {
+        field.parse_opt(&join_names(names), diagnostics, |text| {
+            names.iter().find(|(name, _)| *name == text).map(|(_, value)| *value)
+        })
+    }
 }
 
 /// Parses `spec.network`: `bridge`, `host`, `none`, or the name of an existing network.
@@ -66,14 +66,8 @@ pub fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Netwo
             "{} is reserved for networks that bargee creates; use bridge",
             quoted(text)
         )),
-        _ => {
-            let first = text.starts_with(|c: char| c.is_ascii_alphanumeric());
-            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-            let is_valid =
-                first && text.len() <= MANIFEST_NAME_BYTES && text.bytes().all(is_allowed);
-            let invalid = || must_be(expected, text);
-            is_valid.then(|| Network::Named(text.to_owned())).ok_or_else(invalid)
-        }
+        _ if is_object_name(text) => Ok(Network::Named(text.to_owned())),
+        _ => Err(must_be(expected, text)),
     })
 }
 
@@ -81,11 +75,8 @@ pub fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Netwo
 pub fn log_driver(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let all: Vec<&str> = engine_support::log_drivers().collect();
     let expected = format!("a log driver, {} or \"\" for the engine's default", all.join(", "));
-    field.parse(&expected, diagnostics, |text| {
-        if text.is_empty() || all.contains(&text) {
-            return Ok(text.to_owned());
-        }
-        Err(must_be(&expected, text))
+    field.parse_opt(&expected, diagnostics, |text| {
+        (text.is_empty() || all.contains(&text)).then(|| text.to_owned())
     })
 }
 
@@ -103,10 +94,6 @@ pub fn network_name(network: &Network) -> &str {
         Network::None => "none",
         Network::Named(name) => name,
     }
-}
-
-fn find<T: Copy>(names: &[(&str, T)], text: &str) -> Option<T> {
-    names.iter().find(|(name, _)| *name == text).map(|(_, value)| *value)
 }
 
 /// Joins the allowed keywords for an error message, as in `a, b or c`.

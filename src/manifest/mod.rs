@@ -60,8 +60,8 @@ pub fn parse(
         let documents = yaml::read(text, Bounds::FILE, &mut context.diagnostics);
         for document in documents.iter().filter_map(|node| decode::document(node, &mut context)) {
             match document {
-                Document::Workload(one) => all.workloads.push(*one),
-                Document::Registry(one) => all.registries.push(one),
+                Document::Workload(workload) => all.workloads.push(*workload),
+                Document::Registry(registry) => all.registries.push(registry),
             }
         }
         errors.add(name, std::mem::take(&mut context.diagnostics));

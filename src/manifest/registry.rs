@@ -2,7 +2,7 @@
 
 use super::validate_set::ParseContext;
 use super::workload::decode::label;
-use super::{schema, strings};
+use super::{enums, schema, strings};
 use crate::domain::ids::{EngineKind, Source};
 use crate::domain::spec::image_ref::DOCKER_HUB;
 use crate::domain::spec::registry::{Login, Password, Registry, Secret};
@@ -26,8 +26,8 @@ pub fn registry(document: &Members<'_>, context: &mut ParseContext<'_>) -> Optio
         let insecure = members
             .or("insecure", false, diagnostics, |f, diagnostics| insecure(f, engine, diagnostics));
         if let (Some(field), Some(true)) = (members.get("ca"), insecure) {
-            field.report(diagnostics, "has no effect with insecure: true; remove one of the two");
-            return None;
+            return field
+                .reject(diagnostics, "has no effect with insecure: true; remove one of the two");
         }
         Some((host?, login?, ca?, insecure?))
     });
@@ -119,14 +119,11 @@ fn insecure(
     engine: Option<EngineKind>,
     diagnostics: &mut Diagnostics,
 ) -> Option<bool> {
-    let is_insecure = field.parse("true or false", diagnostics, |text| {
-        text.parse().map_err(|_| must_be("true or false", text))
-    })?;
+    let is_insecure = enums::flag(field, diagnostics)?;
     if is_insecure && engine == Some(EngineKind::Docker) {
         let message = "is not supported on Docker; add the registry to insecure-registries in \
                  /etc/docker/daemon.json, restart Docker, and remove this line";
-        field.report(diagnostics, message);
-        return None;
+        return field.reject(diagnostics, message);
     }
     Some(is_insecure)
 }

@@ -48,24 +48,16 @@ fn image_error(text: &str) -> Option<&'static str> {
 
 /// Parses an absolute path.
 pub fn absolute(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
-    let expected = "an absolute path";
-    field.parse(expected, diagnostics, |text| {
-        if text.starts_with('/') {
-            return Ok(text.to_owned());
-        }
-        Err(must_be(expected, text))
+    field.parse_opt("an absolute path", diagnostics, |text| {
+        text.starts_with('/').then(|| text.to_owned())
     })
 }
 
 /// Parses `user` or `user:group`, each given by name or numeric ID.
 pub fn user(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
-    let expected = "a user or user:group, by name or number";
-    field.parse(expected, diagnostics, |text| {
-        let mut parts = text.split(':');
-        if parts.clone().count() > 2 || !parts.all(is_single_word) {
-            return Err(must_be(expected, text));
-        }
-        Ok(text.to_owned())
+    field.parse_opt("a user or user:group, by name or number", diagnostics, |text| {
+        (text.split(':').count() <= 2 && text.split(':').all(is_single_word))
+            .then(|| text.to_owned())
     })
 }
 
@@ -76,16 +68,11 @@ pub fn is_single_word(text: &str) -> bool {
 
 /// Parses an image platform such as `linux/arm64`.
 pub fn platform(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
-    let expected = "a platform such as linux/arm64 or linux/arm/v7";
-    field.parse(expected, diagnostics, |text| {
-        let part = |part: &str| {
-            let plain = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
-            !part.is_empty() && part.bytes().all(plain)
-        };
-        let count = text.split('/').count();
-        let invalid = || must_be(expected, text);
-        let is_valid = (2..=3).contains(&count) && text.split('/').all(part);
-        is_valid.then(|| text.to_owned()).ok_or_else(invalid)
+    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    let is_part = |part: &str| !part.is_empty() && part.bytes().all(is_plain);
+    field.parse_opt("a platform such as linux/arm64 or linux/arm/v7", diagnostics, |text| {
+        let is_valid = (2..=3).contains(&text.split('/').count()) && text.split('/').all(is_part);
+        is_valid.then(|| text.to_owned())
     })
 }
 
@@ -93,8 +80,8 @@ pub fn platform(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Stri
 pub fn entrypoint(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
     let parts = arguments(field, diagnostics)?;
     if parts.first().is_some_and(String::is_empty) {
-        field.report(diagnostics, "begins with an empty string; the first part is the program");
-        return None;
+        return field
+            .reject(diagnostics, "begins with an empty string; the first part is the program");
     }
     Some(parts)
 }
@@ -102,16 +89,29 @@ pub fn entrypoint(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Ve
 /// Parses a list of arguments. A single string is rejected, because splitting it would require
 /// shell quoting rules.
 pub fn arguments(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
-    let expected = "a list of strings such as [sh, -c, \"sleep 10\"]";
-    let (mut parts, mut count) = (Vec::new(), 0);
-    for item in field.items(expected, diagnostics)? {
-        count += 1;
-        parts.extend(item.text("a string", diagnostics).map(str::to_owned));
+    let parts = list(field, "a list of strings such as [sh, -c, \"sleep 10\"]", diagnostics)?;
+    if parts.is_empty() {
+        return field.reject(diagnostics, "is an empty list; omit it to use the image's default");
     }
-    if count == 0 {
-        field.report(diagnostics, "is an empty list; omit it to use the image's default");
-    }
-    (count > 0 && parts.len() == count).then_some(parts)
+    Some(parts)
+}
+
+/// Parses a list of strings. All items are checked, even after an error.
+pub fn list(
+    field: &Field<'_>,
+    expected: &str,
+    diagnostics: &mut Diagnostics,
+) -> Option<Vec<String>> {
+    let items = field.items(expected, diagnostics)?;
+    let texts: Vec<_> = items.map(|item| item.text("a string", diagnostics)).collect();
+    texts.into_iter().map(|text| text.map(str::to_owned)).collect()
+}
+
+/// Returns true if `name` is a valid name for a volume or network.
+pub fn is_object_name(name: &str) -> bool {
+    name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.len() <= MANIFEST_NAME_BYTES
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
 }
 
 /// Parses the user's `metadata.labels`.
@@ -119,20 +119,9 @@ pub fn labels(
     field: &Field<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Option<BTreeMap<String, String>> {
-    let members = field.mapping("a mapping of labels to values", diagnostics)?;
-    let (mut labels, mut all_valid) = (BTreeMap::new(), true);
-    for (key, value) in members.all() {
-        let text = value.text("a string, number or boolean", diagnostics);
-        let error = label_error(key);
-        if let Some(error) = &error {
-            value.report(diagnostics, error);
-        }
-        match (text, error) {
-            (Some(text), None) => drop(labels.insert(key.to_owned(), text.to_owned())),
-            _ => all_valid = false,
-        }
-    }
-    all_valid.then_some(labels)
+    field.map_of("a mapping of labels to values", diagnostics, label_error, |value, diagnostics| {
+        value.text("a string, number or boolean", diagnostics).map(str::to_owned)
+    })
 }
 
 fn label_error(key: &str) -> Option<String> {

@@ -1,10 +1,11 @@
 //! Helpers for reading typed values from a YAML tree and reporting errors with their field path and
 //! line.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use super::nearest::nearest;
-use super::{Diagnostics, Entry, Node, Scalar, Value};
+use super::{Diagnostics, Entry, Node, Value};
 use crate::util::text::{must_be, quoted};
 
 /// A function that reads a field's value. Returns `None` after reporting an error.
@@ -86,39 +87,28 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Reports that this field has the wrong kind of value.
-    pub fn mismatch(&self, diagnostics: &mut Diagnostics, expected: impl Display) {
-        self.report(
-            diagnostics,
-            format_args!("must be {expected}, found {}", self.node.describe()),
-        );
+    /// Reports an error for this field and returns `None`.
+    pub fn reject<T>(&self, diagnostics: &mut Diagnostics, message: impl Display) -> Option<T> {
+        self.report(diagnostics, message);
+        None
+    }
+
+    /// Rejects this field because it has the wrong kind of value.
+    fn mismatch<T>(&self, diagnostics: &mut Diagnostics, expected: &str) -> Option<T> {
+        self.reject(diagnostics, format!("must be {expected}, found {}", self.node.describe()))
     }
 
     /// Returns the literal text of a scalar. For any other value, reports an error that says
     /// `expected`.
     pub fn text(&self, expected: &str, diagnostics: &mut Diagnostics) -> Option<&'a str> {
         match &self.node.value {
-            Value::Scalar(scalar) if !scalar.is_null() => {
-                self.text_without_nul(scalar, diagnostics)
+            // Neither the engines nor the kernel accept strings that contain NUL.
+            Value::Scalar(scalar) if scalar.text.contains('\0') => {
+                self.reject(diagnostics, "must not contain a NUL character")
             }
-            _ => {
-                self.mismatch(diagnostics, expected);
-                None
-            }
+            Value::Scalar(scalar) if !scalar.is_null() => Some(&scalar.text),
+            _ => self.mismatch(diagnostics, expected),
         }
-    }
-
-    fn text_without_nul(
-        &self,
-        scalar: &'a Scalar,
-        diagnostics: &mut Diagnostics,
-    ) -> Option<&'a str> {
-        // Neither the engines nor the kernel accept strings that contain NUL.
-        if scalar.text.contains('\0') {
-            self.report(diagnostics, "must not contain a NUL character");
-            return None;
-        }
-        Some(&scalar.text)
     }
 
     /// Parses a scalar with `parse`. An error from `parse` is reported for this field, and must be
@@ -151,8 +141,7 @@ impl<'a> Field<'a> {
         diagnostics: &mut Diagnostics,
     ) -> Option<impl Iterator<Item = Field<'s>> + use<'s, 'a>> {
         let Value::Sequence(items) = &self.node.value else {
-            self.mismatch(diagnostics, expected);
-            return None;
+            return self.mismatch(diagnostics, expected);
         };
         Some(items.iter().enumerate().map(|(index, node)| Field {
             node,
@@ -170,10 +159,25 @@ impl<'a> Field<'a> {
         diagnostics: &mut Diagnostics,
     ) -> Option<Members<'s>> {
         let Value::Mapping(entries) = &self.node.value else {
-            self.mismatch(diagnostics, expected);
-            return None;
+            return self.mismatch(diagnostics, expected);
         };
         Some(Members { field: self, entries })
+    }
+
+    /// Decodes a mapping with user-chosen keys. `key_error` returns the error for an invalid key.
+    /// All entries are checked, even after an error.
+    pub fn map_of<T>(
+        &self,
+        expected: &str,
+        diagnostics: &mut Diagnostics,
+        key_error: impl Fn(&str) -> Option<String>,
+        read: impl Decoder<T> + Copy,
+    ) -> Option<BTreeMap<String, T>> {
+        let entries = self.mapping(expected, diagnostics)?.all().map(|(key, field)| {
+            let key_error = key_error(key).map(|error| field.report(diagnostics, error));
+            Some((key.to_owned(), read(&field, diagnostics).filter(|_| key_error.is_none())?))
+        });
+        entries.collect::<Vec<_>>().into_iter().collect()
     }
 
     /// Returns the entries of a mapping and reports each key that `schema` does not allow. The
@@ -184,10 +188,7 @@ impl<'a> Field<'a> {
         diagnostics: &mut Diagnostics,
     ) -> Option<Members<'s>> {
         let members = self.mapping(&schema.expected(), diagnostics)?;
-        for (key, field) in members.all() {
-            if schema.keys.contains(&key) {
-                continue;
-            }
+        for (key, field) in members.all().filter(|(key, _)| !schema.keys.contains(key)) {
             // Report the line of the key and not of its value, because the key is the error.
             diagnostics.add(field.key_line, || field.path(), schema.unknown_key_message(key));
         }

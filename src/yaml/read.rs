@@ -1,11 +1,11 @@
 //! Builds YAML trees from parser events without recursion, enforcing the limits on size and depth.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::rc::Rc;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
 
+use super::field::join;
 use super::{Bounds, Diagnostics, Entry, Node, Scalar, Value, too_long};
 use crate::limits::MANIFEST_DEPTH;
 
@@ -302,17 +302,10 @@ fn path(open: &[OpenCollection]) -> String {
     let mut path = String::new();
     for frame in open {
         match &frame.items {
-            Items::Sequence(items) => {
-                // Writing to a String cannot fail.
-                let _ = write!(path, "[{}]", items.len());
-            }
+            Items::Sequence(items) => path = format!("{path}[{}]", items.len()),
             Items::Mapping { key: Some((key, _)), .. } => path = join(path, key),
             Items::Mapping { key: None, .. } => {}
         }
     }
     path
-}
-
-fn join(path: String, key: &str) -> String {
-    super::field::join(path, key)
 }

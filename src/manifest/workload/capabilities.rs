@@ -5,7 +5,7 @@ use crate::manifest::strings::is_single_word;
 use crate::util::text::{must_be, quoted};
 use crate::yaml::Diagnostics;
 use crate::yaml::field::{Field, Members};
-use crate::yaml::nearest::nearest;
+use crate::yaml::nearest::did_you_mean;
 
 /// The Linux capabilities, without the `CAP_` prefix.
 const CAPABILITIES: &[&str] = &[
@@ -54,16 +54,6 @@ const CAPABILITIES: &[&str] = &[
 
 /// The keyword that stands for every capability.
 const ALL: &str = "ALL";
-
-/// Parses `true` or `false`. YAML's other booleans, such as `yes`, are rejected because they are
-/// plain text in all other fields.
-pub fn flag(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
-    field.parse("true or false", diagnostics, |text| match text {
-        "true" => Ok(true),
-        "false" => Ok(false),
-        _ => Err(must_be("true or false", text)),
-    })
-}
 
 /// Parses a list and rejects duplicate items.
 pub fn list<T: PartialEq>(
@@ -127,9 +117,8 @@ fn capability(text: &str) -> Result<String, String> {
     if name == ALL || CAPABILITIES.contains(&name) {
         return Ok(name.to_owned());
     }
-    let hint = nearest(name, CAPABILITIES.iter().copied());
-    let hint = hint.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
-    Err(format!("must be a capability such as NET_ADMIN, or ALL, found {}{hint}", quoted(text)))
+    let hint = did_you_mean(name, CAPABILITIES.iter().copied());
+    Err(must_be("a capability such as NET_ADMIN, or ALL", text) + &hint)
 }
 
 const SECURITY_OPT: &str =

@@ -12,6 +12,7 @@ use crate::domain::spec::workload::{
     WorkloadManifest,
 };
 use crate::limits::{DEFAULT_SCHEDULE, MAX_LOG_FILES, RESTART_DELAY_MIN_MS, SCHEDULE_MAX};
+use crate::manifest::enums::choice;
 use crate::manifest::quantity::{self, duration, number, size};
 use crate::manifest::validate_set::ParseContext;
 use crate::manifest::{enums, registry, schema, strings};
@@ -20,9 +21,9 @@ use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Field, Members};
 use crate::yaml::{Diagnostics, Node};
 
-const API_VERSION: &str = "bargee/v1";
+const API_VERSIONS: &[(&str, ())] = &[("bargee/v1", ())];
+const KINDS: &[(&str, Kind)] = &[("Workload", Kind::Workload), ("Registry", Kind::Registry)];
 
-/// The `kind` of a manifest document.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Workload,
@@ -43,9 +44,9 @@ pub fn document(node: &Node, context: &mut ParseContext<'_>) -> Option<Document>
     // error.
     let kind = root
         .mapping("a mapping with apiVersion, kind, metadata and spec", &mut context.diagnostics)?
-        .required("kind", &mut context.diagnostics, kind)?;
+        .required("kind", &mut context.diagnostics, choice(KINDS))?;
     let document = root.members(&schema::DOCUMENT, &mut context.diagnostics)?;
-    let version = document.required("apiVersion", &mut context.diagnostics, api_version);
+    let version = document.required("apiVersion", &mut context.diagnostics, choice(API_VERSIONS));
     if kind == Kind::Registry {
         let registry = registry::registry(&document, context);
         return version.and(registry).map(Document::Registry);
@@ -89,21 +90,6 @@ fn required_section<T>(
     }
 }
 
-fn kind(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Kind> {
-    field.parse("Workload or Registry", diagnostics, |text| match text {
-        "Workload" => Ok(Kind::Workload),
-        "Registry" => Ok(Kind::Registry),
-        _ => Err(must_be("Workload or Registry", text)),
-    })
-}
-
-fn api_version(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<()> {
-    field.parse(API_VERSION, diagnostics, |text| {
-        let invalid = || must_be(API_VERSION, text);
-        (text == API_VERSION).then_some(()).ok_or_else(invalid)
-    })
-}
-
 fn metadata(
     field: &Field<'_>,
     context: &mut ParseContext<'_>,
@@ -131,150 +117,72 @@ pub fn label(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<DnsLabe
 /// Decodes the `spec` section. Every field is read even after an error, so that all errors are
 /// reported at once.
 fn spec(field: &Field<'_>, context: &mut ParseContext<'_>) -> Option<Spec> {
-    let members = field.members(&schema::SPEC, &mut context.diagnostics)?;
-    let mut spec = Spec::new("");
-    let parts = [
-        program(&members, &mut spec, &mut context.diagnostics),
-        storage(&members, &mut spec, &mut context.diagnostics),
-        lifecycle(&members, &mut spec, &mut context.diagnostics),
-        network_and_ports(&members, &mut spec, context),
-        dependencies(&members, &mut spec, context),
-        set_parsed(
-            &mut spec.security_context,
-            security::security_context(&members, &mut context.diagnostics),
-        ),
-    ];
-    parts.into_iter().collect::<Option<()>>()?;
+    let diagnostics = &mut context.diagnostics;
+    let members = field.members(&schema::SPEC, diagnostics)?;
+    let env = members.or("env", Default::default(), diagnostics, env::env);
+    let image = members.required("image", diagnostics, strings::image);
+    let pull = members.or("pull", PullPolicy::Missing, diagnostics, choice(enums::PULL));
+    let platform = members.optional("platform", diagnostics, strings::platform);
+    let entrypoint = members.optional("entrypoint", diagnostics, strings::entrypoint);
+    let command = members.optional("command", diagnostics, strings::arguments);
+    let working_dir = members.optional("workingDir", diagnostics, strings::absolute);
+    let user = members.optional("user", diagnostics, strings::user);
+    let mounts = members.or("volumes", Vec::new(), diagnostics, volumes::mounts);
+    let resources = members.or("resources", Resources::default(), diagnostics, resources);
+    let log = members.or("log", LogSpec::default(), diagnostics, log);
+    let restart = members.or("restart", RestartSpec::default(), diagnostics, restart);
+    let rerun = rerun(&members, restart, diagnostics);
+    let stop = members.or("stop", StopSpec::default(), diagnostics, stop);
+    let health_check = members.optional("healthCheck", diagnostics, |field, diagnostics| {
+        health::health_check(field, restart.map(|restart| restart.policy), diagnostics)
+    });
+    let schedule = members.or("schedule", DEFAULT_SCHEDULE, diagnostics, number(0..=SCHEDULE_MAX));
+    let network = members.or("network", Network::Bridge, diagnostics, enums::network);
+    let ports = members.get("ports").map(|field| ports::ports(&field, network.as_ref(), context));
+    let depends_on = members.get("dependsOn").map(|field| depends::depends_on(&field, context));
+    let security_context = security::security_context(&members, &mut context.diagnostics);
+    let (env, env_files) = env?;
+    let spec = Spec {
+        image: image?,
+        pull: pull?,
+        platform: platform?,
+        entrypoint: entrypoint?,
+        command: command?,
+        working_dir: working_dir?,
+        user: user?,
+        env,
+        env_files,
+        ports: ports.unwrap_or(Some(Vec::new()))?,
+        mounts: mounts?,
+        network: network?,
+        security_context: security_context?,
+        resources: resources?,
+        restart: restart?,
+        rerun: rerun?,
+        stop: stop?,
+        health_check: health_check?,
+        depends_on: depends_on.unwrap_or(Some(BTreeMap::new()))?,
+        schedule: schedule?,
+        log: log?,
+    };
     security::check_conflicts(&members, &spec, &mut context.diagnostics)?;
     Some(spec)
-}
-
-/// Stores a parsed value in `target`. Returns `None` if parsing had failed.
-fn set_parsed<T>(target: &mut T, value: Option<T>) -> Option<()> {
-    *target = value?;
-    Some(())
-}
-
-/// Decodes the fields that define what runs: image, command, user and environment.
-fn program(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics) -> Option<()> {
-    let pull =
-        |f: &Field<'_>, diagnostics: &mut Diagnostics| enums::choice(enums::PULL, f, diagnostics);
-    let env = members.or("env", Default::default(), diagnostics, env::env);
-    let (plain, files) = env.unzip();
-    let parts = [
-        set_parsed(&mut spec.image, members.required("image", diagnostics, strings::image)),
-        set_parsed(&mut spec.pull, members.or("pull", PullPolicy::Missing, diagnostics, pull)),
-        set_parsed(
-            &mut spec.platform,
-            members.optional("platform", diagnostics, strings::platform),
-        ),
-        set_parsed(
-            &mut spec.entrypoint,
-            members.optional("entrypoint", diagnostics, strings::entrypoint),
-        ),
-        set_parsed(&mut spec.command, members.optional("command", diagnostics, strings::arguments)),
-        set_parsed(
-            &mut spec.working_dir,
-            members.optional("workingDir", diagnostics, strings::absolute),
-        ),
-        set_parsed(&mut spec.user, members.optional("user", diagnostics, strings::user)),
-        set_parsed(&mut spec.env, plain),
-        set_parsed(&mut spec.env_files, files),
-    ];
-    parts.into_iter().collect()
-}
-
-/// Decodes `volumes`, `resources` and `log`.
-fn storage(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics) -> Option<()> {
-    let parts = [
-        set_parsed(
-            &mut spec.mounts,
-            members.or("volumes", Vec::new(), diagnostics, volumes::mounts),
-        ),
-        set_parsed(
-            &mut spec.resources,
-            members.or("resources", Default::default(), diagnostics, resources),
-        ),
-        set_parsed(&mut spec.log, members.or("log", LogSpec::default(), diagnostics, log)),
-    ];
-    parts.into_iter().collect()
-}
-
-/// Decodes the fields that define when the container runs: `restart`, `rerun`, `stop`,
-/// `healthCheck` and `schedule`.
-fn lifecycle(members: &Members<'_>, spec: &mut Spec, diagnostics: &mut Diagnostics) -> Option<()> {
-    let restart = members.or("restart", RestartSpec::default(), diagnostics, restart);
-    let policy = restart.map(|restart| restart.policy);
-    let check =
-        |f: &Field<'_>, diagnostics: &mut Diagnostics| health::health_check(f, policy, diagnostics);
-    let schedule = number(0..=SCHEDULE_MAX);
-    let parts = [
-        set_parsed(&mut spec.restart, restart),
-        set_parsed(&mut spec.rerun, rerun(members, restart, diagnostics)),
-        set_parsed(&mut spec.stop, members.or("stop", StopSpec::default(), diagnostics, stop)),
-        set_parsed(&mut spec.health_check, members.optional("healthCheck", diagnostics, check)),
-        set_parsed(
-            &mut spec.schedule,
-            members.or("schedule", DEFAULT_SCHEDULE, diagnostics, schedule),
-        ),
-    ];
-    parts.into_iter().collect()
-}
-
-/// Decodes `dependsOn`.
-fn dependencies(
-    members: &Members<'_>,
-    spec: &mut Spec,
-    context: &mut ParseContext<'_>,
-) -> Option<()> {
-    let Some(field) = members.get("dependsOn") else { return Some(()) };
-    set_parsed(&mut spec.depends_on, depends::depends_on(&field, context))
-}
-
-/// Decodes `network` and `ports`. Ports are rejected on the networks `host` and `none`, where the
-/// engine would ignore them.
-fn network_and_ports(
-    members: &Members<'_>,
-    spec: &mut Spec,
-    context: &mut ParseContext<'_>,
-) -> Option<()> {
-    let network = members.or("network", Network::Bridge, &mut context.diagnostics, enums::network);
-    if let Some(field) = members.get("ports") {
-        let message = match network {
-            Some(Network::Host) => {
-                "has no effect with network host, which shares all ports with the host; remove it"
-            }
-            Some(Network::None) => "has no effect with network none; remove it",
-            _ => "",
-        };
-        if !message.is_empty() {
-            field.report(&mut context.diagnostics, message);
-            return None;
-        }
-        set_parsed(&mut spec.ports, ports::ports(&field, context))?;
-    }
-    set_parsed(&mut spec.network, network)
 }
 
 fn restart(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<RestartSpec> {
     let members = field.members(&schema::RESTART, diagnostics)?;
     let default = RestartSpec::default();
-    let policy = members.or("policy", default.policy, diagnostics, |f, diagnostics| {
-        enums::choice(enums::RESTART_POLICY, f, diagnostics)
-    });
+    let policy = members.or("policy", default.policy, diagnostics, choice(enums::RESTART_POLICY));
     let delay = members.or("delay", default.delay, diagnostics, duration(RESTART_DELAY_MIN_MS));
     let max_delay = members.or("maxDelay", default.max_delay, diagnostics, duration(0));
-    let stuck = members.or("stuck", default.crash_loop_policy, diagnostics, |f, diagnostics| {
-        enums::choice(enums::STUCK, f, diagnostics)
-    });
+    let stuck = members.or("stuck", default.crash_loop_policy, diagnostics, choice(enums::STUCK));
     let (policy, delay, max_delay) = (policy?, delay?, max_delay?);
     let restart = RestartSpec { policy, delay, max_delay, crash_loop_policy: stuck? };
     if restart.delay > restart.max_delay {
         let (delay, max_delay) = (restart.delay, restart.max_delay);
         let message =
             format_args!("delay ({delay}) is longer than maxDelay ({max_delay}); set both");
-        field.report(diagnostics, message);
-        return None;
+        return field.reject(diagnostics, message);
     }
     Some(restart)
 }
@@ -286,15 +194,12 @@ fn rerun(
     restart: Option<RestartSpec>,
     diagnostics: &mut Diagnostics,
 ) -> Option<Rerun> {
-    let choose =
-        |f: &Field<'_>, diagnostics: &mut Diagnostics| enums::choice(enums::RERUN, f, diagnostics);
-    let rerun = members.or("rerun", Rerun::default(), diagnostics, choose)?;
+    let rerun = members.or("rerun", Rerun::default(), diagnostics, choice(enums::RERUN))?;
     let always = restart.is_some_and(|restart| restart.policy == RestartPolicy::Always);
     if let Some(field) = members.get("rerun").filter(|_| always && rerun == Rerun::Boot) {
         let message = "only applies to jobs, but restart.policy is always; set the policy to \
                  on-failure or never";
-        field.report(diagnostics, message);
-        return None;
+        return field.reject(diagnostics, message);
     }
     Some(rerun)
 }
@@ -313,7 +218,7 @@ fn resources(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Resourc
     let reservation = members.optional("memoryReservation", diagnostics, size);
     let swap = members.optional("memorySwap", diagnostics, size);
     let cpuset = members.optional("cpuset", diagnostics, kernel::cpuset);
-    let cpu_bind = members.or("cpuBind", false, diagnostics, super::capabilities::flag);
+    let cpu_bind = members.or("cpuBind", false, diagnostics, enums::flag);
     let pids = members.optional("pids", diagnostics, number(1..=i32::MAX.unsigned_abs()));
     let resources = Resources {
         cpus_milli: cpus?,
@@ -325,8 +230,7 @@ fn resources(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Resourc
         pids: pids?,
     };
     let Some(conflict) = resource_conflict(&resources) else { return Some(resources) };
-    field.report(diagnostics, conflict);
-    None
+    field.reject(diagnostics, conflict)
 }
 
 /// Returns an error message if the resource limits contradict each other. Engines reject some such
@@ -377,8 +281,7 @@ fn log(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<LogSpec> {
              files; remove them",
             log.driver
         );
-        field.report(diagnostics, message);
-        return None;
+        return field.reject(diagnostics, message);
     }
     Some(log)
 }

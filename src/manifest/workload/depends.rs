@@ -8,6 +8,7 @@ use crate::domain::ids::{DnsLabel, WorkloadKey};
 use crate::domain::spec::dependency::{Condition, Dependency, OnUpdate};
 use crate::domain::spec::workload::Spec;
 use crate::limits::MAX_DEPENDENCIES;
+use crate::manifest::enums::choice;
 use crate::manifest::validate_set::ParseContext;
 use crate::manifest::{enums, schema};
 use crate::util::text::quoted;
@@ -32,8 +33,7 @@ pub fn depends_on(
     if count > MAX_DEPENDENCIES {
         let message =
             format_args!("lists {count} workloads; at most {MAX_DEPENDENCIES} are allowed");
-        field.report(diagnostics, message);
-        return None;
+        return field.reject(diagnostics, message);
     }
     let (mut all, mut all_valid) = (BTreeMap::new(), true);
     for (name, value) in members.all() {
@@ -70,18 +70,14 @@ fn key(name: &str, own_application: &DnsLabel) -> Result<WorkloadKey, String> {
 
 /// Parses one dependency: either just a condition, or a mapping with `condition` and `onUpdate`.
 fn dependency(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Dependency> {
-    let condition = |f: &Field<'_>, diagnostics: &mut Diagnostics| {
-        enums::choice(Condition::NAMES, f, diagnostics)
-    };
+    let condition = choice(Condition::NAMES);
     if !matches!(field.node.value, Value::Mapping(_)) {
         let condition = condition(field, diagnostics)?;
         return Some(Dependency { condition, on_update: condition.default_on_update() });
     }
     let members = field.members(&schema::DEPENDENCY, diagnostics)?;
     let condition = members.required("condition", diagnostics, condition);
-    let on_update = members.optional("onUpdate", diagnostics, |f, diagnostics| {
-        enums::choice(ON_UPDATE, f, diagnostics)
-    });
+    let on_update = members.optional("onUpdate", diagnostics, choice(ON_UPDATE));
     let (condition, on_update) = (condition?, on_update?);
     Some(Dependency { condition, on_update: on_update.unwrap_or(condition.default_on_update()) })
 }

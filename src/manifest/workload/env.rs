@@ -59,8 +59,7 @@ fn value_text<'a>(value: &Field<'a>, diagnostics: &mut Diagnostics) -> Option<&'
         Value::Scalar(scalar) if scalar.is_null() => {
             let message =
                 "must be a string, number or boolean, found nothing; write \"\" for empty";
-            value.report(diagnostics, message);
-            None
+            value.reject(diagnostics, message)
         }
         _ => value.text(EXPECTED, diagnostics),
     }

@@ -5,8 +5,9 @@ use serde::Serialize;
 use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
 use crate::domain::spec::workload::RestartPolicy;
 use crate::limits::{HEALTH_RETRIES_MAX, MIN_HEALTH_PERIOD_MS};
+use crate::manifest::enums::choice;
 use crate::manifest::quantity::{duration, number};
-use crate::manifest::{enums, schema};
+use crate::manifest::{enums, schema, strings};
 use crate::util::text::quoted;
 use crate::yaml::field::{Field, Members};
 use crate::yaml::{Diagnostics, Value};
@@ -71,20 +72,11 @@ fn test(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<Test>
         let word = line.split_whitespace().next().unwrap_or_default();
         if matches!(word, "NONE" | "CMD" | "CMD-SHELL") {
             let message = format!("has {word} at the start of a shell command; use {TEST}");
-            field.report(diagnostics, message);
-            return None;
+            return field.reject(diagnostics, message);
         }
         return shell(field, line, diagnostics).map(Some);
     }
-    let (mut args, mut count) = (Vec::new(), 0);
-    for item in field.items(TEST, diagnostics)? {
-        count += 1;
-        args.extend(item.text("a string", diagnostics).map(str::to_owned));
-    }
-    if args.len() != count {
-        return None;
-    }
-    let mut args = args.into_iter();
+    let mut args = strings::list(field, TEST, diagnostics)?.into_iter();
     let form = args.next();
     let rest: Vec<String> = args.collect();
     let message = match (form.as_deref(), rest.as_slice()) {
@@ -107,14 +99,12 @@ fn test(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<Test>
         }
         (None, _) => format!("must be {TEST}, found an empty list"),
     };
-    field.report(diagnostics, message);
-    None
+    field.reject(diagnostics, message)
 }
 
 fn shell(field: &Field<'_>, line: &str, diagnostics: &mut Diagnostics) -> Option<Test> {
     if line.trim().is_empty() {
-        field.report(diagnostics, "is an empty shell command, which would always succeed");
-        return None;
+        return field.reject(diagnostics, "is an empty shell command, which would always succeed");
     }
     Some(Test::Shell(line.to_owned()))
 }
@@ -129,11 +119,10 @@ fn on_unhealthy(
     let never = policy == Some(RestartPolicy::Never);
     let default = if never { OnUnhealthy::Report } else { OnUnhealthy::Restart };
     members.or("onUnhealthy", default, diagnostics, |field, diagnostics| {
-        let action = enums::choice(ON_UNHEALTHY, field, diagnostics)?;
+        let action = choice(ON_UNHEALTHY)(field, diagnostics)?;
         if never && action == OnUnhealthy::Restart {
             let message = "is restart, but restart.policy is never; use none or change the policy";
-            field.report(diagnostics, message);
-            return None;
+            return field.reject(diagnostics, message);
         }
         Some(action)
     })

@@ -26,23 +26,14 @@ pub fn extra_hosts(
     field: &Field<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Option<BTreeMap<String, IpAddr>> {
-    let members = field.mapping("a mapping such as {plc1: 10.20.0.11}", diagnostics)?;
-    let (mut hosts, mut all_valid) = (BTreeMap::new(), true);
-    for (name, value) in members.all() {
-        let address = value.parse("an IP address", diagnostics, address);
-        let is_valid = name.len() <= MANIFEST_NAME_BYTES && is_host_name(name);
-        if !is_valid {
-            value.report(
-                diagnostics,
-                "is not a valid host name; use only letters, digits, '-', '_' and '.'",
-            );
-        }
-        match address {
-            Some(address) if is_valid => drop(hosts.insert(name.to_owned(), address)),
-            _ => all_valid = false,
-        }
-    }
-    all_valid.then_some(hosts)
+    let expected = "a mapping such as {plc1: 10.20.0.11}";
+    let name_error = |name: &str| {
+        let message = "is not a valid host name; use only letters, digits, '-', '_' and '.'";
+        (name.len() > MANIFEST_NAME_BYTES || !is_host_name(name)).then(|| message.to_owned())
+    };
+    field.map_of(expected, diagnostics, name_error, |value, diagnostics| {
+        value.parse("an IP address", diagnostics, address)
+    })
 }
 
 /// Parses `spec.dns`, the list of DNS servers.

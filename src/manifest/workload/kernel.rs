@@ -6,7 +6,7 @@ use crate::domain::spec::security::Ulimit;
 use crate::manifest::schema;
 use crate::util::text::{digits, must_be, quoted};
 use crate::yaml::field::Field;
-use crate::yaml::nearest::nearest;
+use crate::yaml::nearest::did_you_mean;
 use crate::yaml::{Diagnostics, Value};
 
 /// Sysctls that belong to the IPC namespace, in addition to `fs.mqueue.*`.
@@ -56,26 +56,20 @@ pub fn sysctls(
     field: &Field<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Option<BTreeMap<String, String>> {
-    let members = field.mapping("a mapping such as {net.core.somaxconn: 1024}", diagnostics)?;
-    let (mut sysctls, mut all_valid) = (BTreeMap::new(), true);
-    for (name, value) in members.all() {
-        let text = value.parse("a string or number", diagnostics, |text| {
+    let expected = "a mapping such as {net.core.somaxconn: 1024}";
+    field.map_of(expected, diagnostics, sysctl_name_error, |value, diagnostics| {
+        value.parse("a string or number", diagnostics, |text| {
             let is_valid = !text.is_empty() && !text.chars().any(char::is_control);
             is_valid.then(|| text.to_owned()).ok_or_else(|| must_be("one line of text", text))
-        });
-        let is_known = (is_network_sysctl(name) || is_ipc_sysctl(name))
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-/".contains(c));
-        if !is_known {
-            let message = "is not a namespaced sysctl; allowed: net.*, fs.mqueue.*, kernel.msg*, \
-                     kernel.sem and kernel.shm*";
-            value.report(diagnostics, message);
-        }
-        match text {
-            Some(text) if is_known => drop(sysctls.insert(name.to_owned(), text)),
-            _ => all_valid = false,
-        }
-    }
-    all_valid.then_some(sysctls)
+        })
+    })
+}
+
+fn sysctl_name_error(name: &str) -> Option<String> {
+    let is_known = (is_network_sysctl(name) || is_ipc_sysctl(name))
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-/".contains(c));
+    let allowed = "net.*, fs.mqueue.*, kernel.msg*, kernel.sem and kernel.shm*";
+    (!is_known).then(|| format!("is not a namespaced sysctl; allowed: {allowed}"))
 }
 
 /// Parses `spec.ulimits`.
@@ -83,24 +77,14 @@ pub fn ulimits(
     field: &Field<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Option<BTreeMap<String, Ulimit>> {
-    let members =
-        field.mapping("a mapping such as {nofile: {soft: 1024, hard: 4096}}", diagnostics)?;
-    let (mut ulimits, mut all_valid) = (BTreeMap::new(), true);
-    for (name, value) in members.all() {
-        let is_known = ULIMITS.contains(&name);
-        if !is_known {
-            let hint = nearest(name, ULIMITS.iter().copied());
-            let hint =
-                hint.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
-            let all = ULIMITS.join(", ");
-            value.report(diagnostics, format_args!("is not a known ulimit (allowed: {all}){hint}"));
-        }
-        match ulimit(&value, diagnostics) {
-            Some(ulimit) if is_known => drop(ulimits.insert(name.to_owned(), ulimit)),
-            _ => all_valid = false,
-        }
-    }
-    all_valid.then_some(ulimits)
+    let expected = "a mapping such as {nofile: {soft: 1024, hard: 4096}}";
+    let name_error = |name: &str| {
+        (!ULIMITS.contains(&name)).then(|| {
+            let hint = did_you_mean(name, ULIMITS.iter().copied());
+            format!("is not a known ulimit (allowed: {}){hint}", ULIMITS.join(", "))
+        })
+    };
+    field.map_of(expected, diagnostics, name_error, ulimit)
 }
 
 /// Parses one ulimit: a single number for both limits, or a mapping with `soft` and `hard`.
@@ -118,21 +102,16 @@ fn ulimit(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Ulimit> {
         let (soft, hard) = (limit_value(soft), limit_value(hard));
         let message =
             format_args!("soft ({soft}) is greater than hard ({hard}); raise hard or lower soft");
-        field.report(diagnostics, message);
-        return None;
+        return field.reject(diagnostics, message);
     }
     Some(Ulimit { soft, hard })
 }
 
 fn limit(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<u64>> {
-    let expected = "a number, or -1 for no limit";
-    field.parse(expected, diagnostics, |text| match text {
-        "-1" => Ok(None),
+    field.parse_opt("a number, or -1 for no limit", diagnostics, |text| match text {
+        "-1" => Some(None),
         // Engines use signed 64-bit integers.
-        _ => digits::<u64>(text)
-            .filter(|number| i64::try_from(*number).is_ok())
-            .map(Some)
-            .ok_or_else(|| must_be(expected, text)),
+        _ => digits::<i64>(text).map(|number| Some(number.unsigned_abs())),
     })
 }
 

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use crate::domain::spec::workload::{Port, Protocol};
+use crate::domain::spec::workload::{Network, Port, Protocol};
 use crate::manifest::validate_set::ParseContext;
 use crate::util::text::{digits, quoted};
 use crate::yaml::field::Field;
@@ -10,7 +10,22 @@ use crate::yaml::field::Field;
 const EXPECTED: &str = "a port such as 8080:80, 127.0.0.1:5353:53/udp, [::1]:80:80 or 80";
 
 /// Parses `spec.ports`. A host address and port may be published only once in an apply.
-pub fn ports(field: &Field<'_>, context: &mut ParseContext<'_>) -> Option<Vec<Port>> {
+///
+/// Ports are rejected on the networks `host` and `none`, where the engine would ignore them.
+pub fn ports(
+    field: &Field<'_>,
+    network: Option<&Network>,
+    context: &mut ParseContext<'_>,
+) -> Option<Vec<Port>> {
+    let ignored_on = match network {
+        Some(Network::Host) => Some("host, which shares all ports with the host"),
+        Some(Network::None) => Some("none"),
+        _ => None,
+    };
+    if let Some(network) = ignored_on {
+        let message = format!("has no effect with network {network}; remove it");
+        return field.reject(&mut context.diagnostics, message);
+    }
     let (mut ports, mut all_valid) = (Vec::new(), true);
     for item in field.items(r#"a list of ports such as ["8080:80"]"#, &mut context.diagnostics)? {
         match item.parse(EXPECTED, &mut context.diagnostics, port) {

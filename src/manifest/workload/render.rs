@@ -67,7 +67,7 @@ struct SpecJson<'a> {
     volumes: Vec<String>,
     network: &'a str,
     #[serde(flatten)]
-    isolation: SecurityContextJson<'a>,
+    security: SecurityContextJson<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     resources: Option<ResourcesJson<'a>>,
     restart: RestartJson,
@@ -145,7 +145,7 @@ fn spec_json<'a>(key: &WorkloadKey, spec: &'a Spec) -> SpecJson<'a> {
         ports: spec.ports.iter().map(ports::format_port).collect(),
         volumes: spec.mounts.iter().map(volumes::format_mount).collect(),
         network: enums::network_name(&spec.network),
-        isolation: SecurityContextJson::new(&spec.security_context),
+        security: SecurityContextJson::new(&spec.security_context),
         resources: resources_json(&spec.resources),
         restart: restart_json(&spec.restart),
         rerun: enums::name_of(enums::RERUN, &spec.rerun),

@@ -3,6 +3,7 @@
 //! container is created.
 
 use std::collections::BTreeMap;
+use std::ops::Not;
 
 use serde::Serialize;
 
@@ -26,8 +27,8 @@ pub fn security_context(
     let hostname = members.optional("hostname", diagnostics, hosts::hostname);
     let extra_hosts = members.or("extraHosts", Default::default(), diagnostics, hosts::extra_hosts);
     let dns = members.or("dns", Vec::new(), diagnostics, hosts::dns);
-    let privileged = members.or("privileged", false, diagnostics, capabilities::flag);
-    let read_only = members.or("readOnly", false, diagnostics, capabilities::flag);
+    let privileged = members.or("privileged", false, diagnostics, enums::flag);
+    let read_only = members.or("readOnly", false, diagnostics, enums::flag);
     let (cap_add, cap_drop) = capabilities::capabilities(members, diagnostics);
     let security_opts =
         members.or("securityOpt", Vec::new(), diagnostics, capabilities::security_opts);
@@ -36,7 +37,7 @@ pub fn security_context(
     let host_pid = members.or("pid", false, diagnostics, enums::host_namespace);
     let host_ipc = members.or("ipc", false, diagnostics, enums::host_namespace);
     let shm_bytes = members.optional("shmSize", diagnostics, quantity::size);
-    let init = members.or("init", false, diagnostics, capabilities::flag);
+    let init = members.or("init", false, diagnostics, enums::flag);
     Some(SecurityContext {
         groups: groups?,
         privileged: privileged?,
@@ -65,7 +66,7 @@ pub fn check_conflicts(
     spec: &Spec,
     diagnostics: &mut Diagnostics,
 ) -> Option<()> {
-    let Spec { security_context: isolation, network, mounts, .. } = spec;
+    let Spec { security_context: security, network, mounts, .. } = spec;
     let mut all_valid = true;
     let mut reject = |key: &str, message: &str| {
         if let Some(field) = members.get(key) {
@@ -73,33 +74,33 @@ pub fn check_conflicts(
             all_valid = false;
         }
     };
-    if isolation.privileged && !isolation.cap_drop.is_empty() {
+    if security.privileged && !security.cap_drop.is_empty() {
         reject(
             "capDrop",
             "has no effect with privileged, which grants all capabilities; remove one of them",
         );
     }
-    if isolation.init && isolation.host_pid {
+    if security.init && security.host_pid {
         reject("init", "has no effect with pid host, where PID 1 is the host's init; remove it");
     }
-    if isolation.host_ipc && isolation.shm_bytes.is_some() {
+    if security.host_ipc && security.shm_bytes.is_some() {
         reject("shmSize", "has no effect with ipc host, which uses the host's /dev/shm; remove it");
     }
-    if *network == Network::None && !isolation.dns.is_empty() {
+    if *network == Network::None && !security.dns.is_empty() {
         reject("dns", "has no effect with network none; remove it");
     }
-    for name in isolation.sysctls.keys() {
+    for name in security.sysctls.keys() {
         if *network == Network::Host && kernel::is_network_sysctl(name) {
             let text =
                 format!("{name} would change the host's setting with network host; remove it");
             reject("sysctls", &text);
         }
-        if isolation.host_ipc && kernel::is_ipc_sysctl(name) {
+        if security.host_ipc && kernel::is_ipc_sysctl(name) {
             let text = format!("{name} would change the host's setting with ipc host; remove it");
             reject("sysctls", &text);
         }
     }
-    for tmpfs in &isolation.tmpfs {
+    for tmpfs in &security.tmpfs {
         let target = normalize_path(&tmpfs.target);
         if mounts.iter().any(|mount| normalize_path(&mount.target) == target) {
             let text = format!("{} is also the target of a volume", tmpfs.target);
@@ -125,9 +126,9 @@ pub struct SecurityContextJson<'a> {
     extra_hosts: BTreeMap<&'a str, String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     dns: Vec<String>,
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "Not::not")]
     privileged: bool,
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "Not::not")]
     read_only: bool,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     cap_add: &'a [String],
@@ -145,7 +146,7 @@ pub struct SecurityContextJson<'a> {
     ipc: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     shm_size: Option<String>,
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "Not::not")]
     init: bool,
 }
 
@@ -155,38 +156,33 @@ struct UlimitJson {
     hard: i64,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands over a reference")]
-fn is_false(flag: &bool) -> bool {
-    !flag
-}
-
 impl<'a> SecurityContextJson<'a> {
-    pub fn new(isolation: &'a SecurityContext) -> Self {
+    pub fn new(security: &'a SecurityContext) -> Self {
         let host = |uses_host: bool| uses_host.then_some("host");
         let ulimit = |limit: &Ulimit| UlimitJson {
             soft: kernel::limit_value(limit.soft),
             hard: kernel::limit_value(limit.hard),
         };
-        let ulimits = isolation.ulimits.iter();
-        let extra_hosts = isolation.extra_hosts.iter();
+        let ulimits = security.ulimits.iter();
+        let extra_hosts = security.extra_hosts.iter();
         Self {
-            group_add: &isolation.groups,
-            tmpfs: isolation.tmpfs.iter().map(devices::format_tmpfs).collect(),
-            devices: isolation.devices.iter().map(devices::format_device).collect(),
-            hostname: isolation.hostname.as_deref(),
+            group_add: &security.groups,
+            tmpfs: security.tmpfs.iter().map(devices::format_tmpfs).collect(),
+            devices: security.devices.iter().map(devices::format_device).collect(),
+            hostname: security.hostname.as_deref(),
             extra_hosts: extra_hosts.map(|(name, ip)| (name.as_str(), ip.to_string())).collect(),
-            dns: isolation.dns.iter().map(ToString::to_string).collect(),
-            privileged: isolation.privileged,
-            read_only: isolation.read_only,
-            cap_add: &isolation.cap_add,
-            cap_drop: &isolation.cap_drop,
-            security_opt: isolation.security_opts.iter().map(ToString::to_string).collect(),
-            sysctls: &isolation.sysctls,
+            dns: security.dns.iter().map(ToString::to_string).collect(),
+            privileged: security.privileged,
+            read_only: security.read_only,
+            cap_add: &security.cap_add,
+            cap_drop: &security.cap_drop,
+            security_opt: security.security_opts.iter().map(ToString::to_string).collect(),
+            sysctls: &security.sysctls,
             ulimits: ulimits.map(|(name, limit)| (name.as_str(), ulimit(limit))).collect(),
-            pid: host(isolation.host_pid),
-            ipc: host(isolation.host_ipc),
-            shm_size: isolation.shm_bytes.map(format_size),
-            init: isolation.init,
+            pid: host(security.host_pid),
+            ipc: host(security.host_ipc),
+            shm_size: security.shm_bytes.map(format_size),
+            init: security.init,
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::devices::list_with_unique_targets;
 use crate::domain::spec::workload::{Mount, MountSource};
 use crate::limits::MANIFEST_NAME_BYTES;
+use crate::manifest::strings::is_object_name;
 use crate::util::text::quoted;
 use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
@@ -86,9 +87,7 @@ fn volume(name: &str) -> Result<String, String> {
             ", whose source is neither an absolute path nor the name of a volume".to_owned()
         );
     }
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    let first = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
-    if !first || name.len() > MANIFEST_NAME_BYTES || !name.bytes().all(plain) {
+    if !is_object_name(name) {
         return Err(format!(
             ", whose volume name must have 1 to {MANIFEST_NAME_BYTES} letters, digits, '_', '.' \
              or '-' and begin with a letter or digit"
