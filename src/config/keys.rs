@@ -38,50 +38,39 @@ pub(super) struct Key {
     pub flag: &'static str,
 }
 
-pub(super) const NODE: Key = Key { name: "node", variable: "BARGEE_NODE", flag: "--node" };
-pub(super) const ENGINE: Key = Key { name: "engine", variable: "BARGEE_ENGINE", flag: "--engine" };
-pub(super) const ENGINE_URL: Key =
-    Key { name: "engineUrl", variable: "BARGEE_ENGINE_URL", flag: "--engine-url" };
-pub(super) const DATA_DIR: Key =
-    Key { name: "dataDir", variable: "BARGEE_DATA_DIR", flag: "--data-dir" };
+const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> Key {
+    Key { name, variable, flag }
+}
+
+pub(super) const NODE: Key = key("node", "BARGEE_NODE", "--node");
+pub(super) const ENGINE: Key = key("engine", "BARGEE_ENGINE", "--engine");
+pub(super) const ENGINE_URL: Key = key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url");
+pub(super) const DATA_DIR: Key = key("dataDir", "BARGEE_DATA_DIR", "--data-dir");
 pub(super) const MANIFESTS_DIR: Key =
-    Key { name: "manifestsDir", variable: "BARGEE_MANIFESTS_DIR", flag: "--manifests-dir" };
-pub(super) const API_SOCKET: Key =
-    Key { name: "api.socket", variable: "BARGEE_API_SOCKET", flag: "--socket" };
-pub(super) const WORKER_COUNT: Key =
-    Key { name: "workers", variable: "BARGEE_WORKERS", flag: "--workers" };
-pub(super) const LOG_LEVEL: Key =
-    Key { name: "log.level", variable: "BARGEE_LOG_LEVEL", flag: "--log-level" };
-pub(super) const MEMORY: Key = Key { name: "memory", variable: "BARGEE_MEMORY", flag: "" };
-pub(super) const SHUTDOWN_POLICY: Key =
-    Key { name: "shutdown.policy", variable: "BARGEE_SHUTDOWN_POLICY", flag: "" };
+    key("manifestsDir", "BARGEE_MANIFESTS_DIR", "--manifests-dir");
+pub(super) const API_SOCKET: Key = key("api.socket", "BARGEE_API_SOCKET", "--socket");
+pub(super) const WORKER_COUNT: Key = key("workers", "BARGEE_WORKERS", "--workers");
+pub(super) const LOG_LEVEL: Key = key("log.level", "BARGEE_LOG_LEVEL", "--log-level");
+pub(super) const MEMORY: Key = key("memory", "BARGEE_MEMORY", "");
+pub(super) const SHUTDOWN_POLICY: Key = key("shutdown.policy", "BARGEE_SHUTDOWN_POLICY", "");
 pub(super) const SHUTDOWN_PER_CONTAINER: Key =
-    Key { name: "shutdown.perContainer", variable: "BARGEE_SHUTDOWN_PER_CONTAINER", flag: "" };
+    key("shutdown.perContainer", "BARGEE_SHUTDOWN_PER_CONTAINER", "");
 
-pub(super) const LOG_FILE: Key =
-    Key { name: "log.file", variable: "BARGEE_LOG_FILE", flag: "--log-file" };
-pub(super) const LOG_MAX_SIZE: Key =
-    Key { name: "log.maxSize", variable: "BARGEE_LOG_MAX_SIZE", flag: "--log-max-size" };
-pub(super) const RECONCILE_EVERY: Key = Key {
-    name: "log.reconcileEvery",
-    variable: "BARGEE_LOG_RECONCILE_EVERY",
-    flag: "--log-reconcile-every",
-};
+pub(super) const LOG_FILE: Key = key("log.file", "BARGEE_LOG_FILE", "--log-file");
+pub(super) const LOG_MAX_SIZE: Key = key("log.maxSize", "BARGEE_LOG_MAX_SIZE", "--log-max-size");
+pub(super) const RECONCILE_EVERY: Key =
+    key("log.reconcileEvery", "BARGEE_LOG_RECONCILE_EVERY", "--log-reconcile-every");
 
-pub(super) const API_GROUP: Key = Key { name: "api.group", variable: "BARGEE_API_GROUP", flag: "" };
-pub(super) const API_LISTEN: Key =
-    Key { name: "api.listen", variable: "BARGEE_API_LISTEN", flag: "" };
-pub(super) const API_HOSTS: Key = Key { name: "api.hosts", variable: "BARGEE_API_HOSTS", flag: "" };
-pub(super) const API_PUBLIC: Key =
-    Key { name: "api.public", variable: "BARGEE_API_PUBLIC", flag: "" };
-pub(super) const API_TOKEN_FILE: Key =
-    Key { name: "api.tokenFile", variable: "BARGEE_API_TOKEN_FILE", flag: "" };
+pub(super) const API_GROUP: Key = key("api.group", "BARGEE_API_GROUP", "");
+pub(super) const API_LISTEN: Key = key("api.listen", "BARGEE_API_LISTEN", "");
+pub(super) const API_HOSTS: Key = key("api.hosts", "BARGEE_API_HOSTS", "");
+pub(super) const API_PUBLIC: Key = key("api.public", "BARGEE_API_PUBLIC", "");
+pub(super) const API_TOKEN_FILE: Key = key("api.tokenFile", "BARGEE_API_TOKEN_FILE", "");
 pub(super) const API_READ_TOKEN_FILE: Key =
-    Key { name: "api.readTokenFile", variable: "BARGEE_API_READ_TOKEN_FILE", flag: "" };
-pub(super) const STATSD: Key = Key { name: "statsd", variable: "BARGEE_STATSD", flag: "" };
-pub(super) const SENTRY_DSN: Key =
-    Key { name: "sentryDsn", variable: "BARGEE_SENTRY_DSN", flag: "" };
-pub(super) const DEBUG: Key = Key { name: "debug", variable: "BARGEE_DEBUG", flag: "" };
+    key("api.readTokenFile", "BARGEE_API_READ_TOKEN_FILE", "");
+pub(super) const STATSD: Key = key("statsd", "BARGEE_STATSD", "");
+pub(super) const SENTRY_DSN: Key = key("sentryDsn", "BARGEE_SENTRY_DSN", "");
+pub(super) const DEBUG: Key = key("debug", "BARGEE_DEBUG", "");
 
 /// All configuration keys, in the order of the documentation.
 pub(super) const KEYS: [&Key; 23] = [

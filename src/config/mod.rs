@@ -15,15 +15,17 @@ use crate::limits::{AGENT_LOG_BYTES, BODY_BYTES, WORKERS};
 use crate::util::size::format_size;
 use crate::util::text::quoted;
 use crate::yaml::field::{Field, Schema};
-use crate::yaml::nearest::nearest;
+use crate::yaml::nearest::did_you_mean;
 use crate::yaml::{self, Bounds, Diagnostics};
 
+mod api;
 mod keys;
-mod operating;
+mod telemetry;
 mod values;
 
+pub use api::AccessConfig;
 use keys::*;
-pub use operating::{AccessConfig, TelemetryConfig};
+pub use telemetry::TelemetryConfig;
 
 #[cfg(test)]
 mod tests;
@@ -183,6 +185,9 @@ impl fmt::Display for Origin {
     }
 }
 
+/// A key with its formatted value and origin.
+type Row<'a> = (&'static Key, String, &'a Origin);
+
 impl Config {
     /// Returns `(key, value, origin)` for every configuration key, in the order of the
     /// documentation.
@@ -280,11 +285,8 @@ impl ConfigBuilder {
         let documents = yaml::read(text, Bounds::FILE, diagnostics);
         let Some((node, others)) = documents.split_first() else { return };
         if let Some(other) = others.first() {
-            diagnostics.add(
-                other.line,
-                String::new,
-                "unexpected second YAML document; a config file must have only one",
-            );
+            let message = "unexpected second YAML document; a config file must have only one";
+            diagnostics.add(other.line, String::new, message);
         }
         let root = Field::root(node);
         self.add_mapping(&root, &ROOT, path, diagnostics);
@@ -293,14 +295,14 @@ impl ConfigBuilder {
     fn add_mapping(
         &mut self,
         field: &Field<'_>,
-        shape: &Schema,
+        schema: &Schema,
         path: &Path,
         diagnostics: &mut Diagnostics,
     ) {
-        let Some(members) = field.members(shape, diagnostics) else { return };
-        for (name, value) in members.all().filter(|(name, _)| shape.keys.contains(name)) {
+        let Some(members) = field.members(schema, diagnostics) else { return };
+        for (name, value) in members.all().filter(|(name, _)| schema.keys.contains(name)) {
             let inner = [&API, &LOG, &SHUTDOWN].into_iter().find(|inner| inner.path == name);
-            if let Some(inner) = inner.filter(|_| shape.path.is_empty()) {
+            if let Some(inner) = inner.filter(|_| schema.path.is_empty()) {
                 self.add_mapping(&value, inner, path, diagnostics);
                 continue;
             }
@@ -317,9 +319,7 @@ impl ConfigBuilder {
             if let Some(key) = KEYS.into_iter().find(|key| key.variable == name) {
                 self.add(key, &value, Origin::Environment(key.variable));
             } else {
-                let suggestion = nearest(&name, KEYS.into_iter().map(|key| key.variable));
-                let hint = suggestion.map(|suggestion| format!("; did you mean {suggestion}?"));
-                let hint = hint.unwrap_or_default();
+                let hint = did_you_mean(&name, KEYS.into_iter().map(|key| key.variable));
                 self.warnings.push(format!("{name}: unknown variable, ignored{hint}"));
             }
         }
@@ -340,45 +340,35 @@ impl ConfigBuilder {
     }
 
     fn build(mut self, host_name: Option<String>) -> Result<(Config, Vec<String>), Vec<String>> {
+        let manifests_dir = PathBuf::from("/etc/bargee/manifests.d");
+        let api_socket = PathBuf::from("/run/bargee/bargee.sock");
         let node = self.resolve(&NODE, String::new(), values::node);
         let engine = self.resolve(&ENGINE, EngineSetting::Auto, values::engine);
-        let engine_sockets =
+        let sockets =
             self.resolve(&ENGINE_URL, engine.value.default_sockets(), values::engine_urls);
-        let data_dir =
-            self.resolve(&DATA_DIR, PathBuf::from("/var/lib/bargee"), values::absolute_path);
-        let manifests = PathBuf::from("/etc/bargee/manifests.d");
-        let manifests_dir = self.resolve(&MANIFESTS_DIR, manifests, values::absolute_path);
-        let socket = PathBuf::from("/run/bargee/bargee.sock");
-        let api_socket = self.resolve(&API_SOCKET, socket, values::socket);
-        let workers = self.resolve(&WORKER_COUNT, WORKERS, values::workers);
-        let log_level = self.resolve(&LOG_LEVEL, LevelFilter::Info, values::log_level);
-        let log_file = self.resolve(&LOG_FILE, None, values::log_file);
-        let log_max_bytes = self.resolve(&LOG_MAX_SIZE, AGENT_LOG_BYTES, values::log_max_size);
-        let reconcile_every = self.resolve(&RECONCILE_EVERY, 0, values::reconcile_every);
-        let memory = self.resolve(&MEMORY, None, values::memory);
-        let default_policy = ShutdownPolicy::LeaveRunning;
-        let shutdown_policy =
-            self.resolve(&SHUTDOWN_POLICY, default_policy, values::shutdown_policy);
-        let shutdown_per_container =
-            self.resolve(&SHUTDOWN_PER_CONTAINER, None, values::per_container);
-        let (access, telemetry) = (self.access(&data_dir.value), self.telemetry());
+        let data_dir = self.resolve(&DATA_DIR, "/var/lib/bargee".into(), values::absolute_path);
+        let policy = ShutdownPolicy::LeaveRunning;
         let mut config = Config {
             node,
             engine,
-            engine_sockets,
+            engine_sockets: sockets,
+            manifests_dir: self.resolve(&MANIFESTS_DIR, manifests_dir, values::absolute_path),
+            api_socket: self.resolve(&API_SOCKET, api_socket, values::socket),
+            workers: self.resolve(&WORKER_COUNT, WORKERS, values::workers),
+            log_level: self.resolve(&LOG_LEVEL, LevelFilter::Info, values::log_level),
+            log_file: self.resolve(&LOG_FILE, None, values::log_file),
+            log_max_bytes: self.resolve(&LOG_MAX_SIZE, AGENT_LOG_BYTES, values::log_max_size),
+            reconcile_every: self.resolve(&RECONCILE_EVERY, 0, values::reconcile_every),
+            memory: self.resolve(&MEMORY, None, values::memory),
+            shutdown_policy: self.resolve(&SHUTDOWN_POLICY, policy, values::shutdown_policy),
+            shutdown_per_container: self.resolve(
+                &SHUTDOWN_PER_CONTAINER,
+                None,
+                values::per_container,
+            ),
+            access: self.access(&data_dir.value),
+            telemetry: self.telemetry(),
             data_dir,
-            manifests_dir,
-            api_socket,
-            access,
-            telemetry,
-            workers,
-            log_level,
-            log_file,
-            log_max_bytes,
-            reconcile_every,
-            memory,
-            shutdown_policy,
-            shutdown_per_container,
         };
         if config.node.origin == Origin::Default {
             config.node.value = self.default_node_name(host_name);

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use log::LevelFilter;
+use log::{Level, LevelFilter};
 
 use super::{Config, EngineSetting, ShutdownPolicy};
 use crate::limits::{
@@ -21,23 +21,17 @@ const STDERR: &str = "stderr";
 pub fn node(text: &str) -> Result<String, String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if text.is_empty() || text.len() > NODE_BYTES || !text.bytes().all(is_allowed) {
-        return Err(format!(
-            "must be 1 to {NODE_BYTES} letters, digits, '.', '_' or '-', found {}",
-            quoted(text)
-        ));
+        let expected = format!("1 to {NODE_BYTES} letters, digits, '.', '_' or '-'");
+        return Err(must_be(&expected, text));
     }
     Ok(text.to_owned())
 }
 
 /// Parses the `engine` setting.
 pub fn engine(text: &str) -> Result<EngineSetting, String> {
-    match text {
-        "auto" => Ok(EngineSetting::Auto),
-        "docker" => Ok(EngineSetting::Docker),
-        "podman" => Ok(EngineSetting::Podman),
-        "containerd" => Ok(EngineSetting::Containerd),
-        _ => Err(must_be("auto, docker, podman or containerd", text)),
-    }
+    use EngineSetting::{Auto, Containerd, Docker, Podman};
+    let found = [Auto, Docker, Podman, Containerd].into_iter().find(|kind| kind.as_str() == text);
+    found.ok_or_else(|| must_be("auto, docker, podman or containerd", text))
 }
 
 /// Parses the `engineUrl` setting, a comma-separated list of socket URLs.
@@ -59,11 +53,10 @@ pub fn format_engine_urls(sockets: &[PathBuf]) -> String {
 }
 
 fn engine_url(text: &str) -> Result<PathBuf, String> {
-    let expected =
-        "must be unix:// and an absolute path, such as unix:///var/run/docker.sock, found";
+    let expected = "unix:// and an absolute path, such as unix:///var/run/docker.sock";
     match text.strip_prefix("unix://") {
         Some(path) if path.starts_with('/') => socket(path),
-        _ => Err(format!("{expected} {}", quoted(text))),
+        _ => Err(must_be(expected, text)),
     }
 }
 
@@ -93,14 +86,9 @@ pub fn workers(text: &str) -> Result<usize, String> {
 
 /// Parses the `log.level` setting.
 pub fn log_level(text: &str) -> Result<LevelFilter, String> {
-    match text {
-        "error" => Ok(LevelFilter::Error),
-        "warn" => Ok(LevelFilter::Warn),
-        "info" => Ok(LevelFilter::Info),
-        "debug" => Ok(LevelFilter::Debug),
-        "trace" => Ok(LevelFilter::Trace),
-        _ => Err(must_be("error, warn, info, debug or trace", text)),
-    }
+    let found = Level::iter().find(|level| level.as_str().to_ascii_lowercase() == text);
+    let level = found.ok_or_else(|| must_be("error, warn, info, debug or trace", text))?;
+    Ok(level.to_level_filter())
 }
 
 /// Parses the `log.file` setting. Returns `None` for standard error.
@@ -180,4 +168,22 @@ pub fn per_container(text: &str) -> Result<Option<Duration>, String> {
 pub fn format_per_container(value: Option<Duration>) -> String {
     let ms = value.and_then(|value| value.as_millis().try_into().ok());
     ms.map_or_else(|| MANIFEST_GRACE.to_owned(), duration::format_ms)
+}
+
+/// The value that stands for an unset optional key or an empty list.
+const NONE: &str = "none";
+
+/// Parses a value with `parse`, or `none` as `None`.
+pub fn optional<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
+    if text == NONE { Ok(None) } else { parse(text).map(Some) }
+}
+
+/// Parses a comma-separated list, or `none` as the empty list.
+pub fn list<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<Vec<T>, String> {
+    text.split(',').map(str::trim).filter(|_| text != NONE).map(parse).collect()
+}
+
+/// Formats a missing or empty value as `none`.
+pub fn or_none(text: Option<String>) -> String {
+    text.filter(|text| !text.is_empty()).unwrap_or_else(|| NONE.to_owned())
 }

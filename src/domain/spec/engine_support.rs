@@ -267,13 +267,14 @@ mod tests {
         for row in TABLE {
             assert!(seen.insert((row.field, row.values)), "{} is listed twice", row.field);
             for engine in EngineKind::ALL {
-                let is_checked =
-                    |other: &FieldSupport| other.support_on(engine) == R && other.is_used.is_some();
+                let is_checked = |other: &FieldSupport| {
+                    other.support_on(engine) == Unsupported && other.is_used.is_some()
+                };
                 let is_parent = |other: &&FieldSupport| {
                     row.field.strip_prefix(other.field).is_some_and(|rest| rest.starts_with('.'))
                 };
                 let is_found = is_checked(row) || TABLE.iter().filter(is_parent).any(is_checked);
-                assert!(row.support_on(engine) != R || is_found, "{}", row.field);
+                assert!(row.support_on(engine) != Unsupported || is_found, "{}", row.field);
             }
         }
     }

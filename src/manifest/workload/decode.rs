@@ -12,10 +12,10 @@ use crate::domain::spec::workload::{
     WorkloadManifest,
 };
 use crate::limits::{DEFAULT_SCHEDULE, MAX_LOG_FILES, RESTART_DELAY_MIN_MS, SCHEDULE_MAX};
-use crate::manifest::enums::choice;
+use crate::manifest::enums::{self, choice};
 use crate::manifest::quantity::{self, duration, number, size};
 use crate::manifest::validate_set::ParseContext;
-use crate::manifest::{enums, registry, schema, strings};
+use crate::manifest::{registry, schema, strings};
 use crate::util::size::format_size;
 use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Field, Members};

@@ -1,0 +1,71 @@
+//! The settings that control who can use the API. By default, the agent listens only on its Unix
+//! socket.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use super::keys::*;
+use super::values::{absolute_path, list, node, optional, or_none};
+use super::{ConfigBuilder, Row, Setting};
+use crate::util::text::must_be;
+
+/// The settings that control who can use the API.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AccessConfig {
+    /// The group that owns the API socket, by name or ID, or `None` for the agent's own group.
+    pub group: Setting<Option<String>>,
+    /// The TCP address on which the API is served, if any.
+    pub listen: Setting<Option<SocketAddr>>,
+    /// The dotted host names under which clients may reach this device's API.
+    pub hosts: Setting<Vec<String>>,
+    /// The endpoints that need no token over TCP: `health`, `metrics` or both.
+    pub public: Setting<Vec<&'static str>>,
+    /// The file of tokens with full access to the API.
+    pub token_file: Setting<PathBuf>,
+    /// The file of tokens with read-only access to the API.
+    pub read_token_file: Setting<PathBuf>,
+}
+
+impl AccessConfig {
+    pub(super) fn rows(&self) -> [Row<'_>; 6] {
+        let Self { group, listen, hosts, public, token_file: admin, read_token_file: read } = self;
+        [
+            (&API_GROUP, or_none(group.value.clone()), &group.origin),
+            (&API_LISTEN, or_none(listen.value.map(|at| at.to_string())), &listen.origin),
+            (&API_HOSTS, or_none(Some(hosts.value.join(", "))), &hosts.origin),
+            (&API_PUBLIC, or_none(Some(public.value.join(", "))), &public.origin),
+            (&API_TOKEN_FILE, admin.value.display().to_string(), &admin.origin),
+            (&API_READ_TOKEN_FILE, read.value.display().to_string(), &read.origin),
+        ]
+    }
+}
+
+impl ConfigBuilder {
+    pub(super) fn access(&mut self, data_dir: &Path) -> AccessConfig {
+        let token = data_dir.join("token");
+        let read_token = data_dir.join("read-token");
+        let access = AccessConfig {
+            // Group and host names follow the same rules as node names.
+            group: self.resolve(&API_GROUP, None, |text| optional(text, node)),
+            listen: self.resolve(&API_LISTEN, None, |text| optional(text, address)),
+            hosts: self.resolve(&API_HOSTS, Vec::new(), |text| list(text, node)),
+            public: self.resolve(&API_PUBLIC, Vec::new(), |text| list(text, public)),
+            token_file: self.resolve(&API_TOKEN_FILE, token, absolute_path),
+            read_token_file: self.resolve(&API_READ_TOKEN_FILE, read_token, absolute_path),
+        };
+        if access.token_file.value == access.read_token_file.value {
+            self.errors.push("api.tokenFile and api.readTokenFile must be two files".to_owned());
+        }
+        access
+    }
+}
+
+fn address(text: &str) -> Result<SocketAddr, String> {
+    let expected = "an address and a port, such as 127.0.0.1:7373, 0.0.0.0:7373 or [::]:7373";
+    text.parse().map_err(|_| must_be(expected, text))
+}
+
+fn public(text: &str) -> Result<&'static str, String> {
+    let found = ["health", "metrics"].into_iter().find(|word| *word == text);
+    found.ok_or_else(|| must_be("health, metrics, both or none", text))
+}
