@@ -8,7 +8,7 @@ use crate::util::text::{digits, must_be, number_in, quoted};
 use crate::util::{duration, signal, size};
 use crate::yaml::Diagnostics;
 use crate::yaml::field::{Decoder, Field};
-use crate::yaml::nearest::did_you_mean;
+use crate::yaml::nearest::nearest;
 
 /// Decodes a size into bytes.
 pub fn size(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<u64> {
@@ -54,8 +54,10 @@ pub fn signal(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String
                 return must_be(&format!("{expected} that has a name"), text);
             }
             let names: Vec<String> = (1..32).filter_map(signal::name).collect();
-            let name = format!("SIG{}", text.to_ascii_uppercase().trim_start_matches("SIG"));
-            must_be(expected, text) + &did_you_mean(&name, names.iter().map(String::as_str))
+            let names = names.iter().map(|name| name.trim_start_matches("SIG"));
+            let similar = nearest(text.to_ascii_uppercase().trim_start_matches("SIG"), names);
+            let hint = similar.map(|name| format!("; did you mean SIG{name}?"));
+            must_be(expected, text) + &hint.unwrap_or_default()
         })
     })
 }

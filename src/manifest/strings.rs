@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::domain::runtime::container::label;
 use crate::limits::MANIFEST_NAME_BYTES;
-use crate::util::text::{must_be, quoted};
+use crate::util::text::quoted;
 use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
 

@@ -408,16 +408,14 @@ fn unsupported_field_error_names_the_engine() {
     assert_eq!(messages(EngineKind::Docker), [""; 0]);
     assert_eq!(
         messages(EngineKind::Podman),
-        ["f.yaml:11: spec.log.driver: local or another of \
-             Docker's is not supported on podman"]
+        ["f.yaml:11: spec.log.driver: a Docker-only log driver is not supported on podman"]
     );
     assert_eq!(
         messages(EngineKind::Containerd),
         [
             "f.yaml:7: spec.init: is not supported on containerd; remove it",
             "f.yaml:8: spec.groupAdd: a group name is not supported on containerd",
-            "f.yaml:11: spec.log.driver: local or another of \
-             Docker's is not supported on containerd",
+            "f.yaml:11: spec.log.driver: a Docker-only log driver is not supported on containerd",
         ]
     );
     // A stored manifest is parsed without checking engine support, because the engine may have

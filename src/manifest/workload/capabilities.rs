@@ -2,7 +2,7 @@
 
 use crate::domain::spec::security::SecurityOpt;
 use crate::manifest::strings::is_single_word;
-use crate::util::text::{must_be, quoted};
+use crate::util::text::must_be;
 use crate::yaml::Diagnostics;
 use crate::yaml::field::{Field, Members};
 use crate::yaml::nearest::did_you_mean;

@@ -17,7 +17,7 @@ use crate::manifest::quantity::{self, duration, number, size};
 use crate::manifest::validate_set::ParseContext;
 use crate::manifest::{registry, schema, strings};
 use crate::util::size::format_size;
-use crate::util::text::{must_be, quoted};
+use crate::util::text::quoted;
 use crate::yaml::field::{Field, Members};
 use crate::yaml::{Diagnostics, Node};
 

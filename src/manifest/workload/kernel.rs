@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::domain::spec::security::Ulimit;
 use crate::manifest::schema;
-use crate::util::text::{digits, must_be, quoted};
+use crate::util::text::{digits, must_be};
 use crate::yaml::field::Field;
 use crate::yaml::nearest::did_you_mean;
 use crate::yaml::{Diagnostics, Value};

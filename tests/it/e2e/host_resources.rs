@@ -144,7 +144,7 @@ fn rejects_unsupported_field_even_while_engine_is_unreachable() {
         let web = Manifest::service("web").with("log.driver", "k8s-file");
         let output = agent.deploy_with(&[], &[web]);
         assert_eq!(output.code, 1, "{}", output.err);
-        assert!(output.err.contains("is not supported on docker for k8s-file"), "{}", output.err);
+        assert!(output.err.contains("k8s-file is not supported on docker"), "{}", output.err);
         assert!(output.err.contains("spec.log.driver"), "{}", output.err);
     };
     assert_rejected(&agent);
