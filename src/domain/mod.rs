@@ -5,6 +5,7 @@ pub mod dependencies;
 pub mod engine;
 pub mod id_map;
 pub mod ids;
+pub mod message;
 pub mod protocol;
 pub mod reconcile;
 pub mod reconciler;

@@ -12,6 +12,7 @@ use super::Store;
 use super::checksum::Checksum;
 use super::database::{Meta, meta, put_meta, to_string_lossy};
 use crate::domain::ids::{BootId, ContainerId, Uid};
+use crate::domain::message::Message;
 use crate::domain::runtime::health::Health;
 use crate::domain::status::state::State;
 use crate::domain::status::transition::{Transition, TransitionReason};
@@ -194,7 +195,7 @@ impl Row {
             from: transition.from.map(State::text).unwrap_or_default(),
             to: transition.to.text(),
             health: transition.health.map(Health::as_str).unwrap_or_default().to_owned(),
-            info: transition.message.clone(),
+            info: transition.message.full().to_owned(),
             container: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
         }
     }
@@ -212,8 +213,26 @@ impl Row {
             from: state(&self.from),
             to: state(&self.to)?,
             health: Health::parse(&self.health),
-            message: self.info,
+            message: Message::from_stored(self.info),
             container: Some(self.container).filter(|id| !id.is_empty()).map(ContainerId::new),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_probe_output_is_sensitive_and_written_back_unchanged() {
+        let stored = serde_json::json!({
+            "at": 1, "tick": 2, "boot": "b", "cause": "declared", "uid": "u", "key": "a/b",
+            "generation": 3, "from": "", "to": "Running(Ok)", "health": "unhealthy",
+            "info": "unhealthy: exitCode=1 output=secret", "container": "c",
+        });
+        let transition = Row::deserialize(&stored).unwrap().into_transition().unwrap();
+        assert_eq!(transition.reason, TransitionReason::SpecChanged);
+        assert_eq!(transition.message.redacted(), "unhealthy: exitCode=1");
+        assert_eq!(serde_json::to_value(Row::from_transition(&transition)).unwrap(), stored);
     }
 }

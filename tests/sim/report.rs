@@ -60,7 +60,7 @@ pub fn effect(effect: &Effect) -> String {
             view.state,
             view.runtime_state,
             view.restart_count,
-            view.message
+            view.reason
         ),
         Effect::PublishStatus(status) => format!(
             "status up {} stream {} journal {:?} tasks {} {:?}",

@@ -36,8 +36,7 @@ pub fn redact_health_output(
     id: &ContainerId,
     health: &mut HealthResult,
 ) {
-    let (code, output) = health::split_output(&health.last_failure);
-    if output.is_empty() {
+    if health.last_failure.probe_output().is_none() {
         return;
     }
     let status = context.status_cache.workload(uid);
@@ -46,7 +45,7 @@ pub fn redact_health_output(
         context.engine.get()?.environment(id)
     }) {
         Ok(environment) => health::redact_secrets(&health.last_failure, &environment.secrets(spec)),
-        Err(_) => code.to_owned(),
+        Err(_) => health.last_failure.redacted().into(),
     };
 }
 

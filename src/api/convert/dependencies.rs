@@ -2,19 +2,17 @@
 //! the time of the request.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use crate::api::wire;
 use crate::domain::ids::WorkloadKey;
+use crate::domain::message::Message;
 use crate::domain::record::Desired;
 use crate::domain::spec::dependency::{Condition, UnmetDependency};
-use crate::domain::status::state::State;
+use crate::domain::status::reason::{StatusReason, list_dependents};
 use crate::domain::status::workload::WorkloadStatus;
-use crate::domain::time::{BootInstant, Now};
-use crate::util::text::join_limited;
-
-/// Maximum number of workload names listed in a message; the rest are only counted.
-const MAX_NAMES_LISTED: usize = 5;
+use crate::domain::time::{BootInstant, Millis, Now};
 
 /// Lookup table of the workloads that those in one API response depend on, built in a single pass.
 pub struct DependencyIndex<'a>(BTreeMap<&'a WorkloadKey, Option<&'a WorkloadStatus>>);
@@ -65,30 +63,23 @@ impl<'a> DependencyIndex<'a> {
         all.collect()
     }
 
-    /// Builds a workload's status message, including which other workloads it is waiting for and
-    /// their states. The reconciler's own message has no durations and is the one used in events.
-    pub fn status_message(&self, view: &WorkloadStatus, now: Now) -> String {
-        let mut parts: Vec<String> =
-            view.unmet_dependencies.iter().map(|unmet| self.describe_unmet(unmet, now)).collect();
+    /// Builds a workload's status message. Unlike the reason's own message, it gives the states of
+    /// the dependencies that the workload waits for. `wait` is the time until its next attempt.
+    pub fn status_message(&self, view: &WorkloadStatus, wait: Option<Millis>, now: Now) -> Message {
+        let unmet = view.unmet_dependencies.iter().map(|unmet| self.describe_unmet(unmet, now));
+        let unmet = unmet.fold(Message::default(), Message::and);
         if !view.blocking_dependents.is_empty() {
             let operation = match view.desired {
                 Desired::Deleted => "removal",
                 Desired::Stopped => "stop",
                 Desired::Running => "update",
             };
-            let names: Vec<String> =
-                view.blocking_dependents.iter().map(WorkloadKey::to_string).collect();
-            parts.push(blocked_by_message(operation, &names));
+            return unmet.and(blocked_by_message(operation, &view.blocking_dependents));
         }
-        let only_waits =
-            matches!(view.state, State::PendingWaitingToStart | State::StoppingWaitingToStop);
-        // For an update, the reconciler's message already says that it waits for dependents.
-        let adds_information =
-            !only_waits && !view.message.is_empty() && view.blocking_dependents.is_empty();
-        if parts.is_empty() || adds_information {
-            parts.push(view.message.clone());
+        match view.reason {
+            StatusReason::WaitingForDependencies(_) => unmet,
+            _ => unmet.and(view.reason.message(wait)),
         }
-        parts.join("; ")
     }
 
     fn describe_unmet(&self, unmet: &UnmetDependency, now: Now) -> String {
@@ -118,8 +109,6 @@ fn to_wall_ms(tick: BootInstant, now: Now) -> u64 {
 
 /// Returns a message saying that `operation` (such as a removal) is blocked by the dependent
 /// workloads in `names`. Only the first few names are listed.
-pub fn blocked_by_message(operation: &str, names: &[String]) -> String {
-    let listed = join_limited(names, MAX_NAMES_LISTED);
-    let depend = if names.len() == 1 { "depends" } else { "depend" };
-    format!("{operation} is waiting for {listed}, which {depend} on this workload")
+pub fn blocked_by_message(operation: &str, names: &[impl Display]) -> String {
+    format!("{operation} is waiting for {} on this workload", list_dependents(names))
 }

@@ -1,12 +1,14 @@
 //! Converts state transitions to the lines of the event stream.
 
-use crate::api::convert::workload::{health_name, redact};
+use crate::api::backend::role::Role;
+use crate::api::convert::message::visible_text;
+use crate::api::convert::workload::health_name;
 use crate::api::wire;
 use crate::domain::status::state::State;
 use crate::domain::status::transition::Transition;
 
 /// Converts a state transition to one line of the event stream.
-pub fn transition(seq: u64, transition: &Transition, is_admin: bool) -> wire::Transition {
+pub fn transition(seq: u64, transition: &Transition, role: Role) -> wire::Transition {
     wire::Transition {
         seq,
         at: transition.at_ms,
@@ -19,7 +21,7 @@ pub fn transition(seq: u64, transition: &Transition, is_admin: bool) -> wire::Tr
         from: transition.from.map(State::text).unwrap_or_default(),
         to: transition.to.text(),
         health: health_name(transition.health),
-        info: redact(&transition.message, is_admin),
+        info: visible_text(&transition.message, role),
         container_id: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
     }
 }

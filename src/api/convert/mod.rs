@@ -4,6 +4,7 @@ pub mod dependencies;
 pub mod deploy;
 pub mod event;
 pub mod inventory;
+pub(crate) mod message;
 pub mod node;
 pub mod system;
 pub mod task;

@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::api::backend::StatusReader;
+use crate::api::backend::role::Role;
 use crate::api::convert::dependencies;
+use crate::api::convert::message::visible_text;
+use crate::api::convert::system::quiesce_message;
 use crate::api::convert::workload::progress;
 use crate::api::wire;
 use crate::domain::ids::WorkloadKey;
@@ -13,19 +16,14 @@ use crate::domain::status::state::State;
 use crate::domain::status::task::Task;
 use crate::domain::status::workload::WorkloadStatus;
 
-/// Converts a task to its JSON form. `blocked_message` is set if reconciliation is paused;
-/// otherwise `blocked_by` names the workloads that block a removal.
-pub fn task(
-    task: &Task,
-    blocked_message: Option<String>,
-    mut blocked_by: Vec<String>,
-) -> wire::Task {
-    let mut blocked_message = blocked_message.filter(|_| task.awaits_reconciliation());
-    if blocked_message.is_some() {
-        blocked_by.clear();
-    } else if !blocked_by.is_empty() {
-        blocked_message = Some(dependencies::blocked_by_message("removal", &blocked_by));
-    }
+/// Converts a task to its JSON form.
+pub fn task(backend: &dyn StatusReader, task: &Task, role: Role) -> wire::Task {
+    let paused = quiesce_message(&backend.status(), backend.now());
+    let paused = paused.filter(|_| task.awaits_reconciliation());
+    let blocked_by = if paused.is_some() { Vec::new() } else { blocking_dependents(backend, task) };
+    let blocked_message = paused.or_else(|| {
+        (!blocked_by.is_empty()).then(|| dependencies::blocked_by_message("removal", &blocked_by))
+    });
     wire::Task {
         held: blocked_message.is_some(),
         held_by: blocked_by,
@@ -34,7 +32,7 @@ pub fn task(
         uid: task.uid.as_ref().map(|uid| uid.as_str().to_owned()).unwrap_or_default(),
         key: task.key.clone(),
         state: task.state.as_str().to_owned(),
-        message: blocked_message.unwrap_or_else(|| task.message.clone()),
+        message: blocked_message.unwrap_or_else(|| visible_text(&task.message, role)),
         pull_progress: task.progress.map(|pull| progress(pull, 0)),
         pull_error: task
             .pull_error_reason
@@ -45,7 +43,7 @@ pub fn task(
 
 /// Returns the dependent workloads that block a removal task. Dependents that are themselves being
 /// stopped or removed are left out, because they will be gone soon.
-pub fn blocking_dependents(backend: &dyn StatusReader, task: &Task) -> Vec<String> {
+fn blocking_dependents(backend: &dyn StatusReader, task: &Task) -> Vec<String> {
     let Some(uid) =
         task.uid.as_ref().filter(|_| task.action == "rm" && task.awaits_reconciliation())
     else {

@@ -3,14 +3,17 @@
 use serde_json::value::RawValue;
 
 use crate::api::backend::Usage;
+use crate::api::backend::role::Role;
 use crate::api::convert::dependencies::DependencyIndex;
+use crate::api::convert::message::visible_text;
 use crate::api::convert::system::quiesce_message;
 use crate::api::route::Filter;
 use crate::api::wire;
-use crate::domain::runtime::health::{self, Health};
+use crate::domain::message::Message;
+use crate::domain::runtime::health::Health;
 use crate::domain::status::node::NodeStatus;
 use crate::domain::status::workload::{PullProgress, WorkloadStatus};
-use crate::domain::time::Now;
+use crate::domain::time::{Millis, Now};
 use crate::limits;
 
 /// Inputs shared by all workloads in one API response.
@@ -24,8 +27,8 @@ pub struct ResponseContext<'a> {
     pub now: Now,
     /// The workloads that those in the response depend on.
     pub dependency_index: &'a DependencyIndex<'a>,
-    /// Whether the client may see manifests and workload output, which can contain secrets.
-    pub is_admin: bool,
+    /// Only administrators see manifests and workload output, which can contain secrets.
+    pub role: Role,
 }
 
 /// Converts a workload's status to its JSON form.
@@ -44,8 +47,11 @@ pub fn workload(
     // The last usage sample remains after the container's process exits, so ignore it unless the
     // workload is running.
     let usage = usage.filter(|_| view.pid != 0);
-    let info =
-        redact(&context.dependency_index.status_message(view, context.now), context.is_admin);
+    // No countdown runs while the engine is unreachable or reconciliation is paused.
+    let hindrance = engine_unreachable_message(context).or_else(|| blocked_message.clone());
+    let countdown = wait_ms.filter(|_| hindrance.is_none()).map(Millis);
+    let message = context.dependency_index.status_message(view, countdown, context.now);
+    let message = Message::from(hindrance.unwrap_or_default()).and(message);
     wire::Workload {
         uid: view.uid.as_str().to_owned(),
         application: key.application.to_string(),
@@ -60,13 +66,7 @@ pub fn workload(
         observed_generation: view.observed_generation,
         state: state.to_owned(),
         substate: substate.to_owned(),
-        state_info: engine_unreachable_message(context, &info).unwrap_or_else(|| {
-            match &blocked_message {
-                Some(blocked_message) if info.is_empty() => blocked_message.clone(),
-                Some(blocked_message) => format!("{blocked_message}; {info}"),
-                None => state_info(&info, wait_ms),
-            }
-        }),
+        state_info: visible_text(&message, context.role),
         held: blocked_message.is_some(),
         runtime_state: view.runtime_state.as_str().to_owned(),
         health: health_name(view.health),
@@ -86,32 +86,26 @@ pub fn workload(
             .map(|percent| (percent * 100.0).round() / 100.0),
         memory_usage: usage.and_then(|usage| usage.memory_bytes),
         exit_code: view.exit_code,
-        error_message: redact(&view.error_message, context.is_admin),
-        last_error: redact(&view.last_error, context.is_admin),
+        error_message: visible_text(&view.error_message, context.role),
+        last_error: visible_text(&view.last_error, context.role),
         last_error_at: view.last_error_at_ms,
         restart_count: view.restart_count,
         failure_count: view.failure_count,
         next_attempt_at: wait_ms.map_or(0, |wait| context.now.wall_ms.saturating_add(wait)),
-        failed_update: failed_update(view, context.is_admin),
+        failed_update: failed_update(view, context.role),
         dependencies: context.dependency_index.dependencies(view, context.now),
         labels: view.manifest.labels.clone(),
-        manifest: context
-            .is_admin
+        manifest: (context.role == Role::Admin)
             .then(|| view.manifest.json.to_string())
             .and_then(|text| RawValue::from_string(text).ok()),
     }
 }
 
-/// Removes health check output from a status message unless the client is an admin, because that
-/// output can contain secrets.
-pub fn redact(message: &str, is_admin: bool) -> String {
-    if is_admin { message } else { health::split_output(message).0 }.to_owned()
-}
-
-fn failed_update(view: &WorkloadStatus, with_output: bool) -> Option<wire::FailedUpdate> {
+fn failed_update(view: &WorkloadStatus, role: Role) -> Option<wire::FailedUpdate> {
     let (generation, cause) = view.failed_update.as_ref()?;
-    let (generation, cause) = (*generation, redact(cause, with_output));
-    let output = view.failed_output.lines().filter(|_| with_output).map(str::to_owned).collect();
+    let (generation, cause) = (*generation, visible_text(cause, role));
+    let output =
+        view.failed_output.lines().filter(|_| role == Role::Admin).map(str::to_owned).collect();
     let (retries, output_pending) = (view.update_will_retry, view.output_pending);
     Some(wire::FailedUpdate { generation, cause, retries, output, output_pending })
 }
@@ -139,23 +133,12 @@ fn wait_ms(view: &WorkloadStatus, now: Now) -> Option<u64> {
     view.next_attempt.map(|next| next.since(now.instant).0).filter(|wait| *wait > 0)
 }
 
-/// Prefixes a status message with how long the engine has been unreachable, or returns `None` if it
-/// is reachable. Workloads keep their last observed state in the meantime.
-fn engine_unreachable_message(context: ResponseContext, info: &str) -> Option<String> {
+/// Says how long the engine has been unreachable, or returns `None` if it is reachable. Workloads
+/// keep their last observed state in the meantime.
+fn engine_unreachable_message(context: ResponseContext) -> Option<String> {
     let since = context.status.unreachable_since.filter(|_| !context.status.engine_up)?;
     let seconds = context.now.instant.since(since).0 / 1_000;
-    let unreachable = format!("container engine has been unreachable for {seconds}s");
-    Some(if info.is_empty() { unreachable } else { format!("{unreachable}; {info}") })
-}
-
-/// Appends the time until the next retry to a status message. The countdown is computed on each
-/// read, so the status need not be republished every second.
-fn state_info(info: &str, wait_ms: Option<u64>) -> String {
-    match wait_ms {
-        Some(wait) if info.is_empty() => format!("retrying in {}s", wait.div_ceil(1_000)),
-        Some(wait) => format!("{info} in {}s", wait.div_ceil(1_000)),
-        None => info.to_owned(),
-    }
+    Some(format!("container engine has been unreachable for {seconds}s"))
 }
 
 /// Returns true if the workload matches the list filter.

@@ -4,7 +4,6 @@ use std::io;
 use std::time::Duration;
 
 use crate::api::backend::NumberedTransition;
-use crate::api::backend::role::Role;
 use crate::api::context::{BodyWriter, RequestContext};
 use crate::api::convert::event;
 use crate::api::error::ApiError;
@@ -33,7 +32,7 @@ fn write_events(
 ) -> io::Result<()> {
     let tick = Duration::from_millis(if events.follow { EVENT_POLL_INTERVAL_MS } else { 0 });
     let (mut since, mut idle_ms) = (events.since, 0);
-    let is_admin = context.principal.role == Role::Admin;
+    let role = context.principal.role;
     loop {
         let transitions = context.backend().transitions(since, tick);
         if !events.follow && transitions.is_empty() {
@@ -43,7 +42,7 @@ fn write_events(
         let mut lines = Vec::new();
         for NumberedTransition { seq, transition } in &transitions {
             since = *seq;
-            serde_json::to_writer(&mut lines, &event::transition(*seq, transition, is_admin))?;
+            serde_json::to_writer(&mut lines, &event::transition(*seq, transition, role))?;
             lines.push(b'\n');
         }
         idle_ms = if transitions.is_empty() { idle_ms + EVENT_POLL_INTERVAL_MS } else { 0 };

@@ -146,7 +146,7 @@ fn waiting_reason(workload: &WorkloadStatus, backend: &dyn StatusReader) -> Stri
         true if workload.awaits_resume => {
             "reconciliation is paused; run `bargee resume` to continue".to_owned()
         }
-        true if workload.pid == 0 => workload.message.clone(),
+        true if workload.pid == 0 => workload.reason.to_string(),
         true => String::new(),
     }
 }

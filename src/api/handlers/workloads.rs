@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crate::api::backend::role::Role;
 use crate::api::backend::{Backend, StatusReader};
 use crate::api::convert::dependencies::DependencyIndex;
-use crate::api::convert::workload::{ResponseContext, matches_filter, redact, workload};
-use crate::api::convert::{system, task};
+use crate::api::convert::task;
+use crate::api::convert::workload::{ResponseContext, matches_filter, workload};
 use crate::api::error::ApiError;
 use crate::api::http::response::Reply;
 use crate::api::route::Filter;
@@ -39,7 +39,7 @@ fn to_wire(
         status: &backend.status(),
         now: backend.now(),
         dependency_index: &DependencyIndex::new(all, shown),
-        is_admin: role == Role::Admin,
+        role,
     };
     shown.iter().map(|status| workload(status, context, backend.usage(&status.uid))).collect()
 }
@@ -61,8 +61,5 @@ pub fn task(backend: &dyn StatusReader, id: TaskId, role: Role) -> Result<Reply,
         let reason = "it finished long ago or before the agent restarted";
         return Err(ApiError::not_found(format!("task {} not found: {reason}", id.0)));
     };
-    let quiesce_message = system::quiesce_message(&backend.status(), backend.now());
-    let task = task::task(&task, quiesce_message, task::blocking_dependents(backend, &task));
-    let message = redact(&task.message, role == Role::Admin);
-    Ok(Reply::ok(&wire::Task { message, ..task }))
+    Ok(Reply::ok(&task::task(backend, &task, role)))
 }

@@ -143,5 +143,5 @@ fn resize_rejection(workload: &Workload, generation: u64) -> Option<&str> {
     let error = workload.last_error.as_str();
     // If restoring the old limits fails too, that error replaces the first one.
     let restore_error = error.starts_with("limit container").then_some(error);
-    error.strip_prefix(&format!("generation {generation} was refused: ")).or(restore_error)
+    error.strip_prefix(&format!("generation {generation} was rejected: ")).or(restore_error)
 }

@@ -1,5 +1,5 @@
 //! Builds a workload's published status. The desired state, restart policy and observed state
-//! determine the `State(Substate)`, the runtime state and a one-line message. `docs/states.md`
+//! determine the `State(Substate)`, the runtime state and the reason. `docs/states.md`
 //! lists the same rules as a table.
 
 use std::sync::Arc;
@@ -8,22 +8,22 @@ use crate::domain::record::container::{Exit, Run};
 use crate::domain::record::{Desired, Retry, WorkloadRecord};
 use crate::domain::runtime::container::{ContainerState, Observation};
 use crate::domain::runtime::health::HealthResult;
-use crate::domain::spec::dependency;
 use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::status::reason::{
+    Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep,
+};
 use crate::domain::status::state::{RuntimeState, State};
-use crate::domain::status::workload::{PullProgress, WorkloadStatus};
+use crate::domain::status::workload::{PullProgress, RolloutPhase, WorkloadStatus};
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Context;
-use crate::domain::workload::restart::{crash_loop, policy};
+use crate::domain::workload::timeouts::LastTimeout;
 use crate::domain::workload::{BlockedOn, InFlightKind, PullPhase, Slot, Workload};
-use crate::limits;
 
-/// A workload's state, runtime state and status message, plus the deadline that the message refers
-/// to.
+/// A workload's state, runtime state and reason, plus the deadline that the reason refers to.
 struct StatusSummary {
     state: State,
     runtime: RuntimeState,
-    message: String,
+    reason: StatusReason,
     deadline: Option<BootInstant>,
 }
 
@@ -54,20 +54,17 @@ pub fn build_status(
         {
             summarize_not_running(workload, context)
         }
-        _ if workload.is_engine_lost() => {
-            let (state, runtime, message, at) = workload.engine_lost_status();
-            StatusSummary { state, runtime, message, deadline: at }
-        }
+        _ if workload.is_engine_lost() => summarize_engine_lost(workload),
         Desired::Deleted => summarize_deleted(workload),
         Desired::Stopped => summarize_stopped(workload),
         Desired::Running => summarize_desired_running(workload, context),
     };
     let record = workload.record();
     let details = workload.observed.current.details();
-    let live = details.filter(|r| r.state.is_live());
-    let previous = workload.observed.previous.details().filter(|r| r.state.is_live());
-    let run = record.current.as_ref().and_then(|c| c.run.as_ref());
-    WorkloadStatus {
+    let live = details.filter(|details| details.state.is_live());
+    let previous = workload.observed.previous.details().filter(|details| details.state.is_live());
+    let run = record.current.as_ref().and_then(|current| current.run.as_ref());
+    let status = WorkloadStatus {
         uid: record.uid.clone(),
         manifest: record.manifest.clone(),
         rollback_manifests: rollback_manifests(record),
@@ -78,39 +75,44 @@ pub fn build_status(
         generation: record.generation,
         observed_generation: record.observed_generation,
         state: summary.state,
-        message: summary.message,
+        reason: summary.reason,
         next_attempt: summary.deadline,
         awaits_resume: workload.awaits_resume,
         unmet_dependencies: workload.dependencies.unmet.clone(),
         blocking_dependents: workload.dependencies.blocking_dependents.clone(),
         state_since: state_since(workload, summary.state, context),
+        observed_at: None,
+        is_unresponsive: workload.operation.last_timeout != LastTimeout::None,
         runtime_state: summary.runtime,
         health: workload.health().map(|verdict| verdict.health),
-        pull: pull
-            .filter(|_| workload.pull.active && workload.pull.phase != PullPhase::Queued)
-            .map(|pull| pull.0),
+        pull: pull.filter(|_| is_downloading(workload)).map(|pull| pull.0),
         pull_progress_at: pull.and_then(|(_, moved_at)| moved_at).filter(|_| workload.pull.active),
         pull_error_reason: workload.pull.error_reason.filter(|_| is_failing(workload)),
-        container: record.current.as_ref().and_then(|c| c.id.clone()),
+        container: record.current.as_ref().and_then(|current| current.id.clone()),
         limits: workload.limits(),
-        container_name: workload.container(Slot::Current).map(|c| c.name.to_string()),
-        pid: live.map_or(0, |r| r.pid),
-        previous_process: previous.map(|r| (r.id.clone(), r.pid)),
+        container_name: workload.container(Slot::Current).map(|current| current.name.to_string()),
+        pid: live.map_or(0, |details| details.pid),
+        previous_process: previous.map(|details| (details.id.clone(), details.pid)),
         started_at_ms: run.map_or(0, |run| run.started_at_ns / 1_000_000),
         run_observed_at: run
             .filter(|run| live.is_some() && run.since.boot == *context.boot)
             .and_then(first_observed_at),
-        ip: live.and_then(|r| r.ip.clone()),
-        ports: live.map(|r| r.ports.clone()).unwrap_or_default(),
-        image: record.current.as_ref().and_then(|c| c.image.clone()),
-        image_id: run.map(|r| r.image_id.clone()).unwrap_or_default(),
+        ip: live.and_then(|details| details.ip.clone()),
+        ports: live.map(|details| details.ports.clone()).unwrap_or_default(),
+        image: record.current.as_ref().and_then(|current| current.image.clone()),
+        image_id: run.map(|run| run.image_id.clone()).unwrap_or_default(),
         created_at_ms: record.created_at_ms,
-        exit_code: record.runs.last_exit.as_ref().and_then(|e| e.code()).filter(|_| live.is_none()),
+        exit_code: record
+            .runs
+            .last_exit
+            .as_ref()
+            .and_then(|exit| exit.code())
+            .filter(|_| live.is_none()),
         exit_error: record
             .runs
             .last_exit
             .as_ref()
-            .map(|e| e.error().to_owned())
+            .map(|exit| exit.error().to_owned())
             .unwrap_or_default(),
         error_message: record.errors.current.clone(),
         last_error: record.errors.last.clone(),
@@ -118,11 +120,20 @@ pub fn build_status(
         restart_count: record.runs.restart_count,
         failure_count: record.backoff.failures,
         is_verifying_rollout: record.previous.is_some(),
-        failed_update: workload.failed_update().map(|f| (f.generation, f.reason.clone())),
-        failed_output: workload.failed_update().map_or_else(Arc::default, |f| f.output.text()),
+        rollout_phase: rollout_phase(workload),
+        rejected_resize: workload.rollout.rejected_resize.clone(),
+        failed_update: workload
+            .failed_update()
+            .map(|failed| (failed.generation, failed.reason.clone())),
+        failed_output: workload
+            .failed_update()
+            .map_or_else(Arc::default, |failed| failed.output.text()),
         output_pending: workload.pending_output_container().is_some(),
-        update_will_retry: workload.failed_update().is_some_and(|f| f.retry != Retry::Never),
-    }
+        update_will_retry: workload
+            .failed_update()
+            .is_some_and(|failed| failed.retry != Retry::Never),
+    };
+    WorkloadStatus { observed_at: observed_at(workload, &status, context.now), ..status }
 }
 
 /// Returns when the workload entered `state`, which is now if its last published state was
@@ -140,77 +151,113 @@ fn first_observed_at(run: &Run) -> Option<Now> {
     (run.since_ms > 0).then_some(Now { instant: run.since.instant, wall_ms: run.since_ms })
 }
 
-fn new_summary(state: State, runtime: RuntimeState, message: impl Into<String>) -> StatusSummary {
-    StatusSummary { state, runtime, message: message.into(), deadline: None }
+fn rollout_phase(workload: &Workload) -> RolloutPhase {
+    let record = workload.record();
+    if workload.rebuild_pending() {
+        RolloutPhase::Progressing
+    } else if workload.update_in_backoff() {
+        RolloutPhase::RolledBack
+    } else if record.observed_generation < record.generation {
+        RolloutPhase::Progressing
+    } else if workload.is_verifying_rollout() {
+        RolloutPhase::Verifying
+    } else {
+        RolloutPhase::Complete
+    }
+}
+
+/// Returns when the engine reported the last change of the container in `status`. The time stays
+/// the same while the container does, so that confirming a state publishes nothing.
+fn observed_at(workload: &Workload, status: &WorkloadStatus, now: Now) -> Option<BootInstant> {
+    if status.reason == StatusReason::NotInspected || workload.is_engine_lost() {
+        return None;
+    }
+    let facts = |of: &WorkloadStatus| (of.pid, of.started_at_ms, of.health, of.exit_code);
+    let before = workload.status.as_deref();
+    let unchanged = before
+        .filter(|before| before.container == status.container && facts(before) == facts(status));
+    let is_observed = workload.observed.current != Observation::Unknown;
+    unchanged.and_then(|before| before.observed_at).or(is_observed.then_some(now.instant))
+}
+
+fn summary(state: State, runtime: RuntimeState, reason: StatusReason) -> StatusSummary {
+    StatusSummary { state, runtime, reason, deadline: None }
+}
+
+impl StatusSummary {
+    fn until(self, deadline: Option<BootInstant>) -> Self {
+        Self { deadline, ..self }
+    }
+}
+
+fn not_inspected() -> StatusSummary {
+    summary(State::PendingInitial, RuntimeState::Unknown, StatusReason::NotInspected)
+}
+
+fn summarize_engine_lost(workload: &Workload) -> StatusSummary {
+    let volumes = workload.named_volumes().map(str::to_owned).collect();
+    let reason = StatusReason::EngineLost { volumes };
+    if workload.record().desired == Desired::Stopped {
+        return summary(State::StoppedOk, RuntimeState::Stopped, reason);
+    }
+    summary(State::PendingWaitingToStart, RuntimeState::Unknown, reason)
+        .until(workload.engine_lost_deadline())
+}
+
+fn summarize_stopping(workload: &Workload, cause: StopCause) -> StatusSummary {
+    let reason = StatusReason::Stopping { cause, killed: workload.was_killed() };
+    summary(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, reason)
+        .until(workload.stop.deadline)
+}
+
+fn summarize_waiting_for_dependents(workload: &Workload) -> StatusSummary {
+    let reason = StatusReason::WaitingForDependents {
+        removal: workload.record().desired == Desired::Deleted,
+        dependents: workload.dependencies.blocking_dependents.clone(),
+    };
+    summary(State::StoppingWaitingToStop, RuntimeState::Running, reason)
 }
 
 fn summarize_deleted(workload: &Workload) -> StatusSummary {
     if !workload.cleanup.removal_error.is_empty() {
-        let message = format!("failed to remove the container: {}", workload.cleanup.removal_error);
-        let at = workload.cleanup.retired_deadline;
-        return StatusSummary {
-            deadline: at,
-            ..new_summary(State::StoppingDeleteFailed, RuntimeState::Deleting, message)
-        };
+        let reason = StatusReason::RemovalFailed(workload.cleanup.removal_error.clone());
+        return summary(State::StoppingDeleteFailed, RuntimeState::Deleting, reason)
+            .until(workload.cleanup.retired_deadline);
     }
     if !workload.dependencies.blocking_dependents.is_empty() {
-        let message =
-            dependency::blocked_message("removed", &workload.dependencies.blocking_dependents);
-        return new_summary(State::StoppingWaitingToStop, RuntimeState::Running, message);
+        return summarize_waiting_for_dependents(workload);
     }
     let stopping = workload.may_be_running(Slot::Current) || workload.may_be_running(Slot::Next);
     if stopping && workload.stop.deadline.is_some() {
-        let message = format!("removal: {}", workload.stop_message());
-        let summary =
-            new_summary(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, message);
-        return StatusSummary { deadline: workload.stop.deadline, ..summary };
+        return summarize_stopping(workload, StopCause::Removal);
     }
-    new_summary(State::StoppingRequestedAtRuntime, RuntimeState::Deleting, "being removed")
+    summary(State::StoppingRequestedAtRuntime, RuntimeState::Deleting, StatusReason::Removing)
 }
 
 fn summarize_stopped(workload: &Workload) -> StatusSummary {
-    let known =
-        !workload.needs_inspect(Slot::Current) || workload.observed.current.details().is_some();
-    if workload.may_be_running(Slot::Current) && known {
-        if !workload.dependencies.blocking_dependents.is_empty() {
-            let message =
-                dependency::blocked_message("stopped", &workload.dependencies.blocking_dependents);
-            return new_summary(State::StoppingWaitingToStop, RuntimeState::Running, message);
-        }
-        let summary =
-            new_summary(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, "being stopped");
-        return match workload.stop.deadline {
-            Some(_) => StatusSummary {
-                message: workload.stop_message().to_owned(),
-                deadline: workload.stop.deadline,
-                ..summary
-            },
-            None => summary,
-        };
+    if workload.needs_inspect(Slot::Current) && workload.observed.current.details().is_none() {
+        not_inspected()
+    } else if !workload.may_be_running(Slot::Current) {
+        summary(State::StoppedOk, RuntimeState::Stopped, StatusReason::Stopped)
+    } else if !workload.dependencies.blocking_dependents.is_empty() {
+        summarize_waiting_for_dependents(workload)
+    } else if workload.stop.deadline.is_some() {
+        summarize_stopping(workload, StopCause::Request)
+    } else {
+        let reason = StatusReason::StopRequested;
+        summary(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, reason)
     }
-    if known {
-        return new_summary(State::StoppedOk, RuntimeState::Stopped, "");
-    }
-    new_summary(State::PendingInitial, RuntimeState::Unknown, "not inspected yet")
 }
 
 fn summarize_desired_running(workload: &Workload, context: Context) -> StatusSummary {
-    match &workload.observed.current {
-        Observation::Present(details) => {
-            summarize_container_state(workload, &details.state, context)
+    let state = match &workload.observed.current {
+        Observation::Present(details) => &details.state,
+        Observation::Unknown if !workload.has_no_container() => return not_inspected(),
+        Observation::Unknown | Observation::Absent => {
+            return summarize_not_running(workload, context);
         }
-        Observation::Unknown if !workload.has_no_container() => {
-            new_summary(State::PendingInitial, RuntimeState::Unknown, "not inspected yet")
-        }
-        Observation::Unknown | Observation::Absent => summarize_not_running(workload, context),
-    }
-}
-
-fn summarize_container_state(
-    workload: &Workload,
-    state: &ContainerState,
-    context: Context,
-) -> StatusSummary {
+    };
+    let unmanaged = |runtime, reason| summary(State::FailedUnknown, runtime, reason);
     match state {
         ContainerState::Running => summarize_running(workload, context),
         ContainerState::Created
@@ -218,164 +265,86 @@ fn summarize_container_state(
         | ContainerState::Exited
         | ContainerState::Dead
         | ContainerState::ProcessLost => summarize_not_running(workload, context),
-        ContainerState::Stopping => new_summary(
-            State::StoppingStopping,
-            RuntimeState::Stopping,
-            "the engine is stopping it",
-        ),
+        ContainerState::Stopping => {
+            summary(State::StoppingStopping, RuntimeState::Stopping, StatusReason::EngineStopping)
+        }
         ContainerState::Restarting => {
-            let message =
-                "the engine is restarting the container on its own, which bargee did not request";
-            new_summary(State::FailedUnknown, RuntimeState::Restarting, message)
+            unmanaged(RuntimeState::Restarting, StatusReason::EngineRestarting)
         }
-        ContainerState::Paused => {
-            let message =
-                "the container was paused outside bargee; unpause it or run `bargee restart`";
-            new_summary(State::FailedUnknown, RuntimeState::Unknown, message)
-        }
+        ContainerState::Paused => unmanaged(RuntimeState::Unknown, StatusReason::Paused),
         ContainerState::Unknown(name) => {
-            let message = format!("the engine reports a state that bargee does not manage: {name}");
-            new_summary(State::FailedUnknown, RuntimeState::Unknown, message)
+            unmanaged(RuntimeState::Unknown, StatusReason::UnknownState(name.clone()))
         }
     }
 }
 
 fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
+    let record = workload.record();
+    let unhealthy = workload.health().and_then(HealthResult::error_message);
     if workload.is_being_stopped() {
-        let message = match unhealthy_message(workload).filter(|_| workload.stop_is_for_health()) {
-            Some(health_error) => {
-                let goal = if workload.can_roll_back() { "a rollback" } else { "a restart" };
-                format!("{health_error}; stopping for {goal}: {}", workload.stop_message())
-            }
-            None if workload.must_stop_for_timeout() => {
-                format!("timed out: {}", workload.stop_message())
-            }
-            None if workload.restart.shutting_down => {
-                format!("the agent is shutting down: {}", workload.stop_message())
-            }
-            None => format!("stopping for a restart or update: {}", workload.stop_message()),
+        let cause = match unhealthy.filter(|_| workload.stop_is_for_health()) {
+            Some(error) => StopCause::Unhealthy { error, rollback: workload.can_roll_back() },
+            None if workload.must_stop_for_timeout() => StopCause::Timeout,
+            None if workload.restart.shutting_down => StopCause::Shutdown,
+            None => StopCause::RestartOrUpdate,
         };
-        let state = State::StoppingRequestedAtRuntime;
-        return StatusSummary {
-            deadline: workload.stop.deadline,
-            ..new_summary(state, RuntimeState::Stopping, message)
-        };
+        return summarize_stopping(workload, cause);
     }
-    let generation = workload.record().generation;
+    let running = |reason| summary(State::RunningOk, RuntimeState::Running, reason);
     if let Some(failed) = workload.failed_update().filter(|_| workload.update_in_backoff()) {
-        let next = match failed.retry {
-            Retry::Never => {
-                "not retrying until the manifest changes or a rebuild is requested".to_owned()
-            }
-            Retry::At(_) | Retry::Now => format!("attempt {}", failed.attempts + 1),
+        let reason = StatusReason::RolledBack {
+            generation: record.generation,
+            error: failed.reason.clone(),
+            next_attempt: (failed.retry != Retry::Never).then_some(failed.attempts + 1),
+            unhealthy,
         };
-        let message = format!(
-            "update to generation {generation} failed and the previous revision is running: {}; \
-             {next}",
-            failed.reason
-        );
-        let message: Vec<String> =
-            unhealthy_message(workload).into_iter().chain([message]).collect();
-        let summary = new_summary(State::RunningOk, RuntimeState::Running, message.join("; "));
-        return StatusSummary { deadline: workload.update_retry_at(), ..summary };
+        return running(reason).until(workload.update_retry_at());
     }
     if workload.needs_update() {
-        let message = format!("{}: {}", replacement_reason(workload), update_progress(workload));
-        return new_summary(State::RunningOk, RuntimeState::Updating, message);
+        return summary(State::RunningOk, RuntimeState::Updating, updating(workload));
     }
     if workload.is_verifying_rollout() {
-        let message = format!(
-            "verifying the rollout: {} must {} for {} before the previous container is removed",
-            verification_subject(workload),
-            if workload.record().manifest.spec.check().is_some() { "be healthy" } else { "run" },
-            context.timing.stable
-        );
-        return new_summary(State::RunningOk, RuntimeState::Running, message);
+        let replacement = match workload.is_verifying_rebuild() {
+            true => Replacement::Rebuild,
+            false => Replacement::Update(record.observed_generation),
+        };
+        let (needs_health, period) =
+            (record.manifest.spec.check().is_some(), context.timing.stable);
+        return running(StatusReason::Verifying { replacement, needs_health, period });
     }
-    let crash_loop = workload.record().runs.crash_looping.then(|| {
-        format!(
-            "{}; still counts as a crash loop until it has run for {} minutes",
-            crash_loop::crash_loop_description(),
-            limits::CRASH_LOOP_WINDOW_MS / 60_000
-        )
-    });
-    let message: Vec<String> = unhealthy_message(workload).into_iter().chain(crash_loop).collect();
-    new_summary(State::RunningOk, RuntimeState::Running, message.join("; "))
-}
-
-/// Returns the health check failure of the running container, if it is unhealthy.
-fn unhealthy_message(workload: &Workload) -> Option<String> {
-    workload.health().and_then(HealthResult::error_message)
+    running(StatusReason::Running { unhealthy, crash_looping: record.runs.crash_looping })
 }
 
 fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary {
+    let idle = idle_runtime_state(workload);
+    let pulling_or_idle = if is_downloading(workload) { RuntimeState::Pulling } else { idle };
     // If the engine rejected the container, show that error instead of the wait for dependencies.
     if !workload.dependencies.unmet.is_empty() && workload.record().backoff.rejections == 0 {
-        let pulls = workload.pull.active && workload.pull.phase != PullPhase::Queued;
-        let runtime = if pulls { RuntimeState::Pulling } else { idle_runtime_state(workload) };
-        let message = dependency::unmet_message(&workload.dependencies.unmet);
-        return new_summary(State::PendingWaitingToStart, runtime, message);
+        let reason = StatusReason::WaitingForDependencies(workload.dependencies.unmet.clone());
+        return summary(State::PendingWaitingToStart, pulling_or_idle, reason);
     }
     if let Some(blocked_on) = &workload.blocked_on {
-        let runtime = idle_runtime_state(workload);
-        return match blocked_on {
-            BlockedOn::HostPath(text) => {
-                new_summary(State::PendingWaitingToStart, runtime, text.clone())
-            }
-            BlockedOn::OldWorkloadRemoval => {
-                let message = "the previous workload with this name is still being removed";
-                new_summary(State::PendingWaitingToStart, runtime, message)
-            }
-            BlockedOn::ForeignContainer(name) => {
-                let message = format!(
-                    "storeMissing: container {name} was created with a different store; restore \
-                     that store, or adopt the container with `bargee adopt`"
-                );
-                new_summary(State::PendingWaitingToStart, runtime, message)
-            }
+        let reason = match blocked_on {
+            BlockedOn::HostPath(error) => StatusReason::HostPathUnavailable(error.clone()),
+            BlockedOn::OldWorkloadRemoval => StatusReason::WaitingForOldWorkload,
+            BlockedOn::ForeignContainer(name) => StatusReason::ForeignContainer(name.clone()),
         };
+        return summary(State::PendingWaitingToStart, idle, reason);
     }
-    if let Some(kind) = workload.operation.in_flight.as_ref().map(|flight| flight.kind) {
-        match kind {
-            InFlightKind::Create => {
-                return new_summary(
-                    State::PendingStarting,
-                    RuntimeState::Creating,
-                    "being created",
-                );
-            }
-            InFlightKind::Start(_) => {
-                return new_summary(
-                    State::PendingStarting,
-                    RuntimeState::Starting,
-                    "being started",
-                );
-            }
-            _ => {}
-        }
-    }
-    if workload.dependencies.awaits_start_slot {
-        return new_summary(
-            State::PendingStarting,
-            idle_runtime_state(workload),
-            start_queue_message(),
-        );
-    }
-    if workload.pull.active {
-        let is_queued = workload.pull.phase == PullPhase::Queued;
-        let runtime = if is_queued { idle_runtime_state(workload) } else { RuntimeState::Pulling };
-        return new_summary(State::PendingStarting, runtime, pull_message(workload));
-    }
-    if workload.needs_update() && workload.record().current.is_some() {
-        let message = format!("{}: {}", replacement_reason(workload), update_progress(workload));
-        return new_summary(State::PendingStarting, RuntimeState::Updating, message);
-    }
-    summarize_idle(workload, context)
+    let (runtime, reason) = match in_flight_kind(workload) {
+        Some(InFlightKind::Create) => (RuntimeState::Creating, StatusReason::Creating),
+        Some(InFlightKind::Start(_)) => (RuntimeState::Starting, StatusReason::Starting),
+        _ if workload.dependencies.awaits_start_slot => (idle, StatusReason::StartQueued),
+        _ if workload.pull.active => (pulling_or_idle, StatusReason::Pulling(pull(workload))),
+        _ if workload.needs_update() => (RuntimeState::Updating, updating(workload)),
+        _ => return summarize_idle(workload, context),
+    };
+    summary(State::PendingStarting, runtime, reason)
 }
 
 /// Returns the runtime state of a container that is not running and has no operation in progress.
 fn idle_runtime_state(workload: &Workload) -> RuntimeState {
-    match workload.observed.current.details().map(|r| &r.state) {
+    match workload.observed.current.details().map(|details| &details.state) {
         Some(ContainerState::Created) => RuntimeState::Created,
         Some(ContainerState::Removing) => RuntimeState::Deleting,
         Some(_) => RuntimeState::Exiting,
@@ -385,150 +354,98 @@ fn idle_runtime_state(workload: &Workload) -> RuntimeState {
 
 fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
     let record = workload.record();
+    let idle = |state, reason| summary(state, idle_runtime_state(workload), reason);
+    let error = || record.errors.current.clone();
     if workload.retries_exhausted() {
-        let message = format!(
-            "rejected by the engine {} times; not retrying until the manifest changes or a \
-             restart or rebuild is requested: {}",
-            record.backoff.rejections, record.errors.current
-        );
-        return new_summary(State::PendingStartingFailed, RuntimeState::Failed, message);
+        let reason =
+            StatusReason::Rejected { error: error(), rejections: record.backoff.rejections };
+        return summary(State::PendingStartingFailed, RuntimeState::Failed, reason);
     }
-    let at = workload.backoff_deadline(context);
     // Failed attempts are not shown once the workload has finished, because they will not be
     // retried.
     let is_done = record.current.is_some() && workload.has_finished();
     if !is_done && (record.backoff.rejections > 0 || record.backoff.failures > 0) {
         let rejected = record.backoff.rejections > 0;
         let state = if rejected { State::PendingStartingFailed } else { State::PendingStarting };
-        let message = format!("{}; attempt {}", record.errors.current, record.backoff.failures + 1);
-        return StatusSummary {
-            deadline: at,
-            ..new_summary(state, idle_runtime_state(workload), message)
-        };
+        let next_attempt = record.backoff.failures + 1;
+        return idle(state, StatusReason::StartBackOff { error: error(), next_attempt })
+            .until(workload.backoff_deadline(context));
     }
-    let Some(exit) = &record.runs.last_exit else {
-        return match record.runs.boot {
-            None => new_summary(State::PendingInitial, idle_runtime_state(workload), "accepted"),
-            Some(_) => {
-                new_summary(State::PendingStarting, idle_runtime_state(workload), "about to start")
+    match &record.runs.last_exit {
+        Some(exit) => summarize_exited(workload, exit.clone(), context),
+        None if record.runs.boot.is_none() => idle(State::PendingInitial, StatusReason::Accepted),
+        None => idle(State::PendingStarting, StatusReason::AboutToStart { interrupted: false }),
+    }
+}
+
+fn summarize_exited(workload: &Workload, exit: Exit, context: Context) -> StatusSummary {
+    let record = workload.record();
+    if workload.has_finished() {
+        let (state, runtime, reason) = match exit.code() {
+            Some(0) if !exit.unhealthy => {
+                (State::SucceededOk, RuntimeState::Stopped, StatusReason::Completed)
             }
+            Some(_) => (State::FailedExecFailed, RuntimeState::Failed, StatusReason::Failed(exit)),
+            None => (State::FailedLost, RuntimeState::Failed, StatusReason::Failed(exit)),
         };
+        return summary(state, runtime, reason);
+    }
+    let (restart, deadline) = (record.runs.restart_count + 1, workload.backoff_deadline(context));
+    if record.runs.crash_looping && !exit.forces_restart() {
+        let retries = !workload.gave_up_on_crash_loop(context);
+        let reason = StatusReason::CrashLoop { exit, restart: retries.then_some(restart) };
+        return summary(State::FailedExecFailed, RuntimeState::StuckInRestart, reason)
+            .until(deadline.filter(|_| retries));
+    }
+    let reason = match exit.forces_restart() {
+        true => StatusReason::AboutToStart { interrupted: true },
+        false => StatusReason::Restarting { exit, restart },
     };
-    if policy::should_restart(record.manifest.spec.restart.policy, exit) {
-        if record.runs.crash_looping && !exit.forces_restart() {
-            return summarize_crash_loop(workload, exit, context);
+    summary(State::PendingStarting, idle_runtime_state(workload), reason).until(deadline)
+}
+
+fn in_flight_kind(workload: &Workload) -> Option<InFlightKind> {
+    workload.operation.in_flight.as_ref().map(|operation| operation.kind)
+}
+
+fn is_downloading(workload: &Workload) -> bool {
+    workload.pull.active && workload.pull.phase != PullPhase::Queued
+}
+
+fn pull(workload: &Workload) -> Pull {
+    let record = workload.record();
+    let stage = match workload.pull.phase {
+        PullPhase::Queued => PullStage::Queued,
+        PullPhase::Downloading => PullStage::Downloading {
+            attempt: record.backoff.failures + 1,
+            last_failure: workload.pull.error_reason.filter(|_| record.backoff.failures > 0),
+        },
+        PullPhase::Syncing => PullStage::Syncing,
+    };
+    Pull { image: record.manifest.spec.image.clone(), stage }
+}
+
+fn updating(workload: &Workload) -> StatusReason {
+    let (record, dependencies) = (workload.record(), &workload.dependencies);
+    let replacement = match &record.current {
+        Some(current) if current.spec_hash == workload.desired_hash => Replacement::Rebuild,
+        _ => Replacement::Update(record.generation),
+    };
+    let step = match in_flight_kind(workload) {
+        _ if workload.pull.active => UpdateStep::Pulling(pull(workload)),
+        _ if !dependencies.unmet.is_empty() => {
+            UpdateStep::WaitingForDependencies(dependencies.unmet.clone())
         }
-        return StatusSummary {
-            deadline: at,
-            ..new_summary(
-                State::PendingStarting,
-                idle_runtime_state(workload),
-                restart_message(workload, exit),
-            )
-        };
-    }
-    match exit.code() {
-        Some(0) if !exit.unhealthy => new_summary(State::SucceededOk, RuntimeState::Stopped, ""),
-        Some(_) => {
-            let text = policy::crash_message(exit).unwrap_or_default();
-            new_summary(State::FailedExecFailed, RuntimeState::Failed, text)
+        _ if !dependencies.blocking_dependents.is_empty() => {
+            UpdateStep::WaitingForDependents(dependencies.blocking_dependents.clone())
         }
-        None if exit.error().is_empty() => {
-            new_summary(State::FailedLost, RuntimeState::Failed, "the container vanished")
-        }
-        None => new_summary(State::FailedLost, RuntimeState::Failed, exit.error().to_owned()),
-    }
-}
-
-/// Summarizes a workload in a crash loop, which is either waiting for its next restart or will not
-/// be restarted.
-fn summarize_crash_loop(workload: &Workload, exit: &Exit, context: Context) -> StatusSummary {
-    let description =
-        format!("{}, and {}", describe_exit(exit), crash_loop::crash_loop_description());
-    let (state, runtime) = (State::FailedExecFailed, RuntimeState::StuckInRestart);
-    if workload.gave_up_on_crash_loop(context) {
-        let until =
-            "not restarting until the manifest changes or a start, restart or rebuild is requested";
-        return new_summary(state, runtime, format!("{description}; {until}"));
-    }
-    let message = format!("{description}; restart {}", workload.record().runs.restart_count + 1);
-    StatusSummary {
-        deadline: workload.backoff_deadline(context),
-        ..new_summary(state, runtime, message)
-    }
-}
-
-fn restart_message(workload: &Workload, exit: &Exit) -> String {
-    if exit.forces_restart() {
-        return "interrupted; about to start again".to_owned();
-    }
-    format!("{}; restart {}", describe_exit(exit), workload.record().runs.restart_count + 1)
-}
-
-fn describe_exit(exit: &Exit) -> String {
-    match exit.code() {
-        _ if exit.unhealthy => "unhealthy".to_owned(),
-        Some(code) => format!("exitCode={code}"),
-        None if exit.error().is_empty() => "vanished".to_owned(),
-        None => exit.error().to_owned(),
-    }
-}
-
-/// Names the rollout that is being verified, for the status message.
-fn verification_subject(workload: &Workload) -> String {
-    match workload.is_verifying_rebuild() {
-        true => "the rebuilt container".to_owned(),
-        false => format!("generation {}", workload.record().observed_generation),
-    }
-}
-
-/// Describes why a new container is being created: a rebuild or an update.
-fn replacement_reason(workload: &Workload) -> String {
-    let same =
-        workload.record().current.as_ref().is_some_and(|c| c.spec_hash == workload.desired_hash);
-    match same {
-        true => "rebuild".to_owned(),
-        false => format!("update to generation {}", workload.record().generation),
-    }
-}
-
-fn pull_message(workload: &Workload) -> String {
-    let image = &workload.record().manifest.spec.image;
-    match workload.pull.phase {
-        PullPhase::Queued => format!("waiting for other pulls to finish before pulling {image}"),
-        PullPhase::Downloading if workload.record().backoff.failures > 0 => {
-            let before = workload
-                .pull
-                .error_reason
-                .map(|reason| format!(" (last failure: {})", reason.as_str()));
-            let before = before.unwrap_or_default();
-            format!("pulling {image}, attempt {}{before}", workload.record().backoff.failures + 1)
-        }
-        PullPhase::Downloading => format!("pulling {image}"),
-        PullPhase::Syncing => format!("pulled {image}, syncing it to disk"),
-    }
-}
-
-fn start_queue_message() -> String {
-    format!("waiting for other containers to start ({} at a time)", limits::MAX_CONCURRENT_STARTS)
-}
-
-/// Describes the current step of an update, for the status message.
-fn update_progress(workload: &Workload) -> String {
-    match workload.operation.in_flight.as_ref().map(|flight| flight.kind) {
-        _ if workload.pull.active => pull_message(workload),
-        _ if !workload.dependencies.unmet.is_empty() => {
-            dependency::unmet_message(&workload.dependencies.unmet)
-        }
-        _ if !workload.dependencies.blocking_dependents.is_empty() => {
-            dependency::blocked_message("replaced", &workload.dependencies.blocking_dependents)
-        }
-        _ if workload.dependencies.awaits_start_slot => start_queue_message(),
-        _ if workload.awaits_resume => "paused (reconciliation is quiesced)".to_owned(),
-        Some(InFlightKind::Preflight(_)) => "checking preconditions".to_owned(),
-        Some(InFlightKind::Create) => "creating the new container".to_owned(),
-        Some(InFlightKind::Start(Slot::Next)) => "starting the new container".to_owned(),
-        Some(InFlightKind::Signal(_)) => "stopping the old container".to_owned(),
-        _ => "in progress".to_owned(),
-    }
+        _ if dependencies.awaits_start_slot => UpdateStep::StartQueued,
+        _ if workload.awaits_resume => UpdateStep::Quiesced,
+        Some(InFlightKind::Preflight(_)) => UpdateStep::Preflight,
+        Some(InFlightKind::Create) => UpdateStep::Creating,
+        Some(InFlightKind::Start(Slot::Next)) => UpdateStep::Starting,
+        Some(InFlightKind::Signal(_)) => UpdateStep::StoppingOld,
+        _ => UpdateStep::BetweenSteps,
+    };
+    StatusReason::Updating(replacement, step)
 }

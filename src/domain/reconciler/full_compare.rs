@@ -8,6 +8,7 @@ use super::lost_processes::is_reported_alive;
 use super::start_limiter::QueueKey;
 use crate::domain::id_map::IdMap;
 use crate::domain::ids::{BootId, ContainerId, ContainerName, ListId, SpecHash, Uid};
+use crate::domain::message::Message;
 use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::effect::Level;
 use crate::domain::record::Desired;
@@ -517,6 +518,6 @@ fn details_from_record(summary: &ContainerSummary, run: &Run) -> ContainerDetail
         image_id: run.image_id.clone(),
         stop_signal: run.stop_signal.clone(),
         health: health_result
-            .map(|health| HealthResult { health: health.health, last_failure: String::new() }),
+            .map(|health| HealthResult { health: health.health, last_failure: Message::default() }),
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Reconciler;
 use crate::domain::ids::Uid;
+use crate::domain::message::Message;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::reconcile::status_builder;
 use crate::domain::status::node::NodeStatus;
@@ -14,7 +15,6 @@ use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
 use crate::limits::TRANSITION_INFO_BYTES;
-use crate::util::text::truncate;
 
 impl Reconciler {
     pub(super) fn publish(&mut self, uid: &Uid) {
@@ -60,7 +60,8 @@ impl Reconciler {
         to: State,
         reason: TransitionReason,
     ) -> Effect {
-        let message = if to == State::Removed { "" } else { &status.message };
+        let message =
+            if to == State::Removed { Message::default() } else { status.reason.message(None) };
         Effect::Transition(Transition {
             at_ms: self.now.wall_ms,
             at: self.now.instant,
@@ -72,7 +73,7 @@ impl Reconciler {
             from,
             to,
             health: status.health.filter(|_| to != State::Removed),
-            message: truncate(message, TRANSITION_INFO_BYTES).to_owned(),
+            message: message.truncated(TRANSITION_INFO_BYTES),
             container: status.container.clone(),
         })
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::Reconciler;
 use super::commits::CommitKind;
 use crate::domain::ids::{CommitId, DnsLabel, Origin, RequestId, Source, TaskId, Uid, WorkloadKey};
+use crate::domain::message::Message;
 use crate::domain::protocol::commit::{CommitError, Write};
 use crate::domain::protocol::effect::{Effect, Level};
 use crate::domain::protocol::request::{Apply, Request, WorkloadAction};
@@ -628,7 +629,7 @@ fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
         current.resources.retry_at = None;
     }
     record.errors.failed_update = None;
-    record.errors.current.clear();
+    record.errors.current = Message::default();
     reset_backoff(record);
 }
 

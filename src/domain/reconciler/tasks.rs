@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Reconciler;
 use crate::domain::ids::{TaskId, Uid};
+use crate::domain::message::Message;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::request::WorkloadAction;
 use crate::domain::runtime::error::EngineError;
@@ -55,14 +56,14 @@ impl Tasks {
         &mut self,
         id: TaskId,
         state: TaskState,
-        message: String,
+        message: Message,
     ) -> (Option<Arc<Task>>, Option<TaskId>) {
         let Some(open) = self.open.remove(&id) else { return (None, None) };
         self.finished.push_back(id);
         let full = self.finished.len() > limits::TASKS_KEPT;
         let dropped = if full { self.finished.pop_front() } else { None };
         let use_default_message = state == TaskState::Done && message.is_empty();
-        let message = if use_default_message { open.done_message } else { message };
+        let message = if use_default_message { open.done_message.into() } else { message };
         (Some(Arc::new(Task { state, message, ..open.task })), dropped)
     }
 }
@@ -101,7 +102,7 @@ impl Reconciler {
     ) -> TaskId {
         self.tasks.last_id += 1;
         let id = TaskId(self.tasks.last_id);
-        let (state, message) = (TaskState::Pending, String::new());
+        let (state, message) = (TaskState::Pending, Message::default());
         let task =
             Task { id, action, uid, key, state, message, progress: None, pull_error_reason: None };
         self.effects.push(Effect::PublishTask(Arc::new(task.clone())));
@@ -153,7 +154,7 @@ impl Reconciler {
 
     /// Returns the workload's open tasks that its current status completes or fails, each with its
     /// final state and message.
-    pub(super) fn finished_tasks(&self, uid: &Uid) -> Vec<(TaskId, TaskState, String)> {
+    pub(super) fn finished_tasks(&self, uid: &Uid) -> Vec<(TaskId, TaskState, Message)> {
         if self.tasks.open.is_empty() {
             return Vec::new();
         }
@@ -185,8 +186,8 @@ impl Reconciler {
         }
     }
 
-    pub(super) fn end_task(&mut self, id: TaskId, state: TaskState, message: String) {
-        let (task, dropped) = self.tasks.end(id, state, message);
+    pub(super) fn end_task(&mut self, id: TaskId, state: TaskState, message: impl Into<Message>) {
+        let (task, dropped) = self.tasks.end(id, state, message.into());
         if let Some(task) = task {
             self.effects.push(Effect::PublishTask(task));
         }
@@ -200,8 +201,8 @@ fn task_outcome(
     open: &OpenTask,
     workload: &Workload,
     status: &WorkloadStatus,
-) -> Option<(TaskState, String)> {
-    let done = Some((TaskState::Done, String::new()));
+) -> Option<(TaskState, Message)> {
+    let done = Some((TaskState::Done, Message::default()));
     match open.task.action {
         "stop" if status.state == State::StoppedOk => done,
         "restart" if workload.record().requests.restart.completed < open.target_count => None,
@@ -211,11 +212,11 @@ fn task_outcome(
         "rebuild" if workload.record().requests.rebuild.completed < open.target_count => None,
         "start" | "restart" | "rebuild" => match status.state {
             State::RunningOk | State::SucceededOk if open.task.action == "rebuild" => {
-                Some((TaskState::Done, workload.rebuild_message(open.target_count)))
+                Some((TaskState::Done, workload.rebuild_message(open.target_count).into()))
             }
             State::RunningOk | State::SucceededOk => done,
             State::FailedExecFailed | State::FailedLost | State::FailedUnknown => {
-                Some((TaskState::Failed, status.message.clone()))
+                Some((TaskState::Failed, status.reason.message(None)))
             }
             // An attempt failed after the task was opened, so fail the task. Retries continue in
             // the background.

@@ -148,6 +148,19 @@ pub enum ExitReason {
 }
 
 impl Exit {
+    /// Describes the failure, or returns `None` for a clean exit.
+    pub(crate) fn failure_message(&self) -> Option<String> {
+        match &self.reason {
+            ExitReason::Exited { code: 0, oom_killed: false, .. } => None,
+            ExitReason::Exited { code, oom_killed, error } => {
+                let separator = if error.is_empty() { "" } else { " error=" };
+                Some(format!("exitCode={code} oomKilled={oom_killed}{separator}{error}"))
+            }
+            ExitReason::Vanished => Some("the container vanished".to_owned()),
+            ExitReason::ProcessLost => Some(self.error().to_owned()),
+        }
+    }
+
     /// Returns an exit that the restart policy applies to. `started_at_ns` is the engine's value,
     /// which is 0 for a container that never ran.
     pub fn new(container: Option<ContainerId>, started_at_ns: u64, reason: ExitReason) -> Self {

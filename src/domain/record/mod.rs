@@ -13,6 +13,7 @@ pub mod restart_history;
 use std::sync::Arc;
 
 use crate::domain::ids::{BootId, ContainerId, Origin, Source, Uid};
+use crate::domain::message::Message;
 use crate::domain::record::container::{
     ContainerRecord, Exit, NextStart, RollbackTarget, StopRequest,
 };
@@ -210,9 +211,9 @@ pub struct Backoff {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Errors {
     /// The current error, or an empty string if there is none.
-    pub current: String,
+    pub current: Message,
     /// The most recent error, kept after the workload has recovered.
-    pub last: String,
+    pub last: Message,
     /// When the most recent error occurred, in Unix milliseconds, or 0 if there was none.
     pub last_at_ms: u64,
     /// The last failed update. It is kept until there is a newer generation or a retry succeeds.
@@ -240,7 +241,7 @@ pub struct FailedUpdate {
     /// The generation that the update tried to roll out.
     pub generation: u64,
     /// Why the update failed.
-    pub reason: String,
+    pub reason: Message,
     /// When the update failed, in Unix milliseconds.
     pub at_ms: u64,
     /// Number of failed attempts to roll out this generation.

@@ -1,5 +1,6 @@
 //! The health of a container and the result of its last failed probe.
 
+use crate::domain::message::Message;
 use crate::limits;
 
 /// The health status of a container's current run.
@@ -31,7 +32,7 @@ impl Health {
 
 /// Formats a failed health probe as one line of bounded length, such as `exitCode=1
 /// output=connection refused`.
-pub fn failure_message(exit_code: i64, output: &str) -> String {
+pub fn failure_message(exit_code: i64, output: &str) -> Message {
     let mut excerpt = String::new();
     for c in output.trim().chars() {
         if excerpt.len() + c.len_utf8() > limits::MAX_HEALTH_MESSAGE_BYTES {
@@ -39,26 +40,13 @@ pub fn failure_message(exit_code: i64, output: &str) -> String {
         }
         excerpt.push(if c.is_control() { ' ' } else { c });
     }
-    match excerpt.trim() {
-        "" => format!("exitCode={exit_code}"),
-        excerpt => format!("exitCode={exit_code}{OUTPUT_MARKER}{excerpt}"),
-    }
-}
-
-/// The marker that precedes a health probe's output in a failure message.
-const OUTPUT_MARKER: &str = " output=";
-
-/// Splits a line that may contain a [`failure_message`] into the text before the health probe's
-/// output and the output itself.
-pub fn split_output(line: &str) -> (&str, &str) {
-    line.find(OUTPUT_MARKER)
-        .map_or((line, ""), |at| (&line[..at], &line[at + OUTPUT_MARKER.len()..]))
+    Message::from(format!("exitCode={exit_code}")).with_probe_output(excerpt.trim())
 }
 
 /// Redacts `secrets` from the probe output in a [`failure_message`]. If the output was truncated in
 /// the middle of a secret, that partial secret is redacted too.
-pub fn redact_secrets(message: &str, secrets: &[&str]) -> String {
-    let (code, output) = split_output(message);
+pub fn redact_secrets(message: &Message, secrets: &[&str]) -> Message {
+    let output = message.probe_output().unwrap_or_default();
     let mut redacted = crate::domain::runtime::redact::last_lines(output.as_bytes(), secrets);
     let parts = crate::domain::runtime::redact::secret_fragments(secrets);
     let is_secret_prefix = |end: &str| parts.iter().any(|part| part.starts_with(end));
@@ -69,7 +57,7 @@ pub fn redact_secrets(message: &str, secrets: &[&str]) -> String {
     if let Some(at) = cut.filter(|_| output.len() + 4 > limits::MAX_HEALTH_MESSAGE_BYTES) {
         redacted.replace_range(at.., "***");
     }
-    if redacted.is_empty() { code.to_owned() } else { format!("{code}{OUTPUT_MARKER}{redacted}") }
+    Message::from(message.redacted()).with_probe_output(&redacted)
 }
 
 /// The result of a container's health check, from an inspect or from the agent's own probes.
@@ -78,17 +66,14 @@ pub struct HealthResult {
     pub health: Health,
     /// Exit code and output of the last failed probe, as one line of bounded length. Empty while no
     /// failure counts.
-    pub last_failure: String,
+    pub last_failure: Message,
 }
 
 impl HealthResult {
     /// Returns the text for `errorMessage` and `stateInfo` if the container is unhealthy, and
     /// `None` otherwise.
-    pub fn error_message(&self) -> Option<String> {
-        match (self.health, self.last_failure.as_str()) {
-            (Health::Starting | Health::Healthy, _) => None,
-            (Health::Unhealthy, "") => Some("unhealthy".to_owned()),
-            (Health::Unhealthy, failure) => Some(format!("unhealthy: {failure}")),
-        }
+    pub fn error_message(&self) -> Option<Message> {
+        let prefix = if self.last_failure.is_empty() { "unhealthy" } else { "unhealthy: " };
+        (self.health == Health::Unhealthy).then(|| Message::from(prefix).then(&self.last_failure))
     }
 }

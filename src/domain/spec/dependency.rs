@@ -5,7 +5,6 @@
 //! fails.
 
 use crate::domain::ids::WorkloadKey;
-use crate::util::text::join_limited;
 
 /// One entry of `spec.dependsOn`: how a workload depends on another one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,27 +89,4 @@ pub struct UnmetDependency {
     pub condition: Condition,
     /// True if the condition is met, but only by a revision that is about to be replaced.
     pub is_being_replaced: bool,
-}
-
-/// Formats the status message of a workload that is waiting for its dependencies.
-pub fn unmet_message(unmet: &[UnmetDependency]) -> String {
-    let phrases =
-        unmet.iter().map(|UnmetDependency { key, condition, is_being_replaced: is_replaced }| {
-            match is_replaced {
-                true => format!("for the update of {key}"),
-                false => format!("for {key} to {}", condition.verb_phrase()),
-            }
-        });
-    format!("waiting {}", phrases.collect::<Vec<_>>().join(", "))
-}
-
-/// Maximum number of dependents listed by name in a status message.
-const MAX_DEPENDENTS_LISTED: usize = 5;
-
-/// Formats the status message of a workload that must wait for `dependents`. `action` is a past
-/// participle such as "removed".
-pub fn blocked_message(action: &str, dependents: &[WorkloadKey]) -> String {
-    let names = join_limited(dependents, MAX_DEPENDENTS_LISTED);
-    let depend = if dependents.len() == 1 { "depends" } else { "depend" };
-    format!("will be {action} after {names}, which {depend} on it")
 }

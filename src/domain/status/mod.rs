@@ -3,6 +3,7 @@
 pub(crate) mod dependency;
 pub mod inventory;
 pub mod node;
+pub mod reason;
 pub mod state;
 pub mod task;
 pub mod transition;

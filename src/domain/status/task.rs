@@ -1,6 +1,7 @@
 //! Tasks track actions that finish after the API has responded, such as a restart.
 
 use crate::domain::ids::{TaskId, Uid};
+use crate::domain::message::Message;
 use crate::domain::runtime::error::PullErrorReason;
 use crate::domain::status::workload::PullProgress;
 
@@ -16,7 +17,7 @@ pub struct Task {
     pub key: String,
     pub state: TaskState,
     /// Why the task failed, what superseded it, or a note about its result.
-    pub message: String,
+    pub message: Message,
     /// Progress of the task's image pull.
     pub progress: Option<PullProgress>,
     /// Why the task's image pull failed, if the reason is known.

@@ -3,6 +3,7 @@
 use super::state::State;
 use super::workload::WorkloadStatus;
 use crate::domain::ids::{BootId, ContainerId, Uid};
+use crate::domain::message::Message;
 use crate::domain::runtime::health::Health;
 use crate::domain::time::BootInstant;
 
@@ -99,7 +100,7 @@ pub struct Transition {
     /// The health after the transition.
     pub health: Option<Health>,
     /// The workload's status message after the transition.
-    pub message: String,
+    pub message: Message,
     /// The container that the transition concerns, if any.
     pub container: Option<ContainerId>,
 }

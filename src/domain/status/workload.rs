@@ -1,13 +1,15 @@
-//! The published status of workloads, tasks and the node, as read by the API.
+//! The published status of a workload, as read by the API.
 
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerId, Source, Uid, WorkloadKey};
+use crate::domain::message::Message;
 use crate::domain::record::Desired;
 use crate::domain::runtime::error::PullErrorReason;
 use crate::domain::runtime::health::Health;
 use crate::domain::spec::dependency::UnmetDependency;
 use crate::domain::spec::workload::{Resources, WorkloadManifest};
+use crate::domain::status::reason::StatusReason;
 use crate::domain::status::state::{RuntimeState, State};
 use crate::domain::time::{BootInstant, Now};
 
@@ -33,9 +35,9 @@ pub struct WorkloadStatus {
     /// The generation that the running container matches, or 0 if there is none.
     pub observed_generation: u64,
     pub state: State,
-    /// One line that explains the workload's state, such as what it is waiting for. May be empty.
-    pub message: String,
-    /// The time of the next attempt or deadline that `message` refers to.
+    /// Why the workload is in that state.
+    pub reason: StatusReason,
+    /// The time of the next attempt or deadline that `reason` refers to.
     pub next_attempt: Option<BootInstant>,
     /// True if the workload has pending work that is deferred because reconciliation is paused.
     pub awaits_resume: bool,
@@ -45,6 +47,10 @@ pub struct WorkloadStatus {
     pub blocking_dependents: Vec<WorkloadKey>,
     /// When this agent process first saw the workload in its current state.
     pub state_since: BootInstant,
+    /// When the engine reported the last change of the container. `None` if it is not inspected yet.
+    pub observed_at: Option<BootInstant>,
+    /// True if calls for this container time out, so a container list does not confirm its state.
+    pub is_unresponsive: bool,
     pub runtime_state: RuntimeState,
     /// The running container's health, whether its check comes from the manifest or the image.
     /// `None` if it has no check.
@@ -85,10 +91,10 @@ pub struct WorkloadStatus {
     pub exit_code: Option<i32>,
     /// The error message of the container's last exit, if any.
     pub exit_error: String,
-    /// The workload's current error, or an empty string if there is none.
-    pub error_message: String,
+    /// The workload's current error, empty if there is none.
+    pub error_message: Message,
     /// The workload's most recent error, kept after it has recovered.
-    pub last_error: String,
+    pub last_error: Message,
     /// When `last_error` occurred, in Unix milliseconds, or 0 if there was no error.
     pub last_error_at_ms: u64,
     /// Number of automatic restarts after an exit.
@@ -97,8 +103,12 @@ pub struct WorkloadStatus {
     pub failure_count: u32,
     /// True if an update is not stable yet, so the previous revision is kept for rollback.
     pub is_verifying_rollout: bool,
+    /// How far the rollout of the desired generation has come.
+    pub rollout_phase: RolloutPhase,
+    /// The last resize that the engine rejected since the agent started.
+    pub rejected_resize: Option<RejectedResize>,
     /// The generation and error message of a failed update.
-    pub failed_update: Option<(u64, String)>,
+    pub failed_update: Option<(u64, Message)>,
     /// The last lines of output from the failed update's container.
     pub failed_output: Arc<str>,
     /// True if the output of the failed update's container has not been read yet.
@@ -141,6 +151,28 @@ impl WorkloadStatus {
         }
         self.is_updating() && self.state != State::PendingStartingFailed
     }
+}
+
+/// How far the rollout of a workload's desired generation has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RolloutPhase {
+    /// No container of this generation has started yet, or a rebuild is in progress.
+    Progressing,
+    /// The new container has started, and is rolled back if it fails before it is stable.
+    Verifying,
+    /// The generation has started and can no longer be rolled back.
+    Complete,
+    /// The update failed, and is not being retried at the moment.
+    RolledBack,
+}
+
+/// A change of resource limits that the engine rejected.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RejectedResize {
+    /// The generation that had the rejected limits.
+    pub generation: u64,
+    /// The engine's error.
+    pub message: String,
 }
 
 /// Progress of an image pull. `total_bytes` is 0 while the size is unknown.

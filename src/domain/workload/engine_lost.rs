@@ -7,7 +7,6 @@ use super::{Slot, Workload};
 use crate::domain::record::{BootScopedInstant, Desired};
 use crate::domain::runtime::container::Observation;
 use crate::domain::spec::workload::MountSource;
-use crate::domain::status::state::{RuntimeState, State};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::limits;
@@ -39,7 +38,8 @@ impl Workload {
         may_recreate.then_some(since.instant + Millis(limits::ENGINE_REPLACED_MS))
     }
 
-    fn named_volumes(&self) -> impl Iterator<Item = &str> {
+    /// Returns the names of the volumes that the workload mounts.
+    pub(crate) fn named_volumes(&self) -> impl Iterator<Item = &str> {
         self.record.manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
             MountSource::Volume(name) => Some(name.as_str()),
             MountSource::Host { .. } => None,
@@ -72,28 +72,5 @@ impl Workload {
         self.observed.missed_events = true;
         self.pull.pulled_generation = 0;
         self.operation.retry_at = None;
-    }
-
-    /// Returns the status of a workload that is waiting for a lost engine: state, runtime state,
-    /// message, and the time at which the wait ends.
-    pub fn engine_lost_status(&self) -> (State, RuntimeState, String, Option<BootInstant>) {
-        let volumes: Vec<&str> = self.named_volumes().collect();
-        let mut message =
-            "engineReplaced: the container is on a different engine, which may come back";
-        let volumes = match volumes.as_slice() {
-            [] => String::new(),
-            names => {
-                message = "engineReplaced: the container and its volumes are on a different engine";
-                let names = names.join(", ");
-                format!(" ({names}); run `bargee confirm` to recreate it with empty volumes")
-            }
-        };
-        if self.record.desired == Desired::Stopped {
-            return (State::StoppedOk, RuntimeState::Stopped, format!("{message}{volumes}"), None);
-        }
-        let until = self.engine_lost_deadline();
-        let then = if until.is_some() { "; recreating it" } else { "" };
-        let text = format!("{message}{volumes}{then}");
-        (State::PendingWaitingToStart, RuntimeState::Unknown, text, until)
     }
 }

@@ -2,7 +2,8 @@
 //! failure, so the log is the only record for anyone who investigates days later.
 
 use super::Workload;
-use super::restart::crash_loop;
+use crate::domain::status::reason::crash_loop_description;
+
 use crate::domain::protocol::effect::Level;
 use crate::domain::record::Retry;
 use crate::domain::spec::workload::CrashLoopPolicy;
@@ -46,8 +47,9 @@ impl Workload {
 
     fn failure_log_line(&self, context: Context) -> String {
         let key = &self.record.manifest.key;
-        let error = &self.record.errors.last;
-        let Some(failed) = self.failed_update().filter(|failed| failed.reason == *error) else {
+        let error = self.record.errors.last.full();
+        let Some(failed) = self.failed_update().filter(|failed| failed.reason.full() == error)
+        else {
             return format!("{key}: {error}");
         };
         let next = match &failed.retry {
@@ -78,6 +80,6 @@ impl Workload {
             }
             CrashLoopPolicy::GiveUp => "it will not be restarted after its next exit".to_owned(),
         };
-        format!("{key}: STUCK_IN_RESTART, {}; {next}", crash_loop::crash_loop_description())
+        format!("{key}: STUCK_IN_RESTART, {}; {next}", crash_loop_description())
     }
 }

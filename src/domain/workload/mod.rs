@@ -31,7 +31,7 @@ use crate::domain::runtime::error::{EngineError, PullErrorReason};
 use crate::domain::runtime::probe::{ProbeResult, ProbeTarget};
 use crate::domain::spec::hash::is_comparable;
 use crate::domain::spec::workload::{Image, PullPolicy};
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::status::workload::{RejectedResize, WorkloadStatus};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::dependency_state::DependencyState;
@@ -330,6 +330,8 @@ pub struct RolloutState {
     pub stopped_until_rebuilt: bool,
     /// The generation for which the update's preflight check has passed.
     pub preflight_generation: Option<u64>,
+    /// The last resize that the engine rejected since the agent started.
+    pub rejected_resize: Option<RejectedResize>,
 }
 
 /// Container names that the journal tracks because a create may still complete under them.

@@ -1,12 +1,14 @@
 //! Changes a container's resource limits in place, without recreating it. A running container is
 //! resized immediately, and a stopped one before its next start.
 
+use crate::domain::message::Message;
 use crate::domain::record::container::ContainerRecord;
 use crate::domain::record::resources::{AppliedResources, ResourceUpdate};
 use crate::domain::record::{BootScopedInstant, FailedUpdate, FailureOutput, Retry};
 use crate::domain::runtime::container::ContainerState;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::workload::Resources;
+use crate::domain::status::workload::RejectedResize;
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::backoff;
@@ -132,7 +134,7 @@ impl Workload {
             // The recorded failed update was an earlier rejection of these same limits, which have
             // now been applied.
             self.record.errors.failed_update = None;
-            self.record.errors.current.clear();
+            self.record.errors.current = Message::default();
         }
         self.persist.dirty = true;
         self.update_observed_generation();
@@ -175,16 +177,16 @@ impl Workload {
     fn record_rejected_resize(&mut self, error: &EngineError, context: Context) {
         let cause = error.to_string();
         self.record_error(cause.clone(), context);
-        // `last_error` survives when the rejected limits are rolled back, and `bargee set` uses
-        // this prefix to recognize that its request failed.
+        // Name the generation, because the agent undoes the resize by creating another one.
         let generation = self.record.generation;
-        self.record.errors.last = format!("generation {generation} was refused: {cause}");
+        self.record.errors.last = format!("generation {generation} was rejected: {cause}").into();
+        self.rollout.rejected_resize = Some(RejectedResize { generation, message: cause.clone() });
         let attempts = self.failed_update().map_or(0, |failed| failed.attempts).saturating_add(1);
         let instant = context.now.instant + backoff::update_delay(attempts);
         let at = BootScopedInstant { boot: context.boot.clone(), instant };
         self.record.errors.failed_update = Some(FailedUpdate {
             generation,
-            reason: cause,
+            reason: cause.into(),
             at_ms: context.now.wall_ms,
             attempts,
             output: FailureOutput::for_container(None),

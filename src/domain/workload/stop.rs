@@ -32,15 +32,9 @@ impl Workload {
         recorded && self.may_be_running(Slot::Current)
     }
 
-    /// Returns the status message for a container that is being stopped: the signal that was sent,
-    /// and what happens at the deadline.
-    pub fn stop_message(&self) -> &'static str {
-        // A process that is blocked on a missing disk or network server survives even SIGKILL.
-        if self.stop.killed.is_some() && self.stop.killed == self.record.requests.stop {
-            "still running after SIGKILL, sending it again"
-        } else {
-            "stop signal sent, SIGKILL follows"
-        }
+    /// Returns true if the container that is being stopped has already been sent SIGKILL.
+    pub fn was_killed(&self) -> bool {
+        self.stop.killed.is_some() && self.stop.killed == self.record.requests.stop
     }
 
     /// Expires a stop request left by an agent that crashed during a drain or update, and whose

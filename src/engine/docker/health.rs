@@ -4,6 +4,7 @@
 use serde::Serialize;
 
 use super::wire;
+use crate::domain::message::Message;
 use crate::domain::runtime::health;
 use crate::domain::runtime::health::{Health, HealthResult};
 use crate::domain::spec::health_check::HealthCheck;
@@ -50,13 +51,13 @@ pub(super) fn health_result(reported: &wire::Health) -> Option<HealthResult> {
     let health = Health::parse(&reported.status)?;
     let failed = || reported.log.iter().rev().find(|probe| probe.exit_code != 0);
     let message = match health {
-        Health::Starting | Health::Healthy => String::new(),
+        Health::Starting | Health::Healthy => Message::default(),
         Health::Unhealthy => {
             // For a probe that timed out, Docker reports exit code -1 and its own message as the
             // output.
             let describe =
                 |probe: &wire::Probe| health::failure_message(probe.exit_code, &probe.output);
-            failed().map_or_else(|| "health check failed".to_owned(), describe)
+            failed().map_or_else(|| "health check failed".into(), describe)
         }
     };
     Some(HealthResult { health, last_failure: message })

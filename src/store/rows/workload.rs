@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::domain::ids::{BootId, ContainerId, ContainerName, SpecHash, Uid};
+use crate::domain::message::Message;
 use crate::domain::record::container::{
     ContainerRecord, Exit, ExitReason, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
 };
@@ -325,8 +326,8 @@ impl<'a> RecordRow<'a> {
             diary: RestartHistoryRow::from_domain(&record.runs.restart_history),
             stuck: record.runs.crash_looping,
             wait: record.backoff.until.as_ref().map(BootScopedInstantRow::from_domain),
-            error_message: record.errors.current.as_str().into(),
-            last_error: record.errors.last.as_str().into(),
+            error_message: record.errors.current.full().into(),
+            last_error: record.errors.last.full().into(),
             last_error_at_ms: record.errors.last_at_ms,
             boot: record.runs.boot.as_ref().map(|boot| boot.as_str().into()),
             elsewhere: record.engine_lost_since.as_ref().map(BootScopedInstantRow::from_domain),
@@ -385,8 +386,8 @@ impl<'a> RecordRow<'a> {
                 rejections: self.refusals,
             },
             errors: Errors {
-                current: self.error_message.into_owned(),
-                last: self.last_error.into_owned(),
+                current: Message::from_stored(self.error_message.into_owned()),
+                last: Message::from_stored(self.last_error.into_owned()),
                 last_at_ms: self.last_error_at_ms,
                 failed_update: self.failed_update.map(FailedUpdateRow::into_domain),
             },
@@ -579,7 +580,7 @@ impl<'a> FailedUpdateRow<'a> {
     fn from_domain(failed: &'a FailedUpdate) -> Self {
         Self {
             generation: failed.generation,
-            cause: failed.reason.as_str().into(),
+            cause: failed.reason.full().into(),
             at_ms: failed.at_ms,
             output_of: match &failed.output {
                 FailureOutput::Pending(id) => Some(id.as_str().into()),
@@ -601,7 +602,7 @@ impl<'a> FailedUpdateRow<'a> {
     fn into_domain(self) -> FailedUpdate {
         FailedUpdate {
             generation: self.generation,
-            reason: self.cause.into_owned(),
+            reason: Message::from_stored(self.cause.into_owned()),
             at_ms: self.at_ms,
             attempts: self.tries,
             retry: match self.retry_at {

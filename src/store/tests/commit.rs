@@ -7,7 +7,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::domain::ids::{EngineId, EngineKind};
+use crate::domain::message::Message;
 use crate::domain::record::quiesce::Quiesce;
+use crate::domain::runtime::health::failure_message;
 use crate::domain::time::BootInstant;
 use crate::store::database::RawRow;
 use crate::store::rows::workload;
@@ -97,8 +99,8 @@ fn random_record() -> impl Strategy<Value = WorkloadRecord> {
                 rejections: small[3],
             },
             errors: Errors {
-                current: texts.0,
-                last: texts.1,
+                current: Message::from_stored(texts.0),
+                last: Message::from_stored(texts.1),
                 failed_update: failed.filter(|_| parts[5]),
                 ..record.errors
             },
@@ -168,6 +170,15 @@ fn unencodable_record_fails_with_row_error() {
     let huge = WorkloadRecord { generation: u64::MAX, ..minimal_record(1) };
     let results = opened.store.commit(&[commit(true, vec![insert(&huge)])], 0);
     assert!(matches!(&results[0], Err(StoreError::Row { .. })), "{results:?}");
+}
+
+#[test]
+fn probe_output_is_still_sensitive_after_reopening() {
+    let error = failure_message(1, "secret");
+    let mut record = full_record(1);
+    (record.errors.current, record.errors.last) = (error.clone(), error.clone());
+    record.errors.failed_update.as_mut().unwrap().reason = error;
+    assert_eq!(store_with(std::slice::from_ref(&record)).open().records, [record]);
 }
 
 #[test]

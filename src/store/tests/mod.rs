@@ -269,7 +269,7 @@ fn full_record(number: u64) -> WorkloadRecord {
 }
 
 fn last_error(last: String) -> Errors {
-    Errors { last, ..Errors::default() }
+    Errors { last: last.into(), ..Errors::default() }
 }
 
 fn exit() -> Exit {

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerId, Uid};
+use crate::domain::message::Message;
 use crate::domain::runtime::container::{
     ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
 };
-use crate::domain::runtime::health::{Health, HealthResult};
+use crate::domain::runtime::health::{Health, HealthResult, failure_message};
 use crate::domain::spec::workload::Resources;
 
 /// A container of a [`FakeEngine`](super::FakeEngine).
@@ -138,8 +139,10 @@ impl FakeContainer {
 
     /// Returns the result of the health check, whether the engine or the agent runs it.
     pub fn health_result(&self) -> Option<HealthResult> {
-        let output =
-            |health| if health == Health::Unhealthy { "exitCode=1 output=bad" } else { "" };
-        self.health.map(|health| HealthResult { health, last_failure: output(health).to_owned() })
+        let failure = |health| match health {
+            Health::Unhealthy => failure_message(1, "bad"),
+            Health::Starting | Health::Healthy => Message::default(),
+        };
+        self.health.map(|health| HealthResult { health, last_failure: failure(health) })
     }
 }

@@ -1,6 +1,10 @@
 //! Tests API authentication and authorization on the Unix socket and over TCP.
 
+use crate::support::fake_backend::DB;
 use bargee::api::backend::role::Role;
+use bargee::domain::runtime::health::failure_message;
+use bargee::domain::spec::dependency::{Condition, UnmetDependency};
+use bargee::domain::status::reason::StatusReason;
 use bargee::domain::status::state::State;
 use bargee::domain::status::workload::WorkloadStatus;
 use bargee::limits;
@@ -142,41 +146,49 @@ fn read_only_token_sees_no_manifest() {
 }
 
 #[test]
-fn read_only_token_sees_no_health_check_output() {
-    let message = "unhealthy: exitCode=1 output=secret".to_owned();
-    let [info, error_message, last_error] = [(); 3].map(|()| message.clone());
-    let failed_update = Some((2, message.clone()));
+fn no_read_only_route_shows_probe_or_container_output() {
+    let error = failure_message(1, "secret");
     let web = WorkloadStatus {
-        message: info,
-        error_message,
-        last_error,
-        failed_update,
+        reason: StatusReason::RolledBack {
+            generation: 2,
+            error: error.clone(),
+            next_attempt: Some(2),
+            unhealthy: Some(error.clone()),
+        },
+        error_message: error.clone(),
+        last_error: error.clone(),
+        failed_update: Some((2, error.clone())),
+        failed_output: "secret".into(),
         ..view("shop", "web", WEB)
     };
-    let test_server = serve(FakeBackend::new().with([web]));
+    let (key, condition) = (web.manifest.key.clone(), Condition::Healthy);
+    let unmet_dependencies = vec![UnmetDependency { key, condition, is_being_replaced: false }];
+    let dependent = WorkloadStatus { unmet_dependencies, ..view("shop", "db", DB) };
+    let test_server = serve(FakeBackend::new().with([web, dependent]));
     test_server.fake.set(|state| {
-        state.transitions.push(transition(None, State::RunningOk, &message));
-        state.task_message = message;
+        state.transitions.push(transition(None, State::RunningOk, &error));
+        state.task_message = error;
     });
     assert_eq!(Terminal::of(&test_server).run("restart web --no-wait").exit, 0);
-    for path in ["/v1/ms", "/v1/ms/web", "/v1/tasks/1", "/v1/events"] {
-        let visible_parts = |token| {
-            let mut client = Connection::tcp(test_server.address);
-            client.request(
-                "GET",
-                path,
-                &format!("Connection: close\r\n{}", bearer(Some(token))),
-                b"",
-            );
-            let response = client.read_to_end();
-            (response.contains("exitCode=1"), response.contains("secret"))
-        };
-        assert_eq!(
-            (visible_parts(READ_ONLY_TOKEN), visible_parts(ADMIN_TOKEN)),
-            ((true, false), (true, true)),
-            "{path}"
-        );
+    let read = |route: &str, token| {
+        let path = route.replace("{id}", "web").replace("{task}", "1").replace("{seq}", "1");
+        let mut client = Connection::tcp(test_server.address);
+        client.request("GET", &path, &format!("Connection: close\r\n{}", bearer(Some(token))), b"");
+        client.read_to_end()
+    };
+    for route in READ_ONLY_ROUTES {
+        let response = read(route, READ_ONLY_TOKEN);
+        assert!(!response.contains("secret"), "{route}: {response}");
     }
+    for route in ["/v1/ms", "/v1/ms/{id}", "/v1/tasks/{task}", "/v1/events"] {
+        assert!(read(route, READ_ONLY_TOKEN).contains("exitCode=1"), "{route}");
+        assert!(read(route, ADMIN_TOKEN).contains("exitCode=1 output=secret"), "{route}");
+    }
+    let response = read("/v1/ms/{id}", READ_ONLY_TOKEN);
+    assert!(
+        response.contains("exitCode=1; attempt 2"),
+        "text after the output is kept: {response}"
+    );
 }
 
 #[test]

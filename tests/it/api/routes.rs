@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::support::fake_backend::restarting;
 use bargee::api::backend::BackendError;
 use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
 use bargee::domain::protocol::request::WorkloadAction;
@@ -96,7 +97,7 @@ fn failing_workload_has_error_and_retry_fields() {
     let failing = WorkloadStatus {
         state: State::PendingStarting,
         runtime_state: RuntimeState::Exiting,
-        message: "exitCode=1; restart 3".into(),
+        reason: restarting(3),
         next_attempt: Some(NOW.instant + bargee::domain::time::Millis(31_001)),
         pull: Some(PullProgress { done_bytes: 1, total_bytes: 2 }),
         exit_code: Some(0),
@@ -142,13 +143,13 @@ fn stopped_workload_reports_no_usage() {
 #[test]
 fn overdue_retry_has_no_countdown() {
     let due = WorkloadStatus {
-        message: "restart 3".into(),
+        reason: restarting(3),
         next_attempt: Some(BootInstant(1)),
         ..view("a", "b", DB)
     };
     let test_server = serve(FakeBackend::new().with([due]));
     let workload = get(&test_server.socket, "/v1/ms/b").json();
-    assert_eq!(workload["stateInfo"], "restart 3");
+    assert_eq!(workload["stateInfo"], "exitCode=1; restart 3");
     assert!(workload.get("nextAttemptAt").is_none());
 }
 

@@ -9,6 +9,7 @@ use bargee::domain::record::Desired;
 use bargee::domain::runtime::health::Health;
 use bargee::domain::spec::dependency::{Condition, Dependency, OnUpdate, UnmetDependency};
 use bargee::domain::spec::workload::RestartPolicy;
+use bargee::domain::status::reason::StatusReason;
 use bargee::domain::status::state::State;
 use bargee::domain::status::task::TaskState;
 use bargee::domain::status::workload::WorkloadStatus;
@@ -47,11 +48,11 @@ fn waiting(view: WorkloadStatus, dependencies: &[(&str, Condition)]) -> Workload
         condition: *condition,
         is_being_replaced: false,
     };
-    let unmet_dependencies = dependencies.iter().map(unmet).collect();
+    let unmet_dependencies: Vec<_> = dependencies.iter().map(unmet).collect();
     let state = State::PendingWaitingToStart;
-    let message = "waiting for dependencies".into();
+    let reason = StatusReason::WaitingForDependencies(unmet_dependencies.clone());
     with_dependencies(
-        WorkloadStatus { state, unmet_dependencies, message, container: None, pid: 0, ..view },
+        WorkloadStatus { state, unmet_dependencies, reason, container: None, pid: 0, ..view },
         dependencies,
     )
 }

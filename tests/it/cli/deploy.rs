@@ -6,11 +6,13 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
+use crate::support::fake_backend::downloading;
 use bargee::api::backend::BackendError;
 use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
 use bargee::domain::protocol::response::{Applied, Change};
 use bargee::domain::runtime::error::PullErrorReason;
 use bargee::domain::spec::workload::ValidationError;
+use bargee::domain::status::reason::StatusReason;
 use bargee::domain::status::state::{RuntimeState, State};
 use bargee::domain::status::workload::{PullProgress, WorkloadStatus};
 use bargee::limits;
@@ -164,7 +166,7 @@ fn pulling(done_bytes: u64) -> WorkloadStatus {
     WorkloadStatus {
         state: State::PendingStarting,
         runtime_state: RuntimeState::Pulling,
-        message: "pulling nginx:1.27".into(),
+        reason: downloading(1),
         pull: Some(PullProgress { done_bytes, total_bytes: 4 << 20 }),
         observed_generation: 1,
         ..running()
@@ -182,8 +184,8 @@ fn wait_prints_each_stage_once() {
 #[test]
 fn wait_prints_a_pull_error_once_across_retries() {
     let error = "pull nginx:1.27: access denied";
-    let failing = |message: String| WorkloadStatus {
-        message,
+    let failing = |reason| WorkloadStatus {
+        reason,
         pull: None,
         pull_error_reason: Some(PullErrorReason::Auth),
         error_message: error.into(),
@@ -191,8 +193,8 @@ fn wait_prints_a_pull_error_once_across_retries() {
         ..pulling(0)
     };
     assert_snapshot!(deploy_web("deploy -f - --wait", |now| match now {
-        0..500 => failing(format!("{error}; attempt 2")),
-        500..1_000 => failing("pulling nginx:1.27, attempt 2".into()),
+        0..500 => failing(StatusReason::StartBackOff { error: error.into(), next_attempt: 2 }),
+        500..1_000 => failing(downloading(2)),
         _ => running(),
     }));
 }

@@ -3,7 +3,6 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bargee::api::backend::{BackendError, PruneResult, WithUsers};
-use bargee::api::convert::task;
 use bargee::domain::ids::Uid;
 use bargee::domain::protocol::request::Request;
 use bargee::domain::protocol::response::Rejection;
@@ -152,11 +151,10 @@ fn pull_fails_if_the_task_id_was_reused_after_a_restart() {
 
 #[test]
 fn quiescing_blocks_queued_pulls_but_not_running_ones() {
-    let task = |state, uid| {
-        task::task(&Task { uid, ..pull_task(state, "") }, Some("paused".into()), Vec::new())
-    };
-    assert!(task(TaskState::Pending, None).held && !task(TaskState::Running, None).held);
-    assert!(task(TaskState::Running, Some(Uid::new("u"))).held);
+    let task = |state, uid| Task { uid, ..pull_task(state, "") };
+    assert!(task(TaskState::Pending, None).awaits_reconciliation());
+    assert!(!task(TaskState::Running, None).awaits_reconciliation());
+    assert!(task(TaskState::Running, Some(Uid::new("u"))).awaits_reconciliation());
 }
 
 #[test]

@@ -4,6 +4,7 @@ use bargee::api::backend::BackendError;
 use bargee::cli::Clock;
 use bargee::domain::protocol::request::WorkloadAction;
 use bargee::domain::protocol::response::Rejection;
+use bargee::domain::status::reason::StatusReason;
 use bargee::domain::status::task::TaskState;
 use bargee::domain::status::workload::WorkloadStatus;
 use insta::assert_snapshot;
@@ -13,7 +14,7 @@ use crate::support::fake_backend::{DB, FakeBackend, TestServer, WEB, serve, stop
 
 /// Serves two workloads. Successive polls of the first task return `states`.
 fn agent(states: &[TaskState], message: &str) -> TestServer {
-    let web = WorkloadStatus { message: "waiting for SIGKILL".into(), ..view("shop", "web", WEB) };
+    let web = WorkloadStatus { reason: StatusReason::StopRequested, ..view("shop", "web", WEB) };
     let server = serve(FakeBackend::new().with([web, stopped("shop", "db", DB)]));
     server.fake.set(|state| {
         state.tasks.insert(1, states.iter().copied().collect());
@@ -89,7 +90,7 @@ fn slow_task_can_still_succeed() {
             server.fake.set(|state| state.tasks.insert(1, [TaskState::Done].into()));
         }
     });
-    let note = "shop/web: stop in progress: Running(Ok): waiting for SIGKILL\n";
+    let note = "shop/web: stop in progress: Running(Ok): being stopped\n";
     assert_eq!(terminal.run("stop web"), CommandOutput::new(0, "shop/web stopped\n", note));
 }
 

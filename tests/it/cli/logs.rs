@@ -118,7 +118,7 @@ fn follow_shows_the_output_of_a_missed_failed_update() {
     let (server, mut client) = follow("", &[(1, "old")]);
     expect(&mut client, &["old"]);
     server.fake.set(|state| {
-        let (failed_update, failed_output) = (Some((2, String::new())), "no config".into());
+        let (failed_update, failed_output) = (Some((2, "".into())), "no config".into());
         let before = WorkloadStatus::clone(&state.views[0]);
         state.views[0] =
             Arc::new(WorkloadStatus { generation: 2, failed_update, failed_output, ..before });

@@ -1,7 +1,9 @@
 //! `bargee ps` and `bargee inspect`.
 
+use crate::support::fake_backend::{downloading, restarting};
 use bargee::domain::record::Desired;
 use bargee::domain::runtime::health::Health;
+use bargee::domain::status::reason::StatusReason;
 use bargee::domain::status::state::{RuntimeState, State};
 use bargee::domain::status::workload::{PullProgress, WorkloadStatus};
 use bargee::domain::time::{BootInstant, Millis};
@@ -17,7 +19,7 @@ fn agent() -> TestServer {
     let pulling = WorkloadStatus {
         state: State::PendingStarting,
         runtime_state: RuntimeState::Pulling,
-        message: "pulling nginx:1.27".into(),
+        reason: downloading(1),
         pull: Some(PullProgress { done_bytes: 1_536 << 10, total_bytes: 4 << 20 }),
         pull_progress_at: Some(BootInstant(NOW.instant.0 - 25_000)),
         desired: Desired::Running,
@@ -54,12 +56,15 @@ fn shows_health_and_the_next_attempt() {
     let healthy = WorkloadStatus { health: Some(Health::Healthy), ..view("shop", "web", WEB) };
     let unhealthy = WorkloadStatus {
         health: Some(Health::Unhealthy),
-        message: "unhealthy: exitCode=1".into(),
+        reason: StatusReason::Running {
+            unhealthy: Some("unhealthy: exitCode=1".into()),
+            crash_looping: false,
+        },
         ..view("shop", "db", DB)
     };
     let backing_off = WorkloadStatus {
         state: State::PendingStarting,
-        message: "exitCode=1; restart 3".into(),
+        reason: restarting(3),
         next_attempt: Some(NOW.instant + Millis::seconds(32)),
         ..view("shop", "job", JOB)
     };
@@ -83,7 +88,10 @@ fn json_output_lists_the_same_workloads() {
 
 #[test]
 fn control_characters_are_replaced() {
-    let hostile = WorkloadStatus { message: "a\x1b[2Jb\nc".into(), ..view("shop", "web", WEB) };
+    let hostile = WorkloadStatus {
+        reason: StatusReason::HostPathUnavailable("a\x1b[2Jb\nc".into()),
+        ..view("shop", "web", WEB)
+    };
     let output = Terminal::of(&serve(FakeBackend::new().with([hostile]))).run("ps");
     assert!(output.out.ends_with("a?[2Jb c\n"), "{}", output.out);
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::support::fake_backend::restarting;
 use bargee::domain::ids::{BootId, Uid};
 use bargee::domain::protocol::request::Request;
 use bargee::domain::protocol::response::{Applied, Change};
@@ -22,7 +23,7 @@ fn quiesced_agent() -> TestServer {
     let crashed = WorkloadStatus {
         state: State::PendingStarting,
         runtime_state: RuntimeState::Exiting,
-        message: "exitCode=1; restart 1".into(),
+        reason: restarting(1),
         awaits_resume: true,
         ..view("shop", "web", WEB)
     };

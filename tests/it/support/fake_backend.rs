@@ -22,6 +22,7 @@ use bargee::api::backend::{
 use bargee::api::wire::{Accepted, Done, Settings};
 use bargee::api::{self, Server, ServerOptions};
 use bargee::domain::ids::{ContainerId, TaskId, Uid};
+use bargee::domain::message::Message;
 use bargee::domain::protocol::request::{Request, WorkloadAction};
 use bargee::domain::protocol::response::Applied;
 use bargee::domain::reconciler::capacity::Capacity;
@@ -40,7 +41,7 @@ use bargee::os::cancel::Cancel;
 use crossbeam_channel::Receiver;
 use parking_lot::{Condvar, Mutex};
 
-pub use statuses::{stopped, transition, view};
+pub use statuses::{downloading, restarting, stopped, transition, view};
 
 /// The fake backend's fixed time, on both the boot clock and the wall clock.
 pub const NOW: Now = Now { instant: BootInstant(100_000), wall_ms: 1_796_040_184_000 };
@@ -77,7 +78,7 @@ pub struct FakeState {
     /// The states that each task reports on successive polls. The last one is repeated.
     pub tasks: BTreeMap<u64, VecDeque<TaskState>>,
     /// The message that every task reports.
-    pub task_message: String,
+    pub task_message: Message,
     pub transitions: Vec<Arc<Transition>>,
     pub journal: Vec<Arc<Entry>>,
     /// If set, every `submit` call (journal, adopt, ...) fails with this error.

@@ -30,12 +30,11 @@ impl World {
         all.extend(broken.map(|(checker, text)| Violation { checker, text }));
         for status in agent.statuses.values() {
             all.extend(self.check_converged(status).map(|text| {
-                let WorkloadStatus { manifest, state, runtime_state, message: info, .. } =
-                    &**status;
+                let WorkloadStatus { manifest, state, runtime_state, reason, .. } = &**status;
                 new_violation(
                     "converge",
                     format!(
-                        "{} {}: {text}; {state:?} {runtime_state:?} {info}",
+                        "{} {}: {text}; {state:?} {runtime_state:?} {reason:?}",
                         status.uid, manifest.key
                     ),
                 )

@@ -152,13 +152,15 @@ fn crash_loop_restarts_wait_for_max_delay() {
         assert_eq!(world.state("web"), State::RunningOk);
         assert_eq!(world.stored_record("web").runs.crash_looping, restarts == 10);
     }
-    assert!(world.status_of("web").message.contains("10 times in 10 minutes"));
+    assert_reason!(
+        world.status_of("web"),
+        StatusReason::Running { crash_looping: true, .. } | StatusReason::CrashLoop { .. }
+    );
     assert_eq!(next_restart_delays(&mut world), [300; 4]);
     world.advance(40_000);
     world.exit("web", 1);
     assert!(is_stuck(&world));
-    let info = "exitCode=1, and restarted 10 times in 10 minutes; restart 15";
-    assert_eq!(world.status_of("web").message, info);
+    assert_reason!(world.status_of("web"), StatusReason::CrashLoop { ref exit, restart: Some(15) } if exit.code() == Some(1));
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 300_000)));
     // A failed start is also retried only after the maximum delay.
     world.fail_next("start", &[EngineErrorKind::Transient]);
@@ -174,11 +176,7 @@ fn give_up_policy_never_restarts_over_time() {
         world.advance(86_400_000);
         assert!(is_stuck(&world));
         assert_eq!(world.status_of("web").next_attempt, None);
-        assert!(
-            world.status_of("web").message.contains("not restarting until"),
-            "{}",
-            world.status_of("web").message
-        );
+        assert_reason!(world.status_of("web"), StatusReason::CrashLoop { restart: None, .. });
     }
     assert_eq!(world.call_count("start"), starts);
     let mut world = world.restart_agent(BOOT);
@@ -194,13 +192,9 @@ fn ten_minutes_of_running_clear_crash_loop() {
         let mut world = restarted_ten_times(loop_policy);
         world.advance(10 * MINUTE - 1);
         assert!(world.stored_record("web").runs.crash_looping);
-        assert!(
-            world.status_of("web").message.contains("10 times"),
-            "{}",
-            world.status_of("web").message
-        );
+        assert_reason!(world.status_of("web"), StatusReason::Running { crash_looping: true, .. });
         world.advance(1);
-        assert_eq!(world.status_of("web").message, "");
+        assert_eq!(world.status_of("web").reason, RUNS_NORMALLY);
         let last_line = world.logs.last().unwrap();
         assert_eq!(last_line, "default/web: no longer STUCK_IN_RESTART");
         world.exit("web", 1);
@@ -347,5 +341,5 @@ fn clean_exits_count_toward_crash_loop_without_error() {
     world.exit("web", 0);
     assert!(is_stuck(&world));
     assert_eq!(world.status_of("web").error_message, "");
-    assert!(world.status_of("web").message.starts_with("exitCode=0, and restarted"));
+    assert_reason!(world.status_of("web"), StatusReason::CrashLoop { ref exit, .. } if exit.code() == Some(0));
 }

@@ -322,11 +322,7 @@ fn new_store_adopts_matching_containers_and_blocks_on_others() {
     assert_eq!(world.state("same"), State::RunningOk);
     assert_eq!(world.container_id("same"), same);
     assert_eq!(world.state("other"), State::PendingWaitingToStart);
-    assert!(
-        world.status_of("other").message.starts_with("storeMissing"),
-        "{}",
-        world.status_of("other").message
-    );
+    assert_reason!(world.status_of("other"), StatusReason::ForeignContainer(_));
     assert_eq!(world.state("third"), State::RunningOk);
     assert_eq!(world.container_count(), containers.len() + 1);
     // The blocked workload starts once the old store's container has been removed.

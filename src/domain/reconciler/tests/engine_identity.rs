@@ -95,7 +95,7 @@ fn b65_containers_are_not_recreated_while_old_engine_may_return() {
     );
     for (name, state) in [("web", State::PendingWaitingToStart), ("off", State::StoppedOk)] {
         let status = world.status_of(name);
-        assert!(status.message.starts_with("engineReplaced"), "{status:?}");
+        assert_reason!(status, StatusReason::EngineLost { .. });
         assert_eq!((status.state, status.pid), (state, 0), "{name}");
     }
     assert_eq!(
@@ -103,7 +103,7 @@ fn b65_containers_are_not_recreated_while_old_engine_may_return() {
         Some(BootInstant(world.now + REPLACEMENT_WAIT_MS))
     );
     assert_eq!(world.status_of("db").next_attempt, None);
-    assert!(world.status_of("db").message.contains("(data)"), "{}", world.status_of("db").message);
+    assert_reason!(world.status_of("db"), StatusReason::EngineLost { ref volumes } if *volumes == ["data"]);
     world.advance(REPLACEMENT_WAIT_MS - 1);
     assert!(world.engine.calls.iter().all(|call| call == "list"), "{:?}", world.engine.calls);
     assert_eq!(ids, ["web", "db", "job", "off"].map(|name| world.container_id(name)));
@@ -123,7 +123,7 @@ fn b65_containers_are_not_recreated_while_old_engine_may_return() {
     world.advance(31_000);
     for (uid, row) in &world.store.durable.rows {
         assert_eq!(row.runs.restart_count, before[uid].runs.restart_count);
-        assert_eq!((row.errors.last.as_str(), &row.engine_lost_since), ("", &None));
+        assert_eq!((row.errors.last.full(), &row.engine_lost_since), ("", &None));
     }
     assert_eq!(world.store.durable.engine, engine_id("A"));
 }
@@ -138,7 +138,7 @@ fn recreates_after_timeout_but_needs_confirmation_for_volumes() {
     assert_eq!(world.state("job"), State::SucceededOk, "a finished job should stay finished");
     assert_eq!(world.state("db"), State::PendingWaitingToStart);
     assert_eq!(
-        (world.status_of("web").restart_count, world.status_of("web").last_error.as_str()),
+        (world.status_of("web").restart_count, world.status_of("web").last_error.full()),
         (0, "")
     );
     assert_eq!(

@@ -95,10 +95,8 @@ fn unhealthy_container_gets_grace_period_and_reports_reason() {
     let mut world = begin_unhealthy_stop(healthy_world());
     let status = world.status_of("web");
     assert_eq!((status.runtime_state, status.health), (RuntimeState::Stopping, Some(Unhealthy)));
-    assert_eq!(
-        status.message,
-        format!("{UNHEALTHY_MESSAGE}; stopping for a restart: stop signal sent, SIGKILL follows")
-    );
+    let cause = StopCause::Unhealthy { error: unhealthy_error(), rollback: false };
+    assert_eq!(status.reason, StatusReason::Stopping { cause, killed: false });
     assert_eq!(status.next_attempt, Some(BootInstant(world.now + 10_000)));
     world.advance(9_999);
     assert_eq!(world.call_count("SIGKILL"), 0);
@@ -117,7 +115,7 @@ fn never_healthy_container_restarts_with_backoff() {
         world.set_health("web", Unhealthy);
         let status = world.status_of("web");
         assert_eq!((status.state, status.health), (State::PendingStarting, None));
-        assert_eq!(status.message, format!("unhealthy; restart {}", status.restart_count + 1));
+        assert_reason!(status, StatusReason::Restarting { ref exit, restart } if exit.unhealthy && restart == status.restart_count + 1);
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + delay)));
         assert_eq!(status.error_message, UNHEALTHY_MESSAGE);
         world.advance(delay);
@@ -190,14 +188,18 @@ fn b41_on_unhealthy_none_reports_without_restarting() {
     world.advance(10 * MINUTE);
     assert_running(&world, Unhealthy);
     let status = world.status_of("web");
-    assert_eq!((&*status.message, &*status.error_message), (UNHEALTHY_MESSAGE, UNHEALTHY_MESSAGE));
+    assert_eq!(
+        status.reason,
+        StatusReason::Running { unhealthy: Some(unhealthy_error()), crash_looping: false }
+    );
+    assert_eq!(status.error_message, UNHEALTHY_MESSAGE);
     assert_eq!((world.call_count("SIG"), restart_count(&world)), (0, 0));
     // Repeated unhealthy events count as a single failure.
     let at = status.last_error_at_ms;
     world.set_health("web", Unhealthy);
     assert_eq!(world.status_of("web").last_error_at_ms, at);
     world.set_health("web", Healthy);
-    assert_eq!(world.status_of("web").message, "");
+    assert_eq!(world.status_of("web").reason, RUNS_NORMALLY);
     world.advance(30_000);
     assert_eq!(world.status_of("web").error_message, "");
 }
@@ -218,8 +220,7 @@ fn unhealthy_restarts_count_toward_crash_loop() {
     assert_eq!((restart_count(&world), world.stored_record("web").runs.crash_looping), (10, true));
     world.set_health("web", Unhealthy);
     assert_eq!(world.status_of("web").runtime_state, RuntimeState::StuckInRestart);
-    let info = "unhealthy, and restarted 10 times in 10 minutes; restart 11";
-    assert_eq!(world.status_of("web").message, info);
+    assert_reason!(world.status_of("web"), StatusReason::CrashLoop { ref exit, restart: Some(11) } if exit.unhealthy);
     // With the give-up policy, a crash-looping workload is not stopped for being unhealthy, because
     // it would never be started again.
     let mut world = started_world(OnUnhealthy::Restart, |spec| {
@@ -232,10 +233,9 @@ fn unhealthy_restarts_count_toward_crash_loop() {
     assert!(world.stored_record("web").runs.crash_looping);
     world.set_health("web", Unhealthy);
     assert_running(&world, Unhealthy);
-    assert!(
-        world.status_of("web").message.starts_with(UNHEALTHY_MESSAGE),
-        "{}",
-        world.status_of("web").message
+    assert_eq!(
+        world.status_of("web").reason,
+        StatusReason::Running { unhealthy: Some(unhealthy_error()), crash_looping: true }
     );
 }
 
@@ -250,7 +250,11 @@ fn image_health_check_is_reported_but_not_acted_on() {
         world.advance(MINUTE);
         assert_running(&world, Unhealthy);
         let status = world.status_of("web");
-        assert_eq!((&*status.message, &*status.error_message), (UNHEALTHY_MESSAGE, ""));
+        assert_eq!(
+            status.reason,
+            StatusReason::Running { unhealthy: Some(unhealthy_error()), crash_looping: false }
+        );
+        assert_eq!(status.error_message, "");
         assert_eq!((world.call_count("SIG"), world.call_count("start")), (0, 1));
         // A failing health check that comes from the image does not prevent the run from becoming
         // stable.
@@ -525,7 +529,10 @@ fn detects_health_change_that_happened_while_agent_was_down() {
     world.advance(10_000);
     let mut world = world.restart_agent(BOOT);
     assert_eq!(world.engine.calls, ["list", "inspect"]);
-    assert_eq!(world.status_of("web").message, UNHEALTHY_MESSAGE);
+    assert_eq!(
+        world.status_of("web").reason,
+        StatusReason::Running { unhealthy: Some(unhealthy_error()), crash_looping: false }
+    );
     let at = world.status_of("web").last_error_at_ms;
     world.advance(10 * MINUTE);
     assert_eq!((world.call_count("inspect"), world.status_of("web").last_error_at_ms), (1, at));
@@ -608,13 +615,13 @@ fn health_changes_emit_transitions() {
     };
     let running = State::RunningOk;
     let start = take_transitions(&mut world).pop().unwrap();
-    assert_eq!(start, (Some(State::PendingStarting), running, Some(Starting), String::new()));
+    assert_eq!(start, (Some(State::PendingStarting), running, Some(Starting), Message::default()));
     world.set_health("web", Healthy);
     world.set_health("web", Healthy);
     world.set_health("web", Unhealthy);
     let expected = [
-        (Some(running), running, Some(Healthy), String::new()),
-        (Some(running), running, Some(Unhealthy), UNHEALTHY_MESSAGE.to_owned()),
+        (Some(running), running, Some(Healthy), Message::default()),
+        (Some(running), running, Some(Unhealthy), unhealthy_error()),
     ];
     assert_eq!(take_transitions(&mut world), expected);
 }

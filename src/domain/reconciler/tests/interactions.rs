@@ -163,7 +163,7 @@ fn exit_after_inspect_during_drain_counts_as_interruption() {
     world.shut_down_agent();
     assert_eq!(world.finished_drains, 1);
     let row = world.stored_record("a");
-    assert_eq!((row.errors.last.as_str(), row.runs.restart_count), ("", 0));
+    assert_eq!((row.errors.last.full(), row.runs.restart_count), ("", 0));
     let world = world.restart_agent(BOOT);
     assert_eq!((world.state("a"), world.running_count()), (State::RunningOk, 2));
 }
@@ -242,8 +242,7 @@ fn status_message_attributes_stop_to_drain() {
     world.apply(&[&scheduled_job("a", 1)]);
     world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
     world.feed(Event::Drain(None));
-    let info = "the agent is shutting down: stop signal sent, SIGKILL follows";
-    assert_eq!(world.status_of("a").message, info);
+    assert_reason!(world.status_of("a"), StatusReason::Stopping { cause: StopCause::Shutdown, .. });
 }
 
 // --- Rebuild ---
@@ -323,7 +322,7 @@ fn reports_health_failure_that_began_while_stop_was_pending() {
     world.request_action("web", WorkloadAction::Start);
     world.resume();
     let cause = "unhealthy: exitCode=1 output=bad";
-    assert_eq!(world.status_of("web").failed_update, Some((2, cause.to_owned())));
+    assert_eq!(world.status_of("web").failed_update, Some((2, unhealthy_error())));
     assert_eq!(world.status_of("web").last_error, cause);
 }
 

@@ -118,7 +118,8 @@ fn lost_process_with_policy_never_is_reported_as_lost() {
     report_lost_process(&mut world, 1);
     world.advance(120_000);
     let status = world.status_of("web");
-    assert_eq!((status.state, status.message.as_str()), (State::FailedLost, PROCESS_LOST_MESSAGE));
+    assert_eq!(status.state, State::FailedLost);
+    assert_reason!(status, StatusReason::Failed(ref exit) if exit.error() == PROCESS_LOST_MESSAGE);
     assert_eq!(status.exit_code, None);
     assert_eq!(
         world.engine.calls,
@@ -151,7 +152,7 @@ fn lost_process_report_for_exited_container_is_a_normal_exit() {
     report_lost_process(&mut world, 1);
     assert_eq!(world.engine.calls, ["inspect", "start"]);
     assert_eq!(
-        (world.status_of("web").last_error.as_str(), world.container_id("web")),
+        (world.status_of("web").last_error.full(), world.container_id("web")),
         ("exitCode=3 oomKilled=false", before)
     );
 }
@@ -205,10 +206,8 @@ fn lost_process_after_short_run_backs_off() {
     world.apply(&[&workload("web", |_| {})]);
     report_lost_process(&mut world, 1);
     let status = world.status_of("web");
-    assert_eq!(
-        (status.state, status.message.as_str()),
-        (State::PendingStarting, &*format!("{PROCESS_LOST_MESSAGE}; restart 1"))
-    );
+    assert_eq!(status.state, State::PendingStarting);
+    assert_reason!(status, StatusReason::Restarting { ref exit, restart: 1 } if exit.error() == PROCESS_LOST_MESSAGE);
     assert!(status.next_attempt.is_some());
     world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);

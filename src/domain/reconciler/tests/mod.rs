@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerId, DnsLabel, PullId, StoreId, Uid, WorkloadKey};
+use crate::domain::message::Message;
 use crate::domain::protocol::event::{ContainerAction, ContainerEvent, Event};
 use crate::domain::protocol::operation::OperationResult;
 use crate::domain::protocol::request::{Apply, Request, WorkloadAction};
@@ -12,11 +13,16 @@ use crate::domain::protocol::response::{Change, Response};
 use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::container::{ContainerState, OwnerLabels};
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::health::failure_message;
 use crate::domain::spec::workload::{
     Mount, MountSource, PullPolicy, RestartPolicy, Spec, WorkloadManifest,
 };
+use crate::domain::status::reason::{
+    Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep,
+};
 use crate::domain::status::state::{RuntimeState, State};
 use crate::domain::status::task::TaskState;
+use crate::domain::status::workload::RolloutPhase;
 use crate::domain::time::{BootInstant, Millis};
 
 mod boot;
@@ -89,4 +95,21 @@ fn disk_mount() -> Mount {
 
 fn workload_with_policy(name: &str, policy: RestartPolicy) -> Arc<WorkloadManifest> {
     workload(name, |spec| spec.restart.policy = policy)
+}
+
+/// Asserts that the reason in a workload's status matches a pattern.
+macro_rules! assert_reason {
+    ($status:expr, $($pattern:tt)+) => {{
+        let reason = $status.reason.clone();
+        assert!(matches!(reason, $($pattern)+), "unexpected reason: {reason:?}");
+    }};
+}
+use assert_reason;
+
+/// The reason of a running workload with nothing to report.
+const RUNS_NORMALLY: StatusReason = StatusReason::Running { unhealthy: None, crash_looping: false };
+
+/// The error that is recorded when a container of the fake engine turns unhealthy.
+fn unhealthy_error() -> Message {
+    Message::from("unhealthy: ").then(failure_message(1, "bad"))
 }

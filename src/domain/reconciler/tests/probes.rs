@@ -54,7 +54,8 @@ fn report_health(world: &mut World, health: Health) {
 
 fn report_health_for(world: &mut World, target: &ProbeTarget, health: Health) {
     let uid = world.stored_record("web").uid.clone();
-    let last_failure = if health == Unhealthy { "exitCode=1".to_owned() } else { String::new() };
+    let last_failure =
+        if health == Unhealthy { failure_message(1, "") } else { Message::default() };
     let ProbeTarget { container, started_at_ns, .. } = target.clone();
     let result = HealthResult { health, last_failure };
     world.feed(Event::ProbeResult(uid, ProbeResult { container, started_at_ns, health: result }));

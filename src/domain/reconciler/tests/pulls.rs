@@ -139,7 +139,7 @@ fn queued_pull_is_dropped_without_engine_call() {
         (status.state, status.runtime_state),
         (State::PendingStarting, RuntimeState::Queued)
     );
-    assert_eq!(status.message, "waiting for other pulls to finish before pulling r1:5000/b");
+    assert_reason!(status, StatusReason::Pulling(Pull { stage: PullStage::Queued, .. }));
     world.request_action("b", WorkloadAction::Remove);
     world.release_responses();
     assert_eq!((world.call_count("pull"), world.call_count("cancel")), (1, 0));
@@ -187,7 +187,7 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     world.advance(1);
     assert_eq!((cancels(&world), pulls(&world)), (vec!["1"], vec!["r1:5000/a", "r1:5000/b"]));
     let status = world.status_of("a");
-    assert!(status.last_error.ends_with(" (stalled for 60 s)"), "{}", status.last_error);
+    assert!(status.last_error.ends_with(" (stalled for 60 s)"), "{:?}", status.last_error);
     assert_eq!(status.pull_error_reason, Some(PullErrorReason::Stalled));
     assert_eq!((status.state, status.failure_count), (State::PendingStarting, 1));
     // The late result of the canceled pull must not be taken for the result of the next attempt.
@@ -198,7 +198,8 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     world.advance(10_000);
     assert_eq!(pulls(&world)[2..], ["r1:5000/a"]);
     let (status, now) = (world.status_of("a"), BootInstant(world.now));
-    assert_eq!(status.message, "pulling r1:5000/a, attempt 2 (last failure: stalled)");
+    let stage = PullStage::Downloading { attempt: 2, last_failure: Some(PullErrorReason::Stalled) };
+    assert_eq!(status.reason, StatusReason::Pulling(Pull { image: "r1:5000/a".into(), stage }));
     assert_eq!(status.pull_progress_at, Some(now));
     world.release_responses();
     assert_eq!((world.running_count(), world.status_of("a").restart_count), (2, 0));
@@ -230,7 +231,7 @@ fn stall_timeout_grows_after_each_stalled_pull() {
     apply_with_missing_image(&mut world, "a", "r1:5000/b");
     world.advance(PULL_STALL_MS);
     let failed = world.status_of("a").failed_update.as_ref().unwrap();
-    assert!(failed.1.ends_with("(stalled for 60 s)"), "{}", failed.1);
+    assert!(failed.1.ends_with("(stalled for 60 s)"), "{failed:?}");
 }
 
 #[test]
@@ -238,7 +239,10 @@ fn slow_disk_sync_is_not_a_stall() {
     let mut world = world_with_hanging_pulls();
     apply_with_missing_image(&mut world, "a", "image:2");
     world.feed(Event::PullSyncing(PullId(1)));
-    assert_eq!(world.status_of("a").message, "pulled image:2, syncing it to disk");
+    assert_reason!(
+        world.status_of("a"),
+        StatusReason::Pulling(Pull { stage: PullStage::Syncing, .. })
+    );
     world.advance(10 * PULL_STALL_MS);
     assert_eq!(world.call_count("cancel"), 0);
     world.release_responses();

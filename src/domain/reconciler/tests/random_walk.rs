@@ -510,8 +510,7 @@ fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
 fn assert_desired_states(world: &World, seed: u64) {
     for row in world.store.durable.rows.values() {
         let status = &world.workload_statuses[&row.uid];
-        let context =
-            format!("seed {seed}: {} is {:?} ({})", row.uid, status.state, status.message);
+        let context = format!("seed {seed}: {} is {:?} ({})", row.uid, status.state, status.reason);
         match status.desired {
             Desired::Running => assert!(
                 matches!(
@@ -563,7 +562,7 @@ impl World {
             let key = &status.manifest.key;
             println!(
                 "    {} {key} {:?} {:?} {}",
-                status.uid, status.desired, status.state, status.message
+                status.uid, status.desired, status.state, status.reason
             );
         }
         for entry in self.store.durable.entries.values() {

@@ -72,7 +72,8 @@ fn status_shows_rebuild_in_progress() {
     rebuild(&mut world);
     let status = world.status_of("web");
     assert_eq!((status.state, status.runtime_state), (State::RunningOk, RuntimeState::Updating));
-    assert_eq!(status.message, "rebuild: creating the new container");
+    assert_reason!(status, StatusReason::Updating(Replacement::Rebuild, UpdateStep::Creating));
+    assert_eq!(status.rollout_phase, RolloutPhase::Progressing);
 }
 
 #[test]
@@ -91,7 +92,7 @@ fn rebuild_resets_counters_and_backoff_but_keeps_last_error() {
     let status = world.status_of("web");
     assert_eq!((status.state, status.restart_count), (State::RunningOk, 0));
     assert_eq!(
-        (status.last_error.as_str(), status.last_error_at_ms),
+        (status.last_error.full(), status.last_error_at_ms),
         ("exitCode=1 oomKilled=false", at)
     );
     world.advance(limits::MIN_STABLE_MS);
@@ -161,10 +162,8 @@ fn inactive_workload_is_not_started_during_rebuild_pull() {
         world.advance(50_000);
         assert_eq!(world.call_count("start"), 0);
         let status = world.status_of("web");
-        assert_eq!(
-            (status.state, status.message.as_str()),
-            (State::PendingStarting, "pulling image:1")
-        );
+        assert_eq!(status.state, State::PendingStarting);
+        assert_reason!(status, StatusReason::Pulling(_));
         // If the pull fails, the rebuild uses the image that is already on the device.
         world.hanging_calls.clear();
         let Some(Event::PullDone(pull, _)) = world.withheld_responses.pop() else {
@@ -187,7 +186,7 @@ fn old_container_is_supervised_during_rebuild_pull() {
     world.advance(10_000);
     let status = world.status_of("web");
     assert_eq!((status.state, status.restart_count), (State::RunningOk, 1));
-    assert_eq!(status.message, "rebuild: pulling image:1");
+    assert_reason!(status, StatusReason::Updating(Replacement::Rebuild, UpdateStep::Pulling(_)));
 }
 
 #[test]
@@ -221,7 +220,7 @@ fn rebuild_uses_local_image_when_pull_fails() {
     let task = world.request_action("web", WorkloadAction::Rebuild);
     assert_eq!(world.task_state(task), TaskState::Done);
     let message = &world.tasks[&task].message;
-    assert!(message.starts_with("rebuilt from the local image because"), "{message}");
+    assert!(message.starts_with("rebuilt from the local image because"), "{message:?}");
     assert_eq!((world.call_count("pull"), world.call_count("create")), (1, 1));
     assert_ne!(world.container_id("web"), old);
     assert_eq!(world.status_of("web").last_error, "");

@@ -70,7 +70,7 @@ fn rejected_set_restores_record_and_leaves_container_unchanged() {
         let status = world.status_of("web");
         assert_eq!((status.generation, status.observed_generation), (3, 3), "{kind:?}");
         assert_eq!((&status.failed_update, &*status.error_message), (&None, ""));
-        assert!(status.last_error.contains(&format!("{kind:?}")), "{}", status.last_error);
+        assert!(status.last_error.contains(&format!("{kind:?}")), "{:?}", status.last_error);
         assert_eq!(world.stored_record("web").manifest, with_memory_limit(64));
         assert_eq!(world.stored_record("web").pre_resize_manifest, None);
         assert_eq!((world.container_id("web"), memory_limit_mib(&world)), (original_id, 64));
@@ -182,7 +182,7 @@ fn set_skips_resize_backoff() {
     world.apply(&[&with_memory_limit(64)]);
     world.fail_next("limit", &[EngineErrorKind::InvalidSpec]);
     set_memory_limit(&mut world, 1);
-    assert!(world.status_of("web").last_error.starts_with("generation 2 was refused: "));
+    assert_eq!(world.status_of("web").rejected_resize.as_ref().unwrap().generation, 2);
     // This time the engine also rejects restoring the previous limits.
     world.fail_next("limit", &[EngineErrorKind::InvalidSpec; 2]);
     set_memory_limit(&mut world, 1);

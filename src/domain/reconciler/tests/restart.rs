@@ -222,7 +222,7 @@ fn container_lost_before_start_is_recreated_with_backoff() {
     );
     let status = world.status_of("web");
     assert_eq!((status.state, status.restart_count), (State::PendingStarting, 0));
-    assert!(status.error_message.contains("vanished"), "{}", status.error_message);
+    assert!(status.error_message.contains("vanished"), "{:?}", status.error_message);
     world.engine.loses_created_containers = false;
     world.advance(300_000);
     assert_eq!(world.state("web"), State::RunningOk);

@@ -10,7 +10,7 @@ const POLICIES: [RestartPolicy; 3] =
 /// Returns the restart counters, error messages and crash-loop state from `web`'s stored record.
 fn failure_state(world: &World) -> (u64, u32, String, String, u64, RestartHistory, bool) {
     let row = &world.stored_record("web");
-    let errors = (row.errors.current.clone(), row.errors.last.clone());
+    let errors = (row.errors.current.full().to_owned(), row.errors.last.full().to_owned());
     let counts = (row.runs.restart_count, row.backoff.exponent);
     let history = (row.runs.restart_history.clone(), row.runs.crash_looping);
     (counts.0, counts.1, errors.0, errors.1, row.errors.last_at_ms, history.0, history.1)

@@ -146,9 +146,9 @@ fn status_shows_wait_for_start_slot() {
         (status.state, status.runtime_state),
         (State::PendingStarting, RuntimeState::Created)
     );
-    assert_eq!(status.message, "waiting for other containers to start (4 at a time)");
+    assert_eq!(status.reason, StatusReason::StartQueued);
     release_oldest(&mut world);
-    assert_eq!(world.status_of("w04").message, "being started");
+    assert_eq!(world.status_of("w04").reason, StatusReason::Starting);
 }
 
 #[test]
@@ -237,8 +237,8 @@ fn update_keeps_old_container_running_until_start_slot_is_free() {
     let status = world.status_of("x");
     assert_eq!((status.state, status.runtime_state), (State::RunningOk, RuntimeState::Updating));
     assert_eq!(
-        status.message,
-        "update to generation 2: waiting for other containers to start (4 at a time)"
+        status.reason,
+        StatusReason::Updating(Replacement::Update(2), UpdateStep::StartQueued)
     );
     assert_eq!((world.call_count("create image:2"), world.call_count("SIGTERM")), (1, 0));
     // The fifth of the other workloads gets a start slot before the update does.

@@ -65,7 +65,10 @@ fn sigkill_is_repeated_every_10s_and_reported() {
     world.apply(&[&workload("web", |_| {})]);
     world.fail_next("ignore signal", &FAULTS);
     world.request_action("web", WorkloadAction::Stop);
-    assert_eq!(world.status_of("web").message, "stop signal sent, SIGKILL follows");
+    assert_reason!(
+        world.status_of("web"),
+        StatusReason::Stopping { cause: StopCause::Request, killed: false }
+    );
     world.advance(9_999);
     assert_eq!(world.call_count("SIGKILL"), 0);
     for kills in 1..=6 {
@@ -73,13 +76,13 @@ fn sigkill_is_repeated_every_10s_and_reported() {
         assert_eq!(world.call_count("SIGKILL"), kills);
         let status = world.status_of("web");
         assert_eq!(status.state, State::StoppingRequestedAtRuntime);
-        assert_eq!(status.message, "still running after SIGKILL, sending it again");
+        assert_reason!(status, StatusReason::Stopping { killed: true, .. });
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + 10_000)));
     }
     world.exit("web", 137);
     assert_eq!(
-        (world.state("web"), world.status_of("web").message.as_str()),
-        (State::StoppedOk, "")
+        (world.state("web"), &world.status_of("web").reason),
+        (State::StoppedOk, &StatusReason::Stopped)
     );
     // The next run of the container starts with fresh stop state, so its status does not mention
     // the earlier SIGKILL.
@@ -87,8 +90,10 @@ fn sigkill_is_repeated_every_10s_and_reported() {
     world.request_action("web", WorkloadAction::Start);
     world.fail_next("ignore signal", &FAULTS);
     world.request_action("web", WorkloadAction::Restart);
-    let info = "stopping for a restart or update: stop signal sent, SIGKILL follows";
-    assert_eq!(world.status_of("web").message, info);
+    assert_reason!(
+        world.status_of("web"),
+        StatusReason::Stopping { cause: StopCause::RestartOrUpdate, .. }
+    );
 }
 
 /// Stops five workloads whose SIGTERM calls all time out, then returns how many follow-up signal

@@ -44,7 +44,7 @@ fn failure_of_superseded_call_does_not_fail_new_generation() {
                 let context = format!("{call} {kind:?} {update}");
                 let status = world.status_of("web");
                 assert_eq!(status.failed_update, None, "{context}");
-                assert_eq!(status.state, State::RunningOk, "{context}: {}", status.message);
+                assert_eq!(status.state, State::RunningOk, "{context}: {}", status.reason);
                 assert_eq!(status.observed_generation, status.generation, "{context}");
                 assert_eq!((status.failure_count, &*status.last_error), (0, ""), "{context}");
                 world.advance(30_000);
@@ -202,6 +202,6 @@ fn failed_restart_is_not_retried_after_policy_changes_to_never() {
         world.apply(&[&workload("web", |spec| spec.restart.policy = RestartPolicy::Never)]);
         world.release_responses();
         world.advance(600_000);
-        assert_eq!(world.state("web"), State::SucceededOk, "{}", world.status_of("web").message);
+        assert_eq!(world.state("web"), State::SucceededOk, "{}", world.status_of("web").reason);
     }
 }

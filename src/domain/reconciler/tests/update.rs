@@ -36,7 +36,7 @@ fn update_creates_then_stops_and_removes_old_container_once_stable() {
         "the new container should be inspected before the old one is removed"
     );
     assert_eq!(world.container_count(), 1);
-    assert_eq!(world.status_of("web").message, "");
+    assert_eq!(world.status_of("web").reason, RUNS_NORMALLY);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn failed_pull_during_update_leaves_old_container_running() {
     assert_eq!(world.state("web"), State::RunningOk);
     let (generation, cause) = world.status_of("web").failed_update.clone().unwrap();
     assert_eq!(generation, 2);
-    assert!(cause.contains("Transient"), "{cause}");
+    assert!(cause.contains("Transient"), "{cause:?}");
     assert_eq!(world.status_of("web").observed_generation, 1);
     world.apply(&[&web_manifest(3)]);
     assert_eq!(world.state("web"), State::RunningOk);
@@ -152,11 +152,7 @@ fn pull_policy_never_reports_missing_image_without_pulling() {
     world.engine.missing_images.push("image:1".to_owned());
     world.apply(&[&workload("web", |spec| spec.pull = PullPolicy::Never)]);
     assert_eq!(world.call_count("pull"), 0);
-    assert!(
-        world.status_of("web").message.contains("pull policy is never"),
-        "{}",
-        world.status_of("web").message
-    );
+    assert_reason!(world.status_of("web"), StatusReason::StartBackOff { ref error, .. } | StatusReason::Rejected { ref error, .. } if error.contains("pull policy is never"));
     world.engine.missing_images.clear();
     world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);

@@ -6,6 +6,7 @@ pub mod scheduler;
 use std::sync::Arc;
 
 use crate::domain::ids::ContainerId;
+use crate::domain::message::Message;
 use crate::domain::record::Desired;
 use crate::domain::record::container::{Run, RunHealth, StopRequest};
 use crate::domain::runtime::container::{ContainerDetails, ContainerState};
@@ -86,9 +87,10 @@ impl Workload {
         let probed = probed.map(|judged| judged.health.clone());
         let recorded = || {
             let health = self.known_health(slot, details)?;
-            Some(HealthResult { health, last_failure: String::new() })
+            Some(HealthResult { health, last_failure: Message::default() })
         };
-        let starting = || HealthResult { health: Health::Starting, last_failure: String::new() };
+        let starting =
+            || HealthResult { health: Health::Starting, last_failure: Message::default() };
         details.health = Some(probed.or_else(recorded).unwrap_or_else(starting));
     }
 

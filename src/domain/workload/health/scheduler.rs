@@ -223,7 +223,7 @@ mod tests {
             let probe = self.0.begin(self.1).unwrap();
             let reported = self.0.finish(&probe, outcome, Millis(0), self.1)?;
             assert_eq!((reported.container.as_str(), reported.started_at_ns), ("c1", 1));
-            Some((reported.health.health, reported.health.last_failure))
+            Some((reported.health.health, reported.health.last_failure.full().to_owned()))
         }
     }
 

@@ -44,9 +44,3 @@ impl Workload {
         }
     }
 }
-
-/// Describes the crash-loop threshold for status messages and logs.
-pub fn crash_loop_description() -> String {
-    let minutes = limits::CRASH_LOOP_WINDOW_MS / 60_000;
-    format!("restarted {} times in {minutes} minutes", limits::CRASH_LOOP_RESTARTS)
-}

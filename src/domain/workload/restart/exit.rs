@@ -3,6 +3,7 @@
 //! is handled only once.
 
 use super::{backoff, policy};
+use crate::domain::message::Message;
 use crate::domain::record::BootScopedInstant;
 use crate::domain::record::container::{Exit, ExitReason, NextStart};
 use crate::domain::runtime::container::{ContainerDetails, ContainerState, Observation};
@@ -141,7 +142,7 @@ impl Workload {
             // exit code adds nothing.
             if !exit.unhealthy {
                 self.save_exit_undo(context);
-                if let Some(text) = policy::crash_message(&exit) {
+                if let Some(text) = exit.failure_message() {
                     self.record_error(text, context);
                 }
             }
@@ -209,7 +210,8 @@ impl Workload {
     }
 
     /// Records a failure in the workload's `errorMessage` and `lastError`.
-    pub fn record_error(&mut self, text: String, context: Context) {
+    pub fn record_error(&mut self, error: impl Into<Message>, context: Context) {
+        let text = error.into();
         self.restart.failures += 1;
         self.record.errors.current.clone_from(&text);
         self.record.errors.last = text;

@@ -1,6 +1,6 @@
 //! Decides from the restart policy whether a workload is restarted after an exit.
 
-use crate::domain::record::container::{Exit, ExitReason};
+use crate::domain::record::container::Exit;
 use crate::domain::spec::workload::RestartPolicy;
 
 /// Returns true if a workload with `policy` is restarted after `exit`.
@@ -20,23 +20,11 @@ pub fn should_restart(policy: RestartPolicy, exit: &Exit) -> bool {
     }
 }
 
-/// Describes a failed exit for `errorMessage` and `stateInfo`. Returns `None` for a clean exit.
-pub fn crash_message(exit: &Exit) -> Option<String> {
-    match &exit.reason {
-        ExitReason::Exited { code: 0, oom_killed: false, .. } => None,
-        ExitReason::Exited { code, oom_killed, error } => {
-            let separator = if error.is_empty() { "" } else { " error=" };
-            Some(format!("exitCode={code} oomKilled={oom_killed}{separator}{error}"))
-        }
-        ExitReason::Vanished => Some("the container vanished".to_owned()),
-        ExitReason::ProcessLost => Some(exit.error().to_owned()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::domain::ids::ContainerId;
+    use crate::domain::record::container::ExitReason;
 
     fn exit(code: Option<i32>, interrupted: bool) -> Exit {
         let exited = |code| ExitReason::Exited { code, oom_killed: false, error: String::new() };
@@ -79,7 +67,7 @@ mod tests {
 
     #[test]
     fn clean_exit_has_no_crash_message() {
-        assert_eq!(crash_message(&exit(Some(0), false)), None);
-        assert_eq!(crash_message(&exit(Some(3), false)).unwrap(), "exitCode=3 oomKilled=false");
+        assert_eq!(exit(Some(0), false).failure_message(), None);
+        assert_eq!(exit(Some(3), false).failure_message().unwrap(), "exitCode=3 oomKilled=false");
     }
 }

@@ -2,6 +2,7 @@
 //! it has a health check. Becoming stable completes an update and resets the backoff and the error
 //! message.
 
+use crate::domain::message::Message;
 use crate::domain::record::container::{ContainerRecord, Run};
 use crate::domain::runtime::container::ContainerState;
 use crate::domain::time::{BootInstant, Millis, Now};
@@ -110,8 +111,8 @@ impl Workload {
 
     /// Returns the error that remains even when the container is stable. A failed update's error
     /// stays until a retry succeeds, or until a rebuild or a newer generation.
-    fn persistent_error(&self) -> &str {
-        self.failed_update().map_or("", |failed| failed.reason.as_str())
+    fn persistent_error(&self) -> Message {
+        self.failed_update().map(|failed| failed.reason.clone()).unwrap_or_default()
     }
 
     /// Applies the workload's expired timers: the end of a crash loop, an unconfirmed stop, a
@@ -130,7 +131,7 @@ impl Workload {
         self.save_stable_undo();
         self.mark_stable();
         self.record.backoff.exponent = 0;
-        self.record.errors.current = self.persistent_error().to_owned();
+        self.record.errors.current = self.persistent_error();
         self.persist.dirty = true;
     }
 

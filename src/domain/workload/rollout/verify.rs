@@ -8,6 +8,7 @@
 use std::num::NonZeroU64;
 
 use crate::domain::ids::ContainerId;
+use crate::domain::message::Message;
 use crate::domain::record::container::{Exit, RollbackTarget};
 use crate::domain::record::{
     Backoff, BootScopedInstant, Desired, FailedUpdate, FailureOutput, Retry,
@@ -16,8 +17,8 @@ use crate::domain::runtime::container::{ContainerDetails, Observation};
 use crate::domain::spec::workload::{Port, PullPolicy, RestartPolicy};
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
+use crate::domain::workload::restart::backoff;
 use crate::domain::workload::restart::exit::exit_from_details;
-use crate::domain::workload::restart::{backoff, policy};
 use crate::domain::workload::{Slot, Workload};
 
 impl Workload {
@@ -161,7 +162,7 @@ impl Workload {
         current.stable = true;
         let is_desired = current.spec_hash == self.desired_hash;
         if is_desired && self.record.errors.failed_update.take().is_some() {
-            self.record.errors.current.clear();
+            self.record.errors.current = Message::default();
         }
         if let Some(previous) = self.record.previous.take() {
             let observation = self.take_previous_observation();
@@ -220,7 +221,7 @@ impl Workload {
 
     /// Handles an update or rebuild that failed before its container was promoted. The new
     /// container is removed, and the old one is started again if it was stopped.
-    pub fn fail_update(&mut self, reason: String, rejected: bool, context: Context) {
+    pub fn fail_update(&mut self, reason: impl Into<Message>, rejected: bool, context: Context) {
         self.fail_rebuild();
         let failed = self.record.next.as_ref().and_then(|next| next.id.clone());
         self.retire_slot(Slot::Next);
@@ -229,12 +230,17 @@ impl Workload {
             // before it.
             self.roll_back();
         }
-        self.record_failed_update(reason, rejected, failed, context);
+        self.record_failed_update(reason.into(), rejected, failed, context);
     }
 
     /// Rolls back because the current container failed while it was being verified. If the manifest
     /// has changed again since, only the error is recorded and no retry is scheduled.
-    pub fn fail_verification(&mut self, reason: String, rejected: bool, context: Context) {
+    pub fn fail_verification(
+        &mut self,
+        reason: impl Into<Message>,
+        rejected: bool,
+        context: Context,
+    ) {
         let current = self.record.current.as_ref();
         let is_desired = current.is_none_or(|current| current.spec_hash == self.desired_hash);
         let failed = current.and_then(|current| current.id.clone());
@@ -249,7 +255,7 @@ impl Workload {
         self.roll_back();
         if is_desired {
             self.retire_slot(Slot::Next);
-            self.record_failed_update(reason, rejected, failed, context);
+            self.record_failed_update(reason.into(), rejected, failed, context);
         } else {
             self.record_error(reason, context);
         }
@@ -274,12 +280,12 @@ impl Workload {
     /// was created.
     fn record_failed_update(
         &mut self,
-        reason: String,
+        reason: Message,
         rejected: bool,
         failed: Option<ContainerId>,
         context: Context,
     ) {
-        self.record_error(reason.clone(), context);
+        self.record_error(&reason, context);
         self.record.backoff.until = None;
         self.blocked_on = None;
         self.pull.active = false;
@@ -413,5 +419,5 @@ fn host_port(published: &str) -> Option<(u16, &str)> {
 /// Describes why a container exit counts as a failed update.
 fn update_failure_message(exit: &Exit, context: Context) -> String {
     let exited_early = || format!("exitCode=0 before it had run for {}", context.timing.stable);
-    policy::crash_message(exit).unwrap_or_else(exited_early)
+    exit.failure_message().unwrap_or_else(exited_early)
 }

@@ -43,7 +43,7 @@ pub fn reports_unhealthy_status_with_probe_output(engine: &EngineUnderTest) {
     watcher.wait_for(&bad, Changed);
     let health_result = inspect_existing(engine, &bad).health.unwrap();
     assert_eq!(health_result.health, Health::Unhealthy);
-    assert_eq!(health_result.last_failure, "exitCode=5 output=broken");
+    assert_eq!(health_result.last_failure.full(), "exitCode=5 output=broken");
     assert_eq!(listed_health(engine, &bad), Some(Health::Unhealthy));
 }
 

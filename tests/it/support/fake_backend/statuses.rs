@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bargee::domain::ids::{BootId, ContainerId, DnsLabel, Source, Uid, WorkloadKey};
+use bargee::domain::message::Message;
 use bargee::domain::record::Desired;
+use bargee::domain::record::container::{Exit, ExitReason};
 use bargee::domain::spec::workload::{Spec, WorkloadManifest};
+use bargee::domain::status::reason::{Pull, PullStage, StatusReason};
 use bargee::domain::status::state::{RuntimeState, State};
 use bargee::domain::status::transition::{Transition, TransitionReason};
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::status::workload::{RolloutPhase, WorkloadStatus};
 use bargee::domain::time::BootInstant;
 
 use super::{NOW, WEB};
@@ -30,13 +33,17 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
         rollback_manifests: Vec::new(),
         kept_images: Vec::new(),
         is_verifying_rollout: false,
+        rollout_phase: RolloutPhase::Complete,
+        rejected_resize: None,
+        observed_at: Some(BootInstant(0)),
+        is_unresponsive: false,
         source: Source::Local,
         is_one_off: false,
         desired: Desired::Running,
         generation: 1,
         observed_generation: 1,
         state: State::RunningOk,
-        message: String::new(),
+        reason: StatusReason::Running { unhealthy: None, crash_looping: false },
         next_attempt: None,
         awaits_resume: false,
         unmet_dependencies: Vec::new(),
@@ -60,8 +67,8 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
         created_at_ms: NOW.wall_ms - 90_000,
         exit_code: None,
         exit_error: String::new(),
-        error_message: String::new(),
-        last_error: String::new(),
+        error_message: Message::default(),
+        last_error: Message::default(),
         last_error_at_ms: 0,
         restart_count: 0,
         failure_count: 0,
@@ -77,6 +84,7 @@ pub fn stopped(application: &str, name: &str, uid: &str) -> WorkloadStatus {
     WorkloadStatus {
         desired: Desired::Stopped,
         state: State::StoppedOk,
+        reason: StatusReason::Stopped,
         runtime_state: RuntimeState::Stopped,
         container: None,
         container_name: None,
@@ -93,7 +101,7 @@ pub fn stopped(application: &str, name: &str, uid: &str) -> WorkloadStatus {
 }
 
 /// Returns a state transition of the workload `shop/web`.
-pub fn transition(from: Option<State>, to: State, info: &str) -> Arc<Transition> {
+pub fn transition(from: Option<State>, to: State, message: impl Into<Message>) -> Arc<Transition> {
     Arc::new(Transition {
         at_ms: NOW.wall_ms,
         at: NOW.instant,
@@ -105,7 +113,20 @@ pub fn transition(from: Option<State>, to: State, info: &str) -> Arc<Transition>
         from,
         to,
         health: None,
-        message: info.into(),
+        message: message.into(),
         container: None,
     })
+}
+
+/// Returns the reason of a workload that exited with code 1 and waits for restart number `restart`.
+pub fn restarting(restart: u64) -> StatusReason {
+    let reason = ExitReason::Exited { code: 1, oom_killed: false, error: String::new() };
+    let exit = Exit::new(None, 1, reason);
+    StatusReason::Restarting { exit, restart }
+}
+
+/// Returns the reason of a workload whose image is being downloaded.
+pub fn downloading(attempt: u32) -> StatusReason {
+    let stage = PullStage::Downloading { attempt, last_failure: None };
+    StatusReason::Pulling(Pull { image: "nginx:1.27".into(), stage })
 }

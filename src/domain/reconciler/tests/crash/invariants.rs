@@ -40,7 +40,7 @@ fn state_mismatches(world: &World, model: &ExpectedState) -> Vec<String> {
         Desired::Deleted => State::Removed,
     };
     if state != expected {
-        mismatches.push(format!("is {state:?}: {}", world.status_of("web").message));
+        mismatches.push(format!("is {state:?}: {}", world.status_of("web").reason));
     }
     mismatches.extend(container_mismatches(world, workload));
     mismatches

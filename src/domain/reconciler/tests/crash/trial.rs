@@ -283,7 +283,10 @@ fn ms_until_next_retry(world: &World) -> u64 {
 /// Advances the clock until no update is being verified and no retry of a failed update is about to
 /// start.
 fn wait_for_update_attempts(world: &mut World) {
-    while world.workload_statuses.values().any(|status| status.message.contains("must run for"))
+    while world
+        .workload_statuses
+        .values()
+        .any(|status| matches!(status.reason, StatusReason::Verifying { .. }))
         || ms_until_next_retry(world) < UPDATE_ATTEMPT_MS
     {
         world.advance(UPDATE_ATTEMPT_MS);

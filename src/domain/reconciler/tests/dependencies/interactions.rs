@@ -12,7 +12,12 @@ const MINUTE: u64 = 60_000;
 
 fn transition_log(world: &World) -> Vec<String> {
     let lines = world.transitions.iter().map(|t| {
-        format!("{} {:?} [{}]", t.key.strip_prefix("default/").unwrap_or(""), t.to, t.message)
+        format!(
+            "{} {:?} [{}]",
+            t.key.strip_prefix("default/").unwrap_or(""),
+            t.to,
+            t.message.full()
+        )
     });
     lines.collect()
 }
@@ -163,10 +168,8 @@ fn stopped_dependent_reports_which_update_it_waits_for() {
     world.apply(&[&with_image(&standalone("db"), 2)]);
     world.advance(2_000);
     let status = world.status_of("w1");
-    assert_eq!(
-        (status.state, status.message.as_str()),
-        (State::PendingWaitingToStart, "waiting for the update of default/db")
-    );
+    assert_eq!(status.state, State::PendingWaitingToStart);
+    assert_reason!(status, StatusReason::WaitingForDependencies(ref unmet) if unmet[0].is_being_replaced);
 }
 
 #[test]
@@ -323,7 +326,7 @@ fn dependent_on_lost_engine_does_not_block_update_or_removal() {
     assert_eq!(world.state("db"), State::RunningOk, "{:#?}", transition_log(&world));
     world.apply(&[&with_image(&standalone("db"), 2)]);
     world.advance(10 * MINUTE);
-    assert_eq!(world.status_of("db").observed_generation, 2, "{}", world.status_of("db").message);
+    assert_eq!(world.status_of("db").observed_generation, 2, "{}", world.status_of("db").reason);
     world.request_action("db", WorkloadAction::Remove);
     world.advance(10 * MINUTE);
     assert_eq!(world.workload_statuses.len(), 1, "{:#?}", transition_log(&world));
@@ -355,7 +358,7 @@ fn manual_restart_does_not_wait_for_dependent_job() {
         world.task_state(task),
         TaskState::Done,
         "{} {:#?}",
-        world.status_of("db").message,
+        world.status_of("db").reason,
         transition_log(&world)
     );
 }
@@ -369,7 +372,7 @@ fn crashed_workload_restarts_while_its_update_is_blocked() {
         world.state("db"),
         State::RunningOk,
         "{} {:#?}",
-        world.status_of("db").message,
+        world.status_of("db").reason,
         transition_log(&world)
     );
 }
@@ -380,7 +383,7 @@ fn unhealthy_workload_restarts_while_its_update_is_blocked() {
     world.set_health("db", Health::Unhealthy);
     world.advance(MINUTE);
     let stops = world.call_count("SIG");
-    assert!(stops > 0, "{} {:#?}", world.status_of("db").message, transition_log(&world));
+    assert!(stops > 0, "{} {:#?}", world.status_of("db").reason, transition_log(&world));
     assert_eq!(world.state("db"), State::RunningOk);
 }
 
@@ -397,8 +400,8 @@ fn failed_dependency_pull_does_not_block_dependent_update() {
         status.observed_generation,
         2,
         "{} / {}",
-        status.message,
-        world.status_of("db").message
+        status.reason,
+        world.status_of("db").reason
     );
     assert_eq!(world.running_count(), 2);
     assert_no_dependency_waits(&world);
@@ -422,7 +425,7 @@ fn unblocked_update_rechecks_its_dependencies() {
         (status.state, status.observed_generation),
         (State::RunningOk, 1),
         "{}",
-        status.message
+        status.reason
     );
 }
 

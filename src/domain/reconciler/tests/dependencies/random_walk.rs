@@ -111,7 +111,7 @@ fn all_workloads_run_after_random_requests() {
                 (
                     v.manifest.key.to_string(),
                     v.state,
-                    v.message.clone(),
+                    v.reason.clone(),
                     v.observed_generation == v.generation,
                 )
             })

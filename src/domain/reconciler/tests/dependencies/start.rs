@@ -18,8 +18,14 @@ fn dependents_start_after_their_dependencies() {
         assert_eq!((start_order(&world).len(), world.call_count("create")), (0, 0));
         let status = world.status_of("d");
         assert_eq!(status.state, State::PendingWaitingToStart);
-        assert_eq!(status.message, "waiting for default/b to run, for default/c to run");
-        assert_eq!(world.status_of("b").message, "waiting for default/a to run");
+        let awaited = |name| match &world.status_of(name).reason {
+            StatusReason::WaitingForDependencies(unmet) => {
+                unmet.iter().map(|unmet| unmet.key.name.to_string()).collect::<Vec<_>>()
+            }
+            other => panic!("{name}: {other:?}"),
+        };
+        assert_eq!(awaited(status.manifest.key.name.as_str()), ["b", "c"]);
+        assert_eq!(awaited("b"), ["a"]);
         world.apply(&[&standalone("a")]);
         assert_eq!(start_order(&world), ["a", "b", "c", "d"]);
         assert!(world.status_of("d").unmet_dependencies.is_empty());
@@ -142,9 +148,9 @@ fn old_revision_runs_while_update_waits_for_dependency() {
         world.apply(&[&with_image(&web, 2)]);
         world.advance(60_000);
         assert_eq!(world.status_of("web").observed_generation, 1);
-        assert_eq!(
-            world.status_of("web").message,
-            "update to generation 2: waiting for default/db to run"
+        assert_reason!(
+            world.status_of("web"),
+            StatusReason::Updating(Replacement::Update(2), UpdateStep::WaitingForDependencies(_))
         );
         world.request_action("db", WorkloadAction::Start);
         world.advance(60_000);

@@ -116,11 +116,7 @@ fn update_waits_for_running_dependent_job() {
         world.apply(&[&with_image(&standalone("db"), 2)]);
         world.advance(MINUTE);
         assert_eq!((world.running_count(), world.status_of("db").observed_generation), (3, 1));
-        assert!(
-            world.status_of("db").message.contains("default/job"),
-            "{}",
-            world.status_of("db").message
-        );
+        assert_reason!(world.status_of("db"), StatusReason::Updating(_, UpdateStep::WaitingForDependents(ref keys)) if keys.iter().any(|key| key.name.as_str() == "job"));
         world.exit("job", 0);
         world.advance(MINUTE);
         assert_eq!((world.state("job"), world.running_count()), (State::SucceededOk, 2));
@@ -252,7 +248,7 @@ fn old_revision_restarts_while_update_waits_for_dependency() {
         world.exit("web", 1);
         world.advance(MINUTE);
         let web = world.status_of("web");
-        assert_eq!((web.state, web.observed_generation), (State::RunningOk, 1), "{}", web.message);
+        assert_eq!((web.state, web.observed_generation), (State::RunningOk, 1), "{}", web.reason);
         assert_eq!(web.restart_count, 1);
     }
 }
@@ -310,7 +306,7 @@ fn revision_that_never_ran_is_not_started_while_update_waits() {
             world.state("web"),
             State::PendingWaitingToStart,
             "{}",
-            world.status_of("web").message
+            world.status_of("web").reason
         );
         world.apply(&[&standalone("db")]);
         world.advance(MINUTE);
@@ -385,7 +381,7 @@ fn superseded_container_is_removed_while_next_update_waits() {
         world.advance(MINUTE);
     }
     // Three containers remain: the job's, the running `db`, and the latest replacement for `db`.
-    assert_eq!(world.container_count(), 3, "{}", world.status_of("db").message);
+    assert_eq!(world.container_count(), 3, "{}", world.status_of("db").reason);
 }
 
 /// The job's old revision has already succeeded, so it cannot run in place of the new revision

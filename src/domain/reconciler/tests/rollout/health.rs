@@ -38,7 +38,7 @@ fn assert_rolled_back(world: &World, context: &str) {
     );
     let status = world.status_of("web");
     assert_eq!((status.state, status.observed_generation), (State::RunningOk, 1), "{context}");
-    assert_eq!(status.failed_update, Some((2, UNHEALTHY_MESSAGE.to_owned())), "{context}");
+    assert_eq!(status.failed_update, Some((2, unhealthy_error())), "{context}");
     assert_eq!(
         (&*status.error_message, &*status.last_error),
         (UNHEALTHY_MESSAGE, UNHEALTHY_MESSAGE),
@@ -50,9 +50,7 @@ fn assert_rolled_back(world: &World, context: &str) {
 #[test]
 fn unhealthy_revision_is_rolled_back_and_retried_later() {
     let mut world = updated_world(|_| {});
-    let info = "verifying the rollout: generation 2 must be healthy for 30s before the previous \
-             container is removed";
-    assert_eq!(world.status_of("web").message, info);
+    assert_reason!(world.status_of("web"), StatusReason::Verifying { needs_health: true, .. });
     // Running without being healthy does not make the new revision stable.
     world.advance(5 * MINUTE);
     assert_eq!(container_images(&world), ["image:1", "image:2"]);
@@ -123,10 +121,10 @@ fn unhealthy_update_rolls_back_regardless_of_policy() {
         world.set_health("web", Unhealthy);
         let status = world.status_of("web");
         assert_eq!(status.state, State::StoppingRequestedAtRuntime, "{context}");
-        let info = format!(
-            "{UNHEALTHY_MESSAGE}; stopping for a rollback: stop signal sent, SIGKILL follows"
+        assert_reason!(
+            status,
+            StatusReason::Stopping { cause: StopCause::Unhealthy { rollback: true, .. }, .. }
         );
-        assert_eq!(status.message, info, "{context}");
         assert_eq!(
             container_images(&world),
             ["image:1", "image:2"],

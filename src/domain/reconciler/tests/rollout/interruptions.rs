@@ -68,7 +68,7 @@ fn reapplying_previous_revision_reuses_its_container() {
     assert_eq!(world.engine.calls, ["SIGTERM", "inspect", "start", "remove"]);
     let status = world.status_of("web");
     assert_eq!((status.observed_generation, status.generation), (3, 3));
-    assert_eq!((status.failed_update.as_ref(), status.last_error.as_str()), (None, ""));
+    assert_eq!((status.failed_update.as_ref(), status.last_error.full()), (None, ""));
 }
 
 /// Revision 2 crashes during rollout verification while the image of revision 3 is being pulled.
@@ -279,15 +279,15 @@ fn rollback_stops_running_container_before_starting_old_one() {
     world.advance(20_000);
     world.engine.calls.clear();
     let uid = world.status_of("web").uid.clone();
-    world.reconciler.with_workload(&uid, |w, context| {
-        w.fail_verification("check failed".into(), false, context)
-    });
+    world
+        .reconciler
+        .with_workload(&uid, |w, context| w.fail_verification("check failed", false, context));
     world.reconciler.mark(&uid);
     world.feed(Event::Deadline);
     assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));
     assert_eq!(world.engine.calls, ["SIGTERM", "inspect", "start", "read output", "remove"]);
     let status = world.status_of("web");
-    assert_eq!(status.failed_update, Some((2, "check failed".to_owned())));
+    assert_eq!(status.failed_update, Some((2, "check failed".into())));
     assert_eq!((status.restart_count, world.live_duplicates.len()), (0, 0));
 }
 

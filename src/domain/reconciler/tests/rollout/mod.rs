@@ -109,11 +109,11 @@ fn b106_rolls_back_immediately_when_new_revision_exits_within_30s() {
         let mut world = stable_world(ms, 1);
         let old = world.container_id("web");
         world.apply(&[&web_manifest(2)]);
-        let info = "verifying the rollout: generation 2 must run for 30s before the previous \
-                 container is removed";
-        assert_eq!(
-            (running_image(&world), world.status_of("web").message.as_str()),
-            ("image:2", info)
+        assert_eq!(running_image(&world), "image:2");
+        assert_eq!(world.status_of("web").rollout_phase, RolloutPhase::Verifying);
+        assert_reason!(
+            world.status_of("web"),
+            StatusReason::Verifying { replacement: Replacement::Update(2), .. }
         );
         world.advance(ms - 1);
         assert_eq!(container_images(&world), ["image:1", "image:2"]);
@@ -135,13 +135,11 @@ fn b106_rolls_back_immediately_when_new_revision_exits_within_30s() {
         assert_eq!((status.generation, status.observed_generation), (2, 1));
         assert_eq!((status.state, status.restart_count), (State::RunningOk, 0));
         let cause = "exitCode=1 oomKilled=false";
-        assert_eq!(status.failed_update, Some((2, cause.to_owned())));
-        assert_eq!((status.error_message.as_str(), status.last_error.as_str()), (cause, cause));
+        assert_eq!(status.failed_update, Some((2, cause.into())));
+        assert_eq!((status.error_message.full(), status.last_error.full()), (cause, cause));
         assert_eq!(status.next_attempt, Some(BootInstant(exited_at + 5 * MINUTE)));
-        let info = format!(
-            "update to generation 2 failed and the previous revision is running: {cause}; attempt 2"
-        );
-        assert_eq!(status.message, info);
+        assert_reason!(status, StatusReason::RolledBack { generation: 2, ref error, next_attempt: Some(2), .. } if *error == cause);
+        assert_eq!(status.rollout_phase, RolloutPhase::RolledBack);
     }
 }
 
@@ -180,7 +178,7 @@ fn rolls_back_when_new_service_exits_with_code_0() {
     world.advance(3_000);
     assert_eq!(running_image(&world), "image:1");
     let cause = "exitCode=0 before it had run for 30s";
-    assert_eq!(world.status_of("web").failed_update, Some((2, cause.to_owned())));
+    assert_eq!(world.status_of("web").failed_update, Some((2, cause.into())));
 }
 
 #[test]
@@ -202,7 +200,7 @@ fn rolls_back_when_new_container_vanishes() {
     assert_eq!(container_images(&world), ["image:1"]);
     assert_eq!(running_image(&world), "image:1");
     let cause = "the container vanished".to_owned();
-    assert_eq!(world.status_of("web").failed_update, Some((2, cause)));
+    assert_eq!(world.status_of("web").failed_update, Some((2, cause.into())));
 }
 
 // --- Updates of jobs ---
@@ -305,5 +303,5 @@ fn restarts_new_revision_when_rollback_container_is_gone() {
     world.feed(Event::Container(ContainerEvent { id: old, uid, action }));
     world.advance(20_000);
     assert_eq!(world.status_of("web").failed_update, None);
-    assert_eq!(world.status_of("web").message, "exitCode=1; restart 1");
+    assert_reason!(world.status_of("web"), StatusReason::Restarting { restart: 1, .. });
 }

@@ -18,9 +18,10 @@ fn failed_rebuild_rolls_back_and_is_not_retried() {
     let old = world.container_id("web");
     world.engine.exiting_images.insert("image:1".to_owned(), (29_000, 1));
     world.request_action("web", WorkloadAction::Rebuild);
-    let info = "verifying the rollout: the rebuilt container must run for 30s before the previous \
-             container is removed";
-    assert_eq!(world.status_of("web").message, info);
+    assert_reason!(
+        world.status_of("web"),
+        StatusReason::Verifying { replacement: Replacement::Rebuild, .. }
+    );
     assert_eq!(container_images(&world), ["image:1", "image:1"]);
     world.engine.exiting_images.clear();
     world.advance(29_000);
@@ -31,7 +32,7 @@ fn failed_rebuild_rolls_back_and_is_not_retried() {
     let status = world.status_of("web");
     assert_eq!((status.failed_update.as_ref(), status.restart_count), (None, 0));
     assert_eq!(status.error_message, "exitCode=1 oomKilled=false");
-    assert_eq!((status.next_attempt, status.message.as_str()), (None, ""));
+    assert_eq!((status.next_attempt, &status.reason), (None, &RUNS_NORMALLY));
     world.advance(30_000);
     assert_eq!(world.status_of("web").error_message, "");
     world.engine.calls.clear();

@@ -113,9 +113,10 @@ fn update_checks_then_replaces_container_and_keeps_old_manifest() {
         ["check image:2", "SIGTERM", "inspect", "remove", "create image:2", "start"];
     assert_eq!(take_calls(&mut world), expected_calls);
     assert_eq!((running_image(&world), running_revision(&world).0), ("image:2", 2));
-    let info = "verifying the rollout: generation 2 must run for 30s before the previous container \
-             is removed";
-    assert_eq!(world.status_of("web").message, info);
+    assert_reason!(
+        world.status_of("web"),
+        StatusReason::Verifying { replacement: Replacement::Update(2), .. }
+    );
     world.advance(10_000);
     let target = world.stored_record("web").previous.clone().unwrap().container;
     assert_eq!((target.id, target.generation), (None, 1));
@@ -142,7 +143,7 @@ fn rollback_recreates_container_of_old_revision() {
         assert_eq!((status.generation, status.observed_generation), (2, 1));
         assert_eq!((status.state, status.restart_count), (State::RunningOk, 0));
         let cause = "exitCode=1 oomKilled=false";
-        assert_eq!(status.failed_update, Some((2, cause.to_owned())));
+        assert_eq!(status.failed_update, Some((2, cause.into())));
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + 5 * MINUTE)));
         // After the rollback, each exit recreates the old revision again, even after an agent
         // restart.
@@ -238,7 +239,7 @@ fn reapplying_stable_revision_skips_verification() {
     assert_eq!(take_calls(&mut world), expected_calls);
     let row = world.stored_record("web");
     assert_eq!((&row.previous, row.current.as_ref().unwrap().stable), (&None, true));
-    assert_eq!((running_revision(&world).0, world.status_of("web").message.as_str()), (3, ""));
+    assert_eq!((running_revision(&world).0, &world.status_of("web").reason), (3, &RUNS_NORMALLY));
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn stable_retry_clears_failed_update() {
     assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
     world.advance(30_000);
     let status = world.status_of("web");
-    assert_eq!((status.failed_update.as_ref(), status.error_message.as_str()), (None, ""));
+    assert_eq!((status.failed_update.as_ref(), status.error_message.full()), (None, ""));
     assert_eq!(status.last_error, "exitCode=1 oomKilled=false");
     assert_eq!(container_images(&world), ["image:2"]);
 }
@@ -48,12 +48,7 @@ fn rejected_update_is_not_retried_until_new_generation() {
         world.apply(&[&web_manifest(2)]);
         assert_eq!(running_image(&world), "image:1", "{call}");
         assert_eq!(world.status_of("web").next_attempt, None);
-        assert!(
-            world
-                .status_of("web")
-                .message
-                .ends_with("not retrying until the manifest changes or a rebuild is requested")
-        );
+        assert_reason!(world.status_of("web"), StatusReason::RolledBack { next_attempt: None, .. });
         assert_eq!(update_attempt_times(&mut world, 24 * 60 * MINUTE), [0; 0]);
         let mut world = world.restart_agent(BOOT);
         assert_eq!(update_attempt_times(&mut world, 60 * MINUTE), [0; 0]);
@@ -171,7 +166,7 @@ fn port_conflict_fails_update_without_stopping_old_container() {
     world.apply(&[&published(&[80, 443], 2)]);
     assert_eq!((world.call_count("SIG"), running_image(&world)), (0, "image:1"));
     let cause = "check port 443: taken".to_owned();
-    assert_eq!(world.status_of("web").failed_update, Some((2, cause)));
+    assert_eq!(world.status_of("web").failed_update, Some((2, cause.into())));
     // The update is retried, but the old container is not stopped while the port check fails.
     world.advance(40 * MINUTE);
     assert_eq!((world.call_count("SIG"), world.call_count("create image:2")), (0, 4));
@@ -210,7 +205,7 @@ fn stalled_update_pull_is_retried_without_downtime() {
         let status = world.status_of("web");
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + minutes * MINUTE)));
         let (generation, cause) = status.failed_update.as_ref().unwrap();
-        assert!(*generation == 2 && cause.contains("stalled"), "{cause}");
+        assert!(*generation == 2 && cause.contains("stalled"), "{cause:?}");
         assert_eq!(world.call_count("pull"), attempts + 1);
         world.advance(minutes * MINUTE - 1);
         assert_eq!((running_image(&world), world.call_count("pull")), ("image:1", attempts + 1));

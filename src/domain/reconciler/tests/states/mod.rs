@@ -154,6 +154,30 @@ fn documented_state_table_matches_reconciler() {
     assert_documented("states", &table);
 }
 
+#[test]
+fn probe_output_is_marked_as_sensitive_in_every_situation() {
+    let mut quoted = 0;
+    for (policies, description, situation) in RUNNING.iter().chain(STOPPED).chain(DELETED) {
+        let mut world = situation(policies[0]);
+        // The second round sees what follows the situation, such as a rollback.
+        for _ in 0..2 {
+            let statuses = world.workload_statuses.values().flat_map(|status| {
+                let failed_update = status.failed_update.clone().unwrap_or_default().1;
+                let (error, last_error) = (status.error_message.clone(), status.last_error.clone());
+                [status.reason.message(None), error, last_error, failed_update]
+            });
+            let events = world.transitions.iter().map(|transition| transition.message.clone());
+            let tasks = world.tasks.values().map(|task| task.message.clone());
+            for message in statuses.chain(events).chain(tasks) {
+                assert!(!message.redacted().contains("bad"), "{description}: {message:?}");
+                quoted += usize::from(message.full().contains("output=bad"));
+            }
+            world.advance(15_000);
+        }
+    }
+    assert!(quoted > 20, "only {quoted} messages quote the probe");
+}
+
 fn format_policies(policies: &[RestartPolicy]) -> String {
     if policies.len() == ALL.len() {
         return "any".to_owned();
@@ -178,7 +202,7 @@ fn format_status(world: &World) -> String {
     let status = statuses
         .max_by_key(|v| v.desired == super::super::Desired::Running)
         .expect("workload w should have a status");
-    let info = insert_placeholders(&status.message);
+    let info = insert_placeholders(status.reason.message(None).full());
     let info = match (info.is_empty(), info.contains('`')) {
         (true, _) => info,
         (false, true) => format!("`` {info} ``"),

@@ -1,0 +1,378 @@
+//! Why a workload is in its state. The reconciler publishes a [`StatusReason`], which becomes text
+//! only when a client reads it or a transition is recorded.
+
+use std::fmt;
+
+use crate::domain::ids::WorkloadKey;
+use crate::domain::message::Message;
+use crate::domain::record::container::{Exit, ExitReason};
+use crate::domain::runtime::error::PullErrorReason;
+use crate::domain::spec::dependency::UnmetDependency;
+use crate::domain::time::Millis;
+use crate::limits;
+use crate::util::text::join_limited;
+
+/// Maximum number of dependents listed by name in a message.
+const MAX_DEPENDENTS_LISTED: usize = 5;
+
+/// Explains a workload's state. `docs/states.md` shows the message of each reason.
+#[derive(Clone, PartialEq, Debug)]
+pub enum StatusReason {
+    /// The workload is new, and nothing has been done for it yet.
+    Accepted,
+    /// The container has not been inspected since the agent started.
+    NotInspected,
+    /// The workload cannot start until these dependencies are met.
+    WaitingForDependencies(Vec<UnmetDependency>),
+    /// A host path to mount is missing. Holds the path and the error.
+    HostPathUnavailable(String),
+    /// A removed workload with the same name still has a container.
+    WaitingForOldWorkload,
+    /// The named container belongs to this workload, but was created with another store.
+    ForeignContainer(String),
+    /// The container and its named `volumes` are on an engine that no longer responds.
+    EngineLost { volumes: Vec<String> },
+    /// The image is being pulled.
+    Pulling(Pull),
+    /// The limit of concurrent starts is reached.
+    StartQueued,
+    /// The container is started next, for the first time or after an interruption.
+    AboutToStart { interrupted: bool },
+    /// The engine is creating the container.
+    Creating,
+    /// The engine is starting the container.
+    Starting,
+    /// A pull, create or start failed. `next_attempt` counts from 1.
+    StartBackOff { error: Message, next_attempt: u32 },
+    /// The engine rejected the spec so often that the agent gave up.
+    Rejected { error: Message, rejections: u32 },
+    /// The container runs. `crash_looping` stays set until it has run for long enough.
+    Running { unhealthy: Option<Message>, crash_looping: bool },
+    /// A new container is being prepared.
+    Updating(Replacement, UpdateStep),
+    /// The new container must run, or be healthy, for `period` to complete the rollout.
+    Verifying { replacement: Replacement, needs_health: bool, period: Millis },
+    /// The update to `generation` failed, and the previous revision is running.
+    RolledBack {
+        generation: u64,
+        error: Message,
+        /// `None` if the update is not retried.
+        next_attempt: Option<u32>,
+        /// The health check failure of the previous revision.
+        unhealthy: Option<Message>,
+    },
+    /// The container exited, and restart number `restart` follows.
+    Restarting { exit: Exit, restart: u64 },
+    /// The container keeps exiting. `restart` is `None` if the agent gave up.
+    CrashLoop { exit: Exit, restart: Option<u64> },
+    /// The container exited with code 0 and is not restarted.
+    Completed,
+    /// The container failed or vanished and is not restarted.
+    Failed(Exit),
+    /// The workload's stop or removal waits for these dependents.
+    WaitingForDependents { removal: bool, dependents: Vec<WorkloadKey> },
+    /// A stop was requested, and the signal has not been sent yet.
+    StopRequested,
+    /// The stop signal was sent. `killed` is true once SIGKILL was sent too.
+    Stopping { cause: StopCause, killed: bool },
+    /// The workload was stopped on request.
+    Stopped,
+    /// The workload's containers are being removed.
+    Removing,
+    /// The engine failed to remove a container, with this error.
+    RemovalFailed(String),
+    /// The engine reports the container as stopping.
+    EngineStopping,
+    /// The engine restarts the container on its own.
+    EngineRestarting,
+    /// The container was paused outside the agent.
+    Paused,
+    /// The engine reports this state, which the agent does not know.
+    UnknownState(String),
+}
+
+/// Why the agent stops a container.
+#[derive(Clone, PartialEq, Debug)]
+pub enum StopCause {
+    /// The user stopped the workload.
+    Request,
+    /// The user removed the workload.
+    Removal,
+    /// The health check failed. The container is restarted or, with `rollback`, rolled back.
+    Unhealthy { error: Message, rollback: bool },
+    /// A one-off run exceeded its timeout.
+    Timeout,
+    /// The agent is shutting down.
+    Shutdown,
+    /// The container is restarted or replaced.
+    RestartOrUpdate,
+}
+
+/// Why a container is replaced by a new one.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub enum Replacement {
+    /// The user requested a new container for the same spec.
+    Rebuild,
+    /// The spec changed in this generation.
+    Update(u64),
+}
+
+/// The step that an update or rebuild is at.
+#[derive(Clone, PartialEq, Debug)]
+pub enum UpdateStep {
+    Pulling(Pull),
+    WaitingForDependencies(Vec<UnmetDependency>),
+    WaitingForDependents(Vec<WorkloadKey>),
+    StartQueued,
+    Quiesced,
+    Preflight,
+    Creating,
+    StoppingOld,
+    Starting,
+    /// No engine operation is in flight.
+    BetweenSteps,
+}
+
+/// The state of the pull that a workload is waiting for.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Pull {
+    /// The image reference.
+    pub image: String,
+    /// How far the pull has come.
+    pub stage: PullStage,
+}
+
+/// How far an image pull has come.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub enum PullStage {
+    /// The limit of concurrent pulls is reached.
+    Queued,
+    /// The engine is downloading the image. `attempt` counts from 1.
+    Downloading { attempt: u32, last_failure: Option<PullErrorReason> },
+    /// The image is being flushed to disk.
+    Syncing,
+}
+
+impl StatusReason {
+    /// Describes the reason in one line, which is empty if the state needs no explanation. `wait`
+    /// is the time until the workload's next attempt or deadline, if the message should count down.
+    pub fn message(&self, wait: Option<Millis>) -> Message {
+        let when = wait.map_or_else(String::new, |wait| format!(" in {}s", wait.0.div_ceil(1_000)));
+        match self {
+            Self::Completed | Self::Stopped => Message::default(),
+            Self::Accepted => "accepted".into(),
+            Self::NotInspected => "not inspected yet".into(),
+            Self::WaitingForDependencies(unmet) => waiting_for_dependencies(unmet).into(),
+            Self::HostPathUnavailable(error) => error.as_str().into(),
+            Self::WaitingForOldWorkload => {
+                "the previous workload with this name is still being removed".into()
+            }
+            Self::ForeignContainer(name) => Message::from(format!(
+                "container {name} was created with a different store; restore that store, or \
+                 adopt the container with `bargee adopt`"
+            )),
+            Self::EngineLost { volumes } => engine_lost(volumes, &when),
+            Self::Pulling(pull) => pull.to_string().into(),
+            Self::StartQueued => UpdateStep::StartQueued.to_string().into(),
+            Self::AboutToStart { interrupted: false } => "about to start".into(),
+            Self::AboutToStart { interrupted: true } => {
+                format!("interrupted; about to start again{when}").into()
+            }
+            Self::Creating => "being created".into(),
+            Self::Starting => "being started".into(),
+            Self::StartBackOff { error, next_attempt } => {
+                error.clone().and(format!("attempt {next_attempt}{when}"))
+            }
+            Self::Rejected { error, rejections } => Message::from(format!(
+                "rejected by the engine {rejections} times; not retrying until the manifest \
+                 changes or a restart or rebuild is requested: "
+            ))
+            .then(error),
+            Self::Running { unhealthy, crash_looping } => {
+                let crash_loop = crash_looping.then(still_crash_looping).unwrap_or_default();
+                unhealthy.clone().unwrap_or_default().and(crash_loop)
+            }
+            Self::Updating(Replacement::Rebuild, step) => format!("rebuild: {step}").into(),
+            Self::Updating(Replacement::Update(generation), step) => {
+                format!("update to generation {generation}: {step}").into()
+            }
+            Self::Verifying { replacement, needs_health, period } => {
+                verifying(*replacement, *needs_health, *period).into()
+            }
+            Self::RolledBack { generation, error, next_attempt, unhealthy } => {
+                let failure = rolled_back(*generation, error, *next_attempt, &when);
+                unhealthy.clone().unwrap_or_default().and(failure)
+            }
+            Self::Restarting { exit, restart } => {
+                format!("{}; restart {restart}{when}", short_exit(exit)).into()
+            }
+            Self::CrashLoop { exit, restart } => crash_loop(exit, *restart, &when).into(),
+            Self::Failed(exit) => exit.failure_message().unwrap_or_default().into(),
+            Self::WaitingForDependents { removal, dependents } => {
+                after_dependents(if *removal { "removed" } else { "stopped" }, dependents).into()
+            }
+            Self::StopRequested => "being stopped".into(),
+            Self::Stopping { cause, killed } => stopping(cause, *killed).then(when),
+            Self::Removing => "being removed".into(),
+            Self::RemovalFailed(error) => {
+                format!("failed to remove the container: {error}; retrying{when}").into()
+            }
+            Self::EngineStopping => "the engine is stopping it".into(),
+            Self::EngineRestarting => Message::from(
+                "the engine is restarting the container on its own, which bargee did not request",
+            ),
+            Self::Paused => {
+                "the container was paused outside bargee; unpause it or run `bargee restart`".into()
+            }
+            Self::UnknownState(name) => {
+                format!("the engine reports a state that bargee does not manage: {name}").into()
+            }
+        }
+    }
+}
+
+/// Formats the message without a countdown and without probe output.
+impl fmt::Display for StatusReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message(None).redacted())
+    }
+}
+
+impl fmt::Display for UpdateStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Pulling(pull) => pull.fmt(f),
+            Self::WaitingForDependencies(unmet) => f.write_str(&waiting_for_dependencies(unmet)),
+            Self::WaitingForDependents(keys) => f.write_str(&after_dependents("replaced", keys)),
+            Self::StartQueued => {
+                let limit = limits::MAX_CONCURRENT_STARTS;
+                write!(f, "waiting for other containers to start ({limit} at a time)")
+            }
+            Self::Quiesced => f.write_str("paused (reconciliation is quiesced)"),
+            Self::Preflight => f.write_str("checking preconditions"),
+            Self::Creating => f.write_str("creating the new container"),
+            Self::StoppingOld => f.write_str("stopping the old container"),
+            Self::Starting => f.write_str("starting the new container"),
+            Self::BetweenSteps => f.write_str("in progress"),
+        }
+    }
+}
+
+impl fmt::Display for Pull {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let image = &self.image;
+        match self.stage {
+            PullStage::Queued => {
+                write!(f, "waiting for other pulls to finish before pulling {image}")
+            }
+            PullStage::Downloading { attempt: 1, .. } => write!(f, "pulling {image}"),
+            PullStage::Downloading { attempt, last_failure } => {
+                write!(f, "pulling {image}, attempt {attempt}")?;
+                let last_failure = last_failure.map(PullErrorReason::as_str);
+                last_failure.map_or(Ok(()), |reason| write!(f, " (last failure: {reason})"))
+            }
+            PullStage::Syncing => write!(f, "pulled {image}, syncing it to disk"),
+        }
+    }
+}
+
+fn waiting_for_dependencies(unmet: &[UnmetDependency]) -> String {
+    let phrases = unmet.iter().map(|unmet| match unmet.is_being_replaced {
+        true => format!("for the update of {}", unmet.key),
+        false => format!("for {} to {}", unmet.key, unmet.condition.verb_phrase()),
+    });
+    format!("waiting {}", phrases.collect::<Vec<_>>().join(", "))
+}
+
+fn after_dependents(participle: &str, dependents: &[WorkloadKey]) -> String {
+    format!("will be {participle} after {} on it", list_dependents(dependents))
+}
+
+/// Returns a phrase such as `shop/a, shop/b, which depend`.
+pub(crate) fn list_dependents(dependents: &[impl fmt::Display]) -> String {
+    let verb = if dependents.len() == 1 { "depends" } else { "depend" };
+    format!("{}, which {verb}", join_limited(dependents, MAX_DEPENDENTS_LISTED))
+}
+
+fn engine_lost(volumes: &[String], when: &str) -> Message {
+    if !volumes.is_empty() {
+        return Message::from(format!(
+            "the container and its volumes are on a different engine ({}); run `bargee confirm` \
+             to recreate it with empty volumes",
+            volumes.join(", ")
+        ));
+    }
+    let next = if when.is_empty() { String::new() } else { format!("recreating it{when}") };
+    Message::from("the container is on a different engine, which may come back").and(next)
+}
+
+fn verifying(replacement: Replacement, needs_health: bool, period: Millis) -> String {
+    let subject = match replacement {
+        Replacement::Rebuild => "the rebuilt container".to_owned(),
+        Replacement::Update(generation) => format!("generation {generation}"),
+    };
+    let goal = if needs_health { "be healthy" } else { "run" };
+    format!(
+        "verifying the rollout: {subject} must {goal} for {period} before the previous container \
+         is removed"
+    )
+}
+
+fn rolled_back(generation: u64, error: &Message, next_attempt: Option<u32>, when: &str) -> Message {
+    let next = match next_attempt {
+        Some(attempt) => format!("attempt {attempt}{when}"),
+        None => "not retrying until the manifest changes or a rebuild is requested".to_owned(),
+    };
+    let summary =
+        format!("update to generation {generation} failed and the previous revision is running: ");
+    Message::from(summary).then(error).and(next)
+}
+
+fn stopping(cause: &StopCause, killed: bool) -> Message {
+    let prefix = match cause {
+        StopCause::Request => Message::default(),
+        StopCause::Removal => "removal: ".into(),
+        StopCause::Unhealthy { error, rollback } => {
+            let goal = if *rollback { "rollback" } else { "restart" };
+            error.clone().and(format!("stopping for a {goal}: "))
+        }
+        StopCause::Timeout => "timed out: ".into(),
+        StopCause::Shutdown => "the agent is shutting down: ".into(),
+        StopCause::RestartOrUpdate => "stopping for a restart or update: ".into(),
+    };
+    // A process that is blocked on a missing disk or network server survives even SIGKILL.
+    prefix.then(match killed {
+        true => "still running after SIGKILL, sending it again",
+        false => "stop signal sent, SIGKILL follows",
+    })
+}
+
+fn short_exit(exit: &Exit) -> String {
+    match exit.reason {
+        _ if exit.unhealthy => "unhealthy".to_owned(),
+        ExitReason::Exited { code, .. } => format!("exitCode={code}"),
+        ExitReason::Vanished => "vanished".to_owned(),
+        ExitReason::ProcessLost => exit.error().to_owned(),
+    }
+}
+
+fn crash_loop(exit: &Exit, restart: Option<u64>, when: &str) -> String {
+    let next = match restart {
+        Some(restart) => &format!("restart {restart}{when}"),
+        None => {
+            "not restarting until the manifest changes or a start, restart or rebuild is requested"
+        }
+    };
+    format!("{}, and {}; {next}", short_exit(exit), crash_loop_description())
+}
+
+fn still_crash_looping() -> String {
+    let (description, minutes) = (crash_loop_description(), limits::CRASH_LOOP_WINDOW_MS / 60_000);
+    format!("{description}; still counts as a crash loop until it has run for {minutes} minutes")
+}
+
+/// Describes the crash-loop threshold for status messages and logs.
+pub(crate) fn crash_loop_description() -> String {
+    let minutes = limits::CRASH_LOOP_WINDOW_MS / 60_000;
+    format!("restarted {} times in {minutes} minutes", limits::CRASH_LOOP_RESTARTS)
+}
