@@ -37,109 +37,95 @@ fn assert_documented(name: &str, table: &str) {
 type Row = (&'static [RestartPolicy], &'static str, fn(RestartPolicy) -> World);
 
 const RUNNING: &[Row] = &[
-    (ALL, "accepted, and the engine is away", accepted_without_engine),
-    (ALL, "recorded, and not yet looked at since the agent started", not_yet_inspected),
+    (ALL, "accepted while the engine is unreachable", accepted_without_engine),
+    (ALL, "not inspected since the agent started", not_yet_inspected),
     (ALL, "a mount source is missing", mount_missing),
-    (ALL, "what it depends on is not as it has to be", waiting_for_dependency),
-    (ALWAYS, "stopped for the update of what it depends on", stopped_for_dependency_update),
-    (ALL, "the workload that had this name is still there", waiting_for_old_workload),
-    (ALL, "a container of another store has its name", blocked_by_foreign_container),
-    (ALL, "its container is on another engine than the one that answers", |p| {
-        on_lost_engine(p, false)
-    }),
-    (ALL, "the same, and it has named volumes", |p| on_lost_engine(p, true)),
-    (
-        ALL,
-        "its image is to be pulled, and two pulls or one of its registry are under way",
-        queued_pull,
-    ),
-    (ALL, "its image is pulled", pulling),
-    (ALL, "its image was pulled, and is being written to the disk", syncing),
-    (ALL, "a create was sent", |p| with_hanging_call(p, "create")),
-    (ALL, "it is to be started, and four starts are under way", queued_start),
-    (ALL, "a start was sent", |p| with_hanging_call(p, "start")),
-    (ALL, "the pull failed, or the create, by what time may heal", pull_failed),
-    (ALL, "the start failed by what time may heal", |p| {
-        start_failed(p, EngineErrorKind::Transient, 1)
-    }),
-    (ALL, "refused as wrong, up to four times", |p| {
+    (ALL, "a dependency is not met", waiting_for_dependency),
+    (ALWAYS, "stopped while a dependency is updated", stopped_for_dependency_update),
+    (ALL, "an old workload still has its name", waiting_for_old_workload),
+    (ALL, "its container belongs to another store", blocked_by_foreign_container),
+    (ALL, "the engine was replaced", |p| on_lost_engine(p, false)),
+    (ALL, "the engine was replaced; it has named volumes", |p| on_lost_engine(p, true)),
+    (ALL, "waiting for a pull slot", queued_pull),
+    (ALL, "pulling the image", pulling),
+    (ALL, "syncing the pulled image to disk", syncing),
+    (ALL, "creating the container", |p| with_hanging_call(p, "create")),
+    (ALL, "waiting for a start slot", queued_start),
+    (ALL, "starting the container", |p| with_hanging_call(p, "start")),
+    (ALL, "transient pull or create error", pull_failed),
+    (ALL, "transient start error", |p| start_failed(p, EngineErrorKind::Transient, 1)),
+    (ALL, "rejected as invalid up to four times", |p| {
         start_failed(p, EngineErrorKind::InvalidSpec, 4)
     }),
-    (ALL, "refused as wrong five times", |p| start_failed(p, EngineErrorKind::InvalidSpec, 5)),
+    (ALL, "rejected as invalid five times", |p| start_failed(p, EngineErrorKind::InvalidSpec, 5)),
     (ALL, "running", running),
-    (ALL, "running, and an update is pulled or created", |p| updating(p, "create")),
-    (ALL, "running, and its update waits for one that depends on it", update_blocked_by_dependent),
-    (ALL, "running, and a rebuild is pulled or created", rebuilding),
-    (ALL, "running, and its stop for a restart or an update was sent", |p| updating(p, "SIGTERM")),
-    (ALL, "ended for an update, and the start of the new one was sent", |p| updating(p, "start")),
-    (ALL, "running, and on probation after an update", |p| updating(p, "")),
-    (ALL, "running, and on probation after a rebuild", rebuilt),
-    (ALL, "running, and the update to this generation failed by what time may heal", |p| {
+    (ALL, "preparing an update", |p| updating(p, "create")),
+    (ALL, "an update waits for a dependent", update_blocked_by_dependent),
+    (ALL, "preparing a rebuild", rebuilding),
+    (ALL, "stopping for a restart or update", |p| updating(p, "SIGTERM")),
+    (ALL, "starting an update's new container", |p| updating(p, "start")),
+    (ALL, "verifying an update", |p| updating(p, "")),
+    (ALL, "verifying a rebuild", rebuilt),
+    (ALL, "an update failed with a transient error", |p| {
         update_failed(p, EngineErrorKind::Transient)
     }),
-    (ALL, "running, and the update to this generation was refused as wrong", |p| {
-        update_failed(p, EngineErrorKind::InvalidSpec)
-    }),
-    (ALL, "running on probation, unhealthy by its check, and its stop was sent", |p| {
-        unhealthy(p, UnhealthyCase::RollingBack)
-    }),
-    (RESTARTS_ON_FAILURE, "running, unhealthy by its check, and its stop was sent", |p| {
+    (ALL, "an update was rejected as invalid", |p| update_failed(p, EngineErrorKind::InvalidSpec)),
+    (ALL, "stopping an unhealthy update", |p| unhealthy(p, UnhealthyCase::RollingBack)),
+    (RESTARTS_ON_FAILURE, "stopping an unhealthy container", |p| {
         unhealthy(p, UnhealthyCase::Stopping)
     }),
-    (RESTARTS_ON_FAILURE, "ended because it was unhealthy", |p| {
+    (RESTARTS_ON_FAILURE, "stopped because it was unhealthy", |p| {
         unhealthy(p, UnhealthyCase::Exited)
     }),
-    (ALL, "running, and unhealthy: `onUnhealthy: none`", |p| {
-        unhealthy(p, UnhealthyCase::ReportOnly)
-    }),
+    (ALL, "unhealthy, with `onUnhealthy: none`", |p| unhealthy(p, UnhealthyCase::ReportOnly)),
     (ALWAYS, "exited with 0", |p| exited(p, 0)),
     (STOPS_ON_SUCCESS, "exited with 0", |p| exited(p, 0)),
-    (RESTARTS_ON_FAILURE, "exited with another code", |p| exited(p, 1)),
-    (NEVER, "exited with another code", |p| exited(p, 1)),
-    (RESTARTS_ON_FAILURE, "exited, and stuck in restarts: `stuck: retry`", |p| {
+    (RESTARTS_ON_FAILURE, "exited with an error", |p| exited(p, 1)),
+    (NEVER, "exited with an error", |p| exited(p, 1)),
+    (RESTARTS_ON_FAILURE, "in a crash loop, with `stuck: retry`", |p| {
         crash_looping(p, CrashLoopPolicy::Retry)
     }),
-    (RESTARTS_ON_FAILURE, "exited, and stuck in restarts: `stuck: hold`", |p| {
+    (RESTARTS_ON_FAILURE, "in a crash loop, with `stuck: hold`", |p| {
         crash_looping(p, CrashLoopPolicy::GiveUp)
     }),
-    (RESTARTS_ON_FAILURE, "running, and stuck in restarts before", |p| {
+    (RESTARTS_ON_FAILURE, "running again after a crash loop", |p| {
         restarted_often(p, CrashLoopPolicy::Retry)
     }),
-    (RESTARTS_ON_FAILURE, "vanished", vanished),
-    (NEVER, "vanished", vanished),
-    (RESTARTS_ON_FAILURE, "the engine says running, and its process is gone", process_lost),
-    (NEVER, "the engine says running, and its process is gone", process_lost),
-    (ALL, "cut short by the engine or the device, and its start was sent", interrupted),
-    (ALL, "the engine says stopping", |p| in_container_state(p, ContainerState::Stopping)),
-    (ALL, "the engine says removing", |p| in_container_state(p, ContainerState::Removing)),
-    (ALL, "the engine says restarting", |p| in_container_state(p, ContainerState::Restarting)),
-    (ALL, "the engine says paused", |p| in_container_state(p, ContainerState::Paused)),
-    (ALL, "the engine says a word that bargee does not know", |p| {
+    (RESTARTS_ON_FAILURE, "the container vanished", vanished),
+    (NEVER, "the container vanished", vanished),
+    (RESTARTS_ON_FAILURE, "reported as running, but the process is gone", process_lost),
+    (NEVER, "reported as running, but the process is gone", process_lost),
+    (ALL, "starting after an engine restart or a reboot", interrupted),
+    (ALL, "the engine reports `stopping`", |p| in_container_state(p, ContainerState::Stopping)),
+    (ALL, "the engine reports `removing`", |p| in_container_state(p, ContainerState::Removing)),
+    (ALL, "the engine reports `restarting`", |p| in_container_state(p, ContainerState::Restarting)),
+    (ALL, "the engine reports `paused`", |p| in_container_state(p, ContainerState::Paused)),
+    (ALL, "the engine reports an unknown state", |p| {
         in_container_state(p, ContainerState::Unknown("hibernating".to_owned()))
     }),
 ];
 
 const STOPPED: &[Row] = &[
-    (ALL, "recorded, and not yet looked at since the agent started", stopped_not_yet_inspected),
-    (ALL, "running, and the stop cannot be sent: the engine is away", stop_without_engine),
-    (ALL, "running, to be stopped with one that depends on it and runs", stop_blocked_by_dependent),
-    (ALL, "running, and the stop was sent", |p| ignoring_sigterm(p, WorkloadAction::Stop)),
-    (ALL, "running, and SIGKILL was sent", |p| surviving_sigkill(p, WorkloadAction::Stop)),
-    (ALL, "not running, or never made", stopped),
-    (ALL, "its container is on another engine than the one that answers", stopped_on_lost_engine),
+    (ALL, "not inspected since the agent started", stopped_not_yet_inspected),
+    (ALL, "running, but the engine is unreachable", stop_without_engine),
+    (ALL, "a cascading stop waits for a dependent", stop_blocked_by_dependent),
+    (ALL, "running after the stop signal", |p| ignoring_sigterm(p, WorkloadAction::Stop)),
+    (ALL, "running after SIGKILL", |p| surviving_sigkill(p, WorkloadAction::Stop)),
+    (ALL, "not running, or never created", stopped),
+    (ALL, "the engine was replaced", stopped_on_lost_engine),
 ];
 
 const DELETED: &[Row] = &[
-    (ALL, "running, and one that depends on it needs it", removal_blocked_by_dependent),
-    (ALL, "running, and the stop was sent", |p| ignoring_sigterm(p, WorkloadAction::Remove)),
-    (ALL, "running, and SIGKILL was sent", |p| surviving_sigkill(p, WorkloadAction::Remove)),
-    (ALL, "ended, and its removal was sent", |p| removal(p, true)),
-    (ALL, "ended, and the engine could not remove it", |p| removal(p, false)),
+    (ALL, "the removal waits for a dependent", removal_blocked_by_dependent),
+    (ALL, "running after the stop signal", |p| ignoring_sigterm(p, WorkloadAction::Remove)),
+    (ALL, "running after SIGKILL", |p| surviving_sigkill(p, WorkloadAction::Remove)),
+    (ALL, "removing the container", |p| removal(p, true)),
+    (ALL, "the engine failed to remove the container", |p| removal(p, false)),
 ];
 
 #[test]
 fn documented_state_table_matches_reconciler() {
-    let mut table = "| desired | policy | what is seen | state | runtime state | `stateInfo` |\n\
+    let mut table = "| desired | policy | situation | state | runtime state | `stateInfo` |\n\
                      |---|---|---|---|---|---|\n"
         .to_owned();
     for (desired, rows) in [("running", RUNNING), ("stopped", STOPPED), ("deleted", DELETED)] {
@@ -250,28 +236,28 @@ const SITUATIONS: &[fn() -> World] = &[
 ];
 
 const EVENT_CASES: &[EventCase] = &[
-    ("its process exits with 1", |world| exit_if_running(world, 1)),
-    ("its process exits with 0", |world| exit_if_running(world, 0)),
-    ("somebody starts it", start_externally),
-    ("its container vanishes", |world| {
+    ("the process exits with 1", |world| exit_if_running(world, 1)),
+    ("the process exits with 0", |world| exit_if_running(world, 0)),
+    ("the container is started outside bargee", start_externally),
+    ("the container vanishes", |world| {
         vanish(world);
         true
     }),
-    ("the delay of the backoff is over", |world| {
+    ("the backoff expires", |world| {
         let waits = world.status_of("w").next_attempt.is_some();
         world.advance(10_000);
         waits
     }),
-    ("the engine goes away", |world| {
+    ("the engine becomes unreachable", |world| {
         lose_engine(world);
         true
     }),
-    ("the engine comes back, and all had ended", |world| {
+    ("the engine returns with all containers stopped", |world| {
         lose_engine(world);
         restart_engine(world);
         true
     }),
-    ("the device starts again", |world| {
+    ("the device reboots", |world| {
         // Wait 5 s so that the observed state is persisted before the reboot.
         world.advance(5_000);
         let fresh = World::new();
@@ -284,7 +270,7 @@ const EVENT_CASES: &[EventCase] = &[
         *world = old.restart_agent("boot-2");
         true
     }),
-    ("another image is applied", |world| {
+    ("a new image is deployed", |world| {
         world.apply(&[&workload("w", |spec| {
             spec.image = "image:2".to_owned();
             spec.restart.policy = world.status_of("w").manifest.spec.restart.policy;
