@@ -823,7 +823,7 @@ paths:
     post:
       description: What is held back is as it should be.
       parameters:
-        - {name: condition, in: query, example: manifestsHeld, description: "Where several wait.",
+        - {name: condition, in: query, example: ManifestSyncSuspended, description: "Where several wait.",
            schema: {type: string}}
       responses:
         "200":
@@ -1347,9 +1347,14 @@ components:
       description: Something that somebody should know.
       type: object
       additionalProperties: false
-      required: [type, message]
+      required: [type, message, since]
       properties:
-        type: {type: string, description: "A word for scripts."}
+        type:
+          type: string
+          enum: [StoreWriteFailed, ForeignContainers, StoreNotice, EventStreamDegraded,
+                 ManifestSyncSuspended, ManifestsRejected, EngineReplaced, EngineMigrationPending,
+                 OldEngineCleanupPending, InsufficientCpu, Draining]
+        since: {type: integer, description: "When the condition began, in Unix milliseconds."}
         message: {type: string, description: "A sentence for people."}
     Token:
       description: A token that was just made. It is not told again.

@@ -226,7 +226,11 @@ pub fn parse_route(method: &str, url: &str) -> Result<Route, ApiError> {
         ["v1", "system", "status"] => ("GET", Unary(Status)),
         ["v1", "system", "version"] => ("GET", Unary(Version)),
         ["v1", "system", "config"] => ("GET", Unary(Config)),
-        ["v1", "system", "confirm"] => ("POST", submit(Request::Confirm(query.text("condition")))),
+        ["v1", "system", "confirm"] => {
+            let parse = |name: &str| serde_json::from_value(name.into()).ok();
+            let condition = query.parse("condition", "the type of a node condition", parse)?;
+            ("POST", submit(Request::Confirm(condition)))
+        }
         ["v1", "system", "quiesce"] => ("POST", submit(quiesce(query)?)),
         ["v1", "system", "resume"] => ("POST", submit(Request::Resume)),
         ["v1", "system", "adopt"] => ("POST", Unary(Adopt(query.text("name")))),

@@ -18,6 +18,7 @@ use bargee::domain::reconciler::{InitialState, Reconciler};
 use bargee::domain::record::journal_entry::{Entry, Seq};
 use bargee::domain::record::managed_images::ManagedImages;
 use bargee::domain::runtime::probe::ProbeTarget;
+use bargee::domain::status::condition::ConditionType;
 use bargee::domain::status::node::NodeStatus;
 use bargee::domain::status::task::Task;
 use bargee::domain::status::workload::WorkloadStatus;
@@ -255,8 +256,8 @@ impl World {
     /// Acknowledges the node conditions that block reconciliation: a suspended manifests directory
     /// and a replaced engine.
     pub fn confirm_conditions(&mut self) {
-        for condition in ["manifestsHeld", "engineReplaced"] {
-            self.send_request(Request::Confirm(Some(condition.to_owned())));
+        for condition in [ConditionType::ManifestSyncSuspended, ConditionType::EngineReplaced] {
+            self.send_request(Request::Confirm(Some(condition)));
         }
     }
 
@@ -266,7 +267,8 @@ impl World {
             None => effects,
         };
         self.before_effects(&effects);
-        let is_failing = |status: &NodeStatus| status.conditions.contains_key("storeFailing");
+        let is_failing =
+            |status: &NodeStatus| status.conditions.contains(ConditionType::StoreWriteFailed);
         let store_starts_failing = effects.iter().any(|effect| match effect {
             Effect::PublishStatus(status) => is_failing(status),
             _ => false,

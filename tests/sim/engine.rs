@@ -12,6 +12,7 @@ use bargee::domain::record::WorkloadRecord;
 use bargee::domain::runtime::container::ContainerDetails;
 use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
 use bargee::domain::spec::workload::{RestartPolicy, WorkloadManifest};
+use bargee::domain::status::condition::ConditionType;
 use bargee::limits;
 use bargee::testkit::{EngineBehavior, FakeContainer, FakeEngine, StartOutcome};
 
@@ -627,7 +628,8 @@ impl World {
         *other_disk = Some(std::mem::replace(model, other));
         *on_other_disk = !*on_other_disk;
         let status = self.agent.as_ref().map(|agent| &agent.status);
-        let is_awaited = status.is_some_and(|s| s.conditions.contains_key("engineReplaced"));
+        let is_awaited =
+            status.is_some_and(|s| s.conditions.contains(ConditionType::EngineReplaced));
         self.mark_unknown_history(is_awaited);
     }
 

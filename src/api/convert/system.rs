@@ -26,9 +26,11 @@ pub fn status(backend: &dyn StatusReader) -> wire::Status {
             *deploying.entry(view.manifest.key.application.to_string()).or_insert(0) += 1;
         }
     }
-    let conditions = status.conditions.iter().map(|(kind, message)| wire::Condition {
-        kind: (*kind).to_owned(),
-        message: message.clone(),
+    let now = backend.now();
+    let conditions = status.conditions.iter().map(|condition| wire::Condition {
+        kind: condition.kind.to_string(),
+        message: condition.message.clone(),
+        since: now.wall_ms.saturating_sub(now.instant.since(condition.since).0),
     });
     wire::Status {
         node: identity.node.clone(),

@@ -1,6 +1,7 @@
 //! Tests that requests are routed correctly and that invalid requests are rejected.
 
 use super::*;
+use crate::domain::status::condition::ConditionType;
 
 fn show(name: &str) -> Route {
     Unary(ShowWorkload(name.into()))
@@ -80,7 +81,11 @@ fn every_route_is_parsed() {
         ("POST", "/v1/deploy/microservices:apply?prune=true", apply(false, true, false)),
         ("POST", "/v1/deploy/microservices:apply?start&prune=0", apply(false, false, true)),
         ("POST", "/v1/system/confirm", submit(Request::Confirm(None))),
-        ("POST", "/v1/system/confirm?condition=a", submit(Request::Confirm(Some("a".into())))),
+        (
+            "POST",
+            "/v1/system/confirm?condition=EngineReplaced",
+            submit(Request::Confirm(Some(ConditionType::EngineReplaced))),
+        ),
         ("POST", "/v1/system/quiesce", submit(Request::Quiesce(Millis(900_000)))),
         ("POST", "/v1/system/quiesce?for=90s", submit(Request::Quiesce(Millis(90_000)))),
         ("POST", "/v1/system/quiesce?for=24h", submit(Request::Quiesce(Millis(86_400_000)))),

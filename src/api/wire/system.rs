@@ -158,6 +158,8 @@ pub struct Condition {
     pub kind: String,
     /// Human-readable description of the condition.
     pub message: String,
+    /// When the condition began, in Unix milliseconds.
+    pub since: u64,
 }
 
 /// A newly generated API token. The API returns it only once.

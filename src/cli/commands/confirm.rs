@@ -9,16 +9,16 @@ The agent asks for confirmation before acting on a change that looks like an acc
 status' to see the current conditions.
 
 Conditions:
-  manifestsHeld
+  ManifestSyncSuspended
     The manifests directory is missing, unreadable, suddenly empty, or on a
     different file system. Confirming removes the workloads whose files are gone.
-  engineReplaced
+  EngineReplaced
     The engine has none of the agent's containers, for example because its disk is
     not mounted. Confirming recreates the workloads with empty named volumes.
-  engineChange
+  EngineMigrationPending
     Named volumes cannot be moved to the new engine. Confirming switches engines,
     and the volumes start empty.
-  engineLeft
+  OldEngineCleanupPending
     The previous engine is unreachable and still has containers. Confirming
     forgets them and leaves them on that engine.";
 

@@ -14,6 +14,7 @@ use crate::domain::record::migration::EngineMigration;
 use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::spec::engine_support;
 use crate::domain::spec::workload::{Image, MountSource, PullPolicy, RestartSpec};
+use crate::domain::status::condition::ConditionType;
 use crate::domain::status::node::NodeStatus;
 use crate::domain::status::state::State;
 use crate::domain::status::workload::WorkloadStatus;
@@ -139,12 +140,12 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
         let volume_names: Vec<String> = volumes.iter().cloned().collect();
         let text = format!(
             "named volumes and their data will stay on {from}: {}; copy any data you need, then \
-             run `bargee confirm engineChange` to migrate with empty volumes on {to}",
+             run `bargee confirm EngineMigrationPending` to migrate with empty volumes on {to}",
             format_names(&volume_names)
         );
         return MigrationDecision::AwaitConfirmation(text, volumes);
     }
-    if status.recovering.is_some() || status.conditions.contains_key("storeFailing") {
+    if status.recovering.is_some() || status.conditions.contains(ConditionType::StoreWriteFailed) {
         return MigrationDecision::Wait("the store is recovering or cannot be written".to_owned());
     }
     match status.unreachable_since {

@@ -7,6 +7,7 @@ use crate::domain::record::journal_entry::Seq;
 use crate::domain::record::one_off::OneOffRun;
 use crate::domain::spec::registry::Registry;
 use crate::domain::spec::workload::{Image, WorkloadManifest};
+use crate::domain::status::condition::ConditionType;
 use crate::domain::time::Millis;
 
 /// A request from the API to the reconciler.
@@ -37,7 +38,7 @@ pub enum Request {
     Adopt(Option<Uid>),
     /// Acknowledge the named condition that blocks reconciliation. `None` means the only condition
     /// that is waiting for confirmation.
-    Confirm(Option<String>),
+    Confirm(Option<ConditionType>),
     /// Remove a registry definition.
     RemoveRegistry(DnsLabel),
     /// Pull an image for the client, independently of any workload.

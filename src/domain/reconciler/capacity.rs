@@ -12,11 +12,8 @@ use crate::domain::protocol::response::Rejection;
 use crate::domain::record::Desired;
 use crate::domain::resources::cpuset::{self, ExclusiveCpuRequest};
 use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::status::condition::ConditionType;
 use crate::domain::workload::Workload;
-
-/// The node condition that there are too few CPUs to give the workloads with `cpuBind` their
-/// exclusive CPUs.
-const INSUFFICIENT_CPU_CONDITION: &str = "processorsShort";
 
 /// The CPUs and memory that the node offers to workloads.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -171,7 +168,7 @@ impl Reconciler {
         let all: Vec<_> =
             self.workloads.iter().filter(|(_, workload)| workload.wants_exclusive_cpus()).collect();
         if all.is_empty() && !self.has_exclusive_cpus {
-            self.conditions.remove(INSUFFICIENT_CPU_CONDITION);
+            self.conditions.clear(ConditionType::InsufficientCpu);
             return;
         }
         let cpu_requests = |include_deleted: bool| {
@@ -199,11 +196,11 @@ impl Reconciler {
         let assignment = assignment.filter(|_| !all.is_empty());
         self.has_exclusive_cpus = assignment.is_some();
         if self.has_exclusive_cpus || all.is_empty() {
-            self.conditions.remove(INSUFFICIENT_CPU_CONDITION);
+            self.conditions.clear(ConditionType::InsufficientCpu);
         } else {
             let text = "workloads with cpuBind request more exclusive CPUs than are available, so \
                      none of them has exclusive CPUs; `bargee node resources` lists them";
-            self.conditions.insert(INSUFFICIENT_CPU_CONDITION, text.to_owned());
+            self.conditions.set(ConditionType::InsufficientCpu, text.to_owned(), self.now.instant);
         }
         let pool: Option<Arc<str>> =
             assignment.as_ref().map(|assignment| assignment.pool.as_str().into());

@@ -11,6 +11,7 @@ use crate::domain::protocol::commit::{CommitError, Write};
 use crate::domain::protocol::effect::{Effect, Level};
 use crate::domain::record::journal_entry::Seq;
 use crate::domain::record::quiesce::Quiesce;
+use crate::domain::status::condition::ConditionType;
 use crate::domain::workload::{Dispatch, InFlight, InFlightKind};
 
 /// The purpose of a commit, which determines how its result is handled.
@@ -177,13 +178,17 @@ impl Reconciler {
     fn update_store_condition(&mut self, result: &Result<(), CommitError>) {
         match result {
             Ok(()) => {
-                if self.conditions.remove("storeFailing").is_some() {
+                if self.conditions.clear(ConditionType::StoreWriteFailed) {
                     self.effects
                         .push(Effect::Log(Level::Info, "store writes have recovered".to_owned()));
                 }
             }
             Err(error) => {
-                if self.conditions.insert("storeFailing", error.to_string()).is_none() {
+                if self.conditions.set(
+                    ConditionType::StoreWriteFailed,
+                    error.to_string(),
+                    self.now.instant,
+                ) {
                     let line = format!("failed to write to the store: {error}");
                     self.effects.push(Effect::Log(Level::Warn, line));
                 }

@@ -9,6 +9,7 @@ use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
 use crate::domain::record::container::ContainerRecord;
 use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::status::condition::ConditionType;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::workload::Slot;
 use crate::domain::workload::timeouts::LastTimeout;
@@ -61,7 +62,7 @@ impl Reconciler {
             self.engine.next_list_at = None;
         } else {
             let text = format!("the engine's event stream is down, polling instead: {error}");
-            self.set_condition("eventStream", text);
+            self.set_condition(ConditionType::EventStreamDegraded, text);
             if self.engine_identity.is_verified() {
                 self.schedule_relist();
             } else {
@@ -107,8 +108,8 @@ impl Reconciler {
     }
 
     /// Sets a node condition, and logs a warning if it was not already set.
-    pub(super) fn set_condition(&mut self, name: &'static str, text: String) {
-        if self.conditions.insert(name, text.clone()).is_none() {
+    pub(super) fn set_condition(&mut self, name: ConditionType, text: String) {
+        if self.conditions.set(name, text.clone(), self.now.instant) {
             self.log(Level::Warn, text);
         }
     }
@@ -194,7 +195,7 @@ impl Reconciler {
             self.engine.stream_unreliable = true;
             let text = "a container start did not appear on the engine's event stream within 5 s, \
                      polling instead";
-            self.set_condition("eventStream", text.to_owned());
+            self.set_condition(ConditionType::EventStreamDegraded, text.to_owned());
             self.engine.next_list_at = Some(now);
             self.effects.push(Effect::ReopenStream);
         }

@@ -6,14 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Reconciler;
-use super::identity::ENGINE_REPLACED_CONDITION;
-use super::migration::{MIGRATION_PENDING_CONDITION, OLD_ENGINE_CLEANUP_CONDITION};
 use super::requests::{PendingChange, Reply, classify_change};
 use crate::domain::dependencies::cycle;
 use crate::domain::ids::{RequestId, Source, Uid, WorkloadKey, format_names};
 use crate::domain::protocol::effect::Level;
 use crate::domain::protocol::request::WorkloadAction;
-use crate::domain::protocol::response::{self, Rejection, Response};
+use crate::domain::protocol::response::{Change, Rejection, Response};
 use crate::domain::protocol::scan::{
     DirectoryListing, FileState, ManifestDirPath, Scan, ScanResult,
 };
@@ -21,15 +19,10 @@ use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::sources::directory::diff::{
     self, DirectoryChange, ExistingWorkload, SuspendReason,
 };
+use crate::domain::status::condition::ConditionType;
 use crate::domain::status::node::ManifestDirStatus;
 use crate::domain::time::BootInstant;
 use crate::limits;
-
-/// The node condition that syncing is suspended because the manifests directory is missing,
-/// unreadable, moved or emptied.
-const SYNC_SUSPENDED_CONDITION: &str = "manifestsHeld";
-/// The node condition that some files in the manifests directory were rejected.
-const MANIFESTS_REJECTED_CONDITION: &str = "manifestsRefused";
 
 /// The sync state of the manifests directory.
 #[derive(Debug)]
@@ -164,15 +157,15 @@ impl Reconciler {
     pub(super) fn handle_confirm(
         &mut self,
         request_id: RequestId,
-        kind: Option<&str>,
+        kind: Option<ConditionType>,
     ) -> Result<(), Rejection> {
-        let waiting: Vec<&str> = self.unconfirmed_conditions();
+        let waiting = self.unconfirmed_conditions();
         let selected = match (kind, waiting.as_slice()) {
             (None, [_, _, ..]) => {
                 let text = format!(
                     "several conditions are waiting for confirmation: {}; run `bargee status` \
                      for details, then confirm one by name, for example `bargee confirm {}`",
-                    waiting.join(", "),
+                    waiting.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
                     waiting[0]
                 );
                 return Err(Rejection::Conflict(text));
@@ -181,9 +174,9 @@ impl Reconciler {
             (Some(kind), waiting) => waiting.iter().find(|condition| **condition == kind),
         };
         let confirmed = match selected.copied() {
-            Some(SYNC_SUSPENDED_CONDITION) => self.confirm_directory(),
-            Some(ENGINE_REPLACED_CONDITION) => self.confirm_engine(),
-            Some(MIGRATION_PENDING_CONDITION) => self.confirm_migration(),
+            Some(ConditionType::ManifestSyncSuspended) => self.confirm_directory(),
+            Some(ConditionType::EngineReplaced) => self.confirm_engine(),
+            Some(ConditionType::EngineMigrationPending) => self.confirm_migration(),
             Some(_) => self.skip_old_engine_cleanup(),
             None => None,
         };
@@ -206,16 +199,17 @@ impl Reconciler {
     }
 
     /// Returns the node conditions that are waiting for the user's confirmation.
-    fn unconfirmed_conditions(&self) -> Vec<&'static str> {
-        let is_waiting = |kind: &&str| {
-            self.conditions.contains_key(kind)
-                && (*kind != MIGRATION_PENDING_CONDITION || self.migration.awaits_confirmation())
+    fn unconfirmed_conditions(&self) -> Vec<ConditionType> {
+        let is_waiting = |kind: &ConditionType| {
+            self.conditions.contains(*kind)
+                && (*kind != ConditionType::EngineMigrationPending
+                    || self.migration.awaits_confirmation())
         };
         [
-            SYNC_SUSPENDED_CONDITION,
-            ENGINE_REPLACED_CONDITION,
-            MIGRATION_PENDING_CONDITION,
-            OLD_ENGINE_CLEANUP_CONDITION,
+            ConditionType::ManifestSyncSuspended,
+            ConditionType::EngineReplaced,
+            ConditionType::EngineMigrationPending,
+            ConditionType::OldEngineCleanupPending,
         ]
         .into_iter()
         .filter(is_waiting)
@@ -339,7 +333,7 @@ impl Reconciler {
         if !message.is_empty() {
             message.push_str("; anything previously applied from these files is unchanged");
         }
-        self.update_directory_condition(MANIFESTS_REJECTED_CONDITION, message);
+        self.update_directory_condition(ConditionType::ManifestsRejected, message);
         changes
     }
 
@@ -371,8 +365,7 @@ impl Reconciler {
                 // Ignore secret digests in this comparison. A changed secret file takes effect when
                 // the manifest changes, not whenever the manifest is reread, such as after an agent
                 // restart.
-                if classify_change(workload, &with_current_digests).1 != response::Change::Unchanged
-                {
+                if classify_change(workload, &with_current_digests).1 != Change::Unchanged {
                     changes.push(PendingChange::UpdateSpec(
                         uid.clone(),
                         manifest,
@@ -408,27 +401,27 @@ impl Reconciler {
                 format_names(&keys)
             ),
         };
-        self.update_directory_condition(SYNC_SUSPENDED_CONDITION, text);
+        self.update_directory_condition(ConditionType::ManifestSyncSuspended, text);
         if suspend_reason.is_some() {
-            self.conditions.remove(MANIFESTS_REJECTED_CONDITION);
+            self.conditions.clear(ConditionType::ManifestsRejected);
         }
     }
 
     /// Sets a node condition of the manifests directory, or clears it if `text` is empty. Logs one
     /// line for each change.
-    fn update_directory_condition(&mut self, kind: &'static str, text: String) {
-        let previous = self.conditions.get(kind);
+    fn update_directory_condition(&mut self, kind: ConditionType, text: String) {
+        let previous = self.conditions.message(kind);
         if text.is_empty() {
-            if self.conditions.remove(kind).is_some() {
+            if self.conditions.clear(kind) {
                 let message = match kind {
-                    SYNC_SUSPENDED_CONDITION => "manifests directory: syncing resumed",
+                    ConditionType::ManifestSyncSuspended => "manifests directory: syncing resumed",
                     _ => "manifests directory: all files are valid again",
                 };
                 self.log(Level::Info, message);
             }
         } else if previous != Some(&text) {
             self.log(Level::Warn, text.clone());
-            self.conditions.insert(kind, text);
+            self.conditions.set(kind, text, self.now.instant);
         }
     }
 

@@ -12,6 +12,7 @@ use crate::domain::ids::Uid;
 use crate::domain::protocol::effect::{DrainOutcome, Effect, Level};
 use crate::domain::protocol::response::{Rejection, Response};
 use crate::domain::reconcile::drain::is_stopped;
+use crate::domain::status::condition::ConditionType;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
@@ -141,7 +142,7 @@ impl Reconciler {
             finished: false,
         });
         let text = "the agent is shutting down and stopping its workloads";
-        self.conditions.insert("draining", text.to_owned());
+        self.conditions.set(ConditionType::Draining, text.to_owned(), self.now.instant);
         self.reject_queued_requests();
         self.drop_signals("the agent is shutting down");
         self.cancel_all_pulls();

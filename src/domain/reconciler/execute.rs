@@ -23,6 +23,7 @@ use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::redact::secret_names;
 use crate::domain::spec::hash::{is_comparable, spec_hash};
 use crate::domain::spec::workload::{Network, WorkloadManifest};
+use crate::domain::status::condition::ConditionType;
 use crate::domain::status::task::TaskState;
 use crate::domain::timing::Context;
 use crate::domain::workload::timeouts::LastTimeout;
@@ -210,7 +211,7 @@ impl Reconciler {
     /// workload from running, so operations that cannot be recorded still proceed, unless they stop
     /// or remove something.
     pub(super) fn is_store_writable(&self) -> bool {
-        !self.conditions.contains_key("storeFailing")
+        !self.conditions.contains(ConditionType::StoreWriteFailed)
     }
 
     fn start(&mut self, uid: &Uid, slot: Slot) {

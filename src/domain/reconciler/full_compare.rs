@@ -20,6 +20,7 @@ use crate::domain::runtime::container::{
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::runtime::health::{Health, HealthResult};
 use crate::domain::spec::hash::is_comparable;
+use crate::domain::status::condition::ConditionType;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
@@ -95,7 +96,7 @@ impl Reconciler {
         // flapping stream is logged once.
         let is_stable = self.now.instant.since(self.engine.stream_since) >= self.timing.stable;
         let trusted = self.engine.stream_up && !self.engine.stream_unreliable;
-        if trusted && is_stable && self.conditions.remove("eventStream").is_some() {
+        if trusted && is_stable && self.conditions.clear(ConditionType::EventStreamDegraded) {
             self.log(Level::Info, "the engine's event stream is stable again; polling stopped");
         }
         self.engine.listed = true;

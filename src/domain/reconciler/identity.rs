@@ -13,13 +13,11 @@ use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::effect::Level;
 use crate::domain::record::Desired;
 use crate::domain::runtime::container::ContainerSummary;
+use crate::domain::status::condition::ConditionType;
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
 use crate::limits;
-
-/// The node condition that the engine was replaced and no longer has the workloads' containers.
-pub(super) const ENGINE_REPLACED_CONDITION: &str = "engineReplaced";
 
 /// Tracks whether the responding engine is the one that holds this store's containers.
 #[derive(Debug, Default)]
@@ -349,7 +347,7 @@ impl Reconciler {
         self.engine_identity.wait_deadline =
             waiting.iter().filter_map(|workload| workload.engine_lost_deadline()).min();
         if waiting.is_empty() {
-            if self.conditions.remove(ENGINE_REPLACED_CONDITION).is_some() {
+            if self.conditions.clear(ConditionType::EngineReplaced) {
                 self.log(
                     Level::Info,
                     "no workload is waiting for the original container engine anymore",
@@ -364,8 +362,8 @@ impl Reconciler {
             matching.map(|workload| workload.record().manifest.key.to_string()).collect::<Vec<_>>()
         };
         let text = self.engine_replaced_message(&keys(false), &keys(true));
-        if self.conditions.get(ENGINE_REPLACED_CONDITION) != Some(&text) {
-            self.set_condition(ENGINE_REPLACED_CONDITION, text);
+        if self.conditions.message(ConditionType::EngineReplaced) != Some(&text) {
+            self.set_condition(ConditionType::EngineReplaced, text);
         }
     }
 

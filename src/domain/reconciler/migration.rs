@@ -12,11 +12,7 @@ use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::event::MigrationProgress;
 use crate::domain::record::managed_images::ManagedImages;
 use crate::domain::record::migration::EngineMigration;
-
-/// The node condition that a migration to another engine is pending.
-pub(super) const MIGRATION_PENDING_CONDITION: &str = "engineChange";
-/// The node condition that containers remain on an engine that the agent has migrated away from.
-pub(super) const OLD_ENGINE_CLEANUP_CONDITION: &str = "engineLeft";
+use crate::domain::status::condition::ConditionType;
 
 /// The reconciler's view of the progress of an engine migration.
 #[derive(Debug, Default)]
@@ -56,11 +52,11 @@ impl Reconciler {
         match progress {
             MigrationProgress::Waiting(text) => {
                 self.migration.pending_confirmation = None;
-                self.set_condition(MIGRATION_PENDING_CONDITION, text);
+                self.set_condition(ConditionType::EngineMigrationPending, text);
             }
             MigrationProgress::AwaitingConfirmation(text, to, volumes) => {
                 self.migration.pending_confirmation = Some((to, volumes));
-                self.set_condition(MIGRATION_PENDING_CONDITION, text);
+                self.set_condition(ConditionType::EngineMigrationPending, text);
             }
             MigrationProgress::ImagePulled(id) => {
                 if self.migration.persisted.pulled_images.add(id.as_str()) {
@@ -71,7 +67,7 @@ impl Reconciler {
                 self.migration.persisted.old_engines.remove(&from);
                 self.persist_migration();
                 if self.migration.persisted.old_engines.is_empty() {
-                    self.conditions.remove(OLD_ENGINE_CLEANUP_CONDITION);
+                    self.conditions.clear(ConditionType::OldEngineCleanupPending);
                 }
             }
             // The user may have canceled the cleanup with `bargee confirm` in the meantime.
@@ -88,7 +84,7 @@ impl Reconciler {
                      reachable; run `bargee confirm` to skip the cleanup: {}; {reason}",
                     engines.join("; ")
                 );
-                self.set_condition(OLD_ENGINE_CLEANUP_CONDITION, text);
+                self.set_condition(ConditionType::OldEngineCleanupPending, text);
             }
         }
     }
@@ -106,7 +102,7 @@ impl Reconciler {
     /// Cancels the cleanup of previous engines and leaves their containers in place. Returns `None`
     /// if no cleanup is pending.
     pub(super) fn skip_old_engine_cleanup(&mut self) -> Option<(String, Vec<PendingChange>)> {
-        self.conditions.remove(OLD_ENGINE_CLEANUP_CONDITION)?;
+        self.conditions.clear(ConditionType::OldEngineCleanupPending).then_some(())?;
         let engines = std::mem::take(&mut self.migration.persisted.old_engines).into_keys();
         let engines: Vec<&str> = engines.map(EngineKind::as_str).collect();
         self.persist_migration();

@@ -9,30 +9,31 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::id_map::IdMap;
-use super::ids::{
+use crate::domain::id_map::IdMap;
+use crate::domain::ids::{
     BootId, CommitId, ContainerId, DnsLabel, EngineId, EngineKind, ListId, NameGenerator,
     OperationId, RequestId, StoreId, Uid, WorkloadKey,
 };
-use super::protocol::commit::{Commit, Write};
-use super::protocol::effect::{Effect, Level};
-use super::protocol::event::Event;
-use super::protocol::request::Request;
-use super::protocol::scan::ManifestDirPath;
-use super::record::journal_entry::{Entry, Seq};
-use super::record::managed_images::ManagedImages;
-use super::record::migration::EngineMigration;
-use super::record::quiesce::Quiesce;
-use super::record::{Desired, WorkloadRecord};
-use super::runtime::error::EngineErrorKind;
-use super::spec::registry::Registries;
-use super::status::node::NodeStatus;
-use super::status::transition::TransitionReason;
-use super::time::{BootInstant, Now};
-use super::timing::{Context, Timing};
-use super::workload::Workload;
-
+use crate::domain::protocol::commit::{Commit, Write};
+use crate::domain::protocol::effect::{Effect, Level};
+use crate::domain::protocol::event::Event;
+use crate::domain::protocol::request::Request;
+use crate::domain::protocol::scan::ManifestDirPath;
+use crate::domain::record::journal_entry::{Entry, Seq};
+use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::record::migration::EngineMigration;
+use crate::domain::record::quiesce::Quiesce;
+use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::runtime::error::EngineErrorKind;
+use crate::domain::spec::registry::Registries;
+use crate::domain::status::condition::{ConditionType, Conditions};
+use crate::domain::status::node::NodeStatus;
+use crate::domain::status::transition::TransitionReason;
+use crate::domain::time::{BootInstant, Now};
+use crate::domain::timing::{Context, Timing};
+use crate::domain::workload::Workload;
 use capacity::Capacity;
+
 pub use pass_stats::PassStats;
 
 pub mod capacity;
@@ -174,7 +175,7 @@ pub struct Reconciler {
     quiesced: Option<Quiesce>,
     drain: Option<drain::Drain>,
     status: Arc<NodeStatus>,
-    conditions: BTreeMap<&'static str, String>,
+    conditions: Conditions,
     last_operation_id: u64,
     effects: Vec<Effect>,
     /// API responses, which are emitted after all other effects so that the state they refer to is
@@ -289,7 +290,7 @@ impl Reconciler {
             quiesced: None,
             drain: None,
             status: Arc::new(NodeStatus::default()),
-            conditions: BTreeMap::new(),
+            conditions: Conditions::default(),
             last_operation_id: 0,
             effects: Vec::new(),
             responses: Vec::new(),
@@ -297,7 +298,11 @@ impl Reconciler {
             transition_reason: TransitionReason::AgentStart,
         };
         if !initial.notices.is_empty() {
-            reconciler.conditions.insert("storeNotice", initial.notices.join("; "));
+            reconciler.conditions.set(
+                ConditionType::StoreNotice,
+                initial.notices.join("; "),
+                now.instant,
+            );
         }
         let mut records = initial.records;
         for key in drop_duplicate_keys(&mut records) {

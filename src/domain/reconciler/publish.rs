@@ -1,6 +1,5 @@
 //! Publishes workload statuses, state transitions and the node status. Only changes are published.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Reconciler;
@@ -8,6 +7,7 @@ use crate::domain::ids::Uid;
 use crate::domain::message::Message;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::reconcile::status_builder;
+use crate::domain::status::condition::ConditionType;
 use crate::domain::status::node::NodeStatus;
 use crate::domain::status::state::State;
 use crate::domain::status::transition::{Transition, TransitionReason};
@@ -79,6 +79,7 @@ impl Reconciler {
     }
 
     pub(super) fn publish_status(&mut self) {
+        self.update_foreign_condition();
         let status = NodeStatus {
             engine_up: self.engine.up,
             engine: self.engine.info.clone(),
@@ -96,7 +97,7 @@ impl Reconciler {
             registries: self.registries.statuses(),
             managed_images: self.images.snapshot(),
             manifests: self.directory.status(),
-            conditions: self.all_conditions(),
+            conditions: self.conditions.clone(),
         };
         if *self.status != status {
             self.status = Arc::new(status);
@@ -104,8 +105,8 @@ impl Reconciler {
         }
     }
 
-    fn all_conditions(&self) -> BTreeMap<&'static str, String> {
-        let mut conditions = self.conditions.clone();
+    /// Reports the containers that a new store does not know as a node condition.
+    fn update_foreign_condition(&mut self) {
         if !self.store_state.complete && !self.engine.unclaimed.is_empty() {
             let names = self.engine.unclaimed.values().map(|l| l.labels.container_name.as_str());
             let text = format!(
@@ -114,8 +115,9 @@ impl Reconciler {
                  spec, adopt them with `bargee adopt`, or remove them directly on the engine",
                 names.collect::<Vec<_>>().join(", ")
             );
-            conditions.insert("storeMissing", text);
+            self.conditions.set(ConditionType::ForeignContainers, text, self.now.instant);
+        } else {
+            self.conditions.clear(ConditionType::ForeignContainers);
         }
-        conditions
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Reconciler;
+use super::requests::{PendingChange, Reply};
 use crate::domain::ids::{DnsLabel, RequestId, Source};
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::response::{AppliedRegistry, Change, Rejection, Response};
@@ -13,8 +14,6 @@ use crate::domain::spec::image_ref::host_of;
 use crate::domain::spec::registry::{Registries, Registry};
 use crate::domain::status::node::{LastPull, RegistryStatus};
 use crate::limits;
-
-use super::requests::{PendingChange, Reply};
 
 /// The configured registries and the result of the latest pull from each.
 #[derive(Debug, Default)]

@@ -147,7 +147,7 @@ impl Reconciler {
             Request::Replay(seq) => self.handle_replay(request_id, seq),
             Request::DropEntry(seq) => self.handle_drop_entry(request_id, seq),
             Request::Adopt(uid) => self.handle_adopt(request_id, uid),
-            Request::Confirm(kind) => self.handle_confirm(request_id, kind.as_deref()),
+            Request::Confirm(kind) => self.handle_confirm(request_id, kind),
             Request::RemoveRegistry(name) => self.handle_remove_registry(request_id, &name),
             Request::Pull(image) => self.handle_pull(request_id, &image),
             Request::CancelPull(image) => self.handle_cancel_pull(request_id, &image),

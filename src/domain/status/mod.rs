@@ -1,5 +1,6 @@
 //! Published state: the immutable snapshots of workloads, tasks and the node that the API serves.
 
+pub mod condition;
 pub(crate) mod dependency;
 pub mod inventory;
 pub mod node;

@@ -1,12 +1,13 @@
 //! The published status of the node: its engine, conditions, registries and manifests directory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::domain::ids::{DnsLabel, EngineKind, Source};
 use crate::domain::record::managed_images::ManagedImages;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::runtime::capabilities::EngineInfo;
+use crate::domain::status::condition::Conditions;
 use crate::domain::time::{BootInstant, Now};
 
 /// The published status of the agent and its node.
@@ -46,8 +47,8 @@ pub struct NodeStatus {
     pub managed_images: Arc<ManagedImages>,
     /// The state of the manifests directory, or `None` if it does not exist.
     pub manifests: Option<Arc<ManifestDirStatus>>,
-    /// Node conditions that need the user's attention, as a map from condition type to message.
-    pub conditions: BTreeMap<&'static str, String>,
+    /// Node conditions that need the user's attention.
+    pub conditions: Conditions,
 }
 
 /// The published status of a configured registry.

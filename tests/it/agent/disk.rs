@@ -77,7 +77,7 @@ fn full_disk_rejects_changes_and_keeps_workloads_running() {
     assert_eq!(cli.code, 1, "{}{}", cli.out, cli.err);
     assert!(cli.err.contains("full"), "{}", cli.err);
     assert_eq!(device.workloads().len(), 2);
-    assert!(device.condition("storeFailing").is_some());
+    assert!(device.condition("StoreWriteFailed").is_some());
     assert_eq!(
         device.not_ready_reason(),
         None,
@@ -101,7 +101,9 @@ fn full_disk_rejects_changes_and_keeps_workloads_running() {
     device.expect_logged("failed to write to the store", 1);
 
     disk.free_space();
-    until("the store to write again", || device.condition("storeFailing").is_none().then_some(()));
+    until("the store to write again", || {
+        device.condition("StoreWriteFailed").is_none().then_some(())
+    });
     device.expect_logged("store writes have recovered", 1);
     device.deploy(&large("big"));
     device.until_running(&["a", "b", "big"]);

@@ -19,7 +19,9 @@ fn tracks_states_when_stream_disconnects_every_200_ms() {
     let device = Device::running_with(NO_FULL_COMPARE, &["web", "db"]);
     let (logged, start_ms) = (device.log().len(), clock::boot_ms());
     device.engine.close_event_streams_after(Duration::from_millis(200));
-    until("the event stream to be reported as degraded", || device.condition("eventStream"));
+    until("the event stream to be reported as degraded", || {
+        device.condition("EventStreamDegraded")
+    });
     for round in 1..=3 {
         let before = device.container("web");
         device.engine.exit(&before.name, round);
@@ -49,7 +51,9 @@ fn tracks_states_when_stream_never_opens() {
         let device = Device::with_timing(NO_FULL_COMPARE);
         device.engine.inject(Route::Events, fault);
         device.engine.close_event_streams();
-        until("the event stream to be reported as degraded", || device.condition("eventStream"));
+        until("the event stream to be reported as degraded", || {
+            device.condition("EventStreamDegraded")
+        });
         device.deploy(&service("web"));
         device.until_running(&["web"]);
         let before = device.container("web");
@@ -69,7 +73,9 @@ fn missing_start_event_causes_polling_and_reconnect() {
     device.engine.clear_requests();
     device.deploy(&service("web"));
     device.until_running(&["web"]);
-    until("the event stream to be reported as degraded", || device.condition("eventStream"));
+    until("the event stream to be reported as degraded", || {
+        device.condition("EventStreamDegraded")
+    });
     until("the stream to be opened again", || {
         (device.engine.count(Route::Events) > 0).then_some(())
     });

@@ -124,22 +124,22 @@ fn b121_duplicate_name_or_invalid_file_keeps_existing_workloads() {
     device.start();
     wait_until_only_running(&device, &["web"]);
     write(&device.manifests("b.yaml"), &(changed("web") + &service("db")));
-    let message = until_condition(&device, "manifestsRefused", &["b.yaml", "default/web"]);
+    let message = until_condition(&device, "ManifestsRejected", &["b.yaml", "default/web"]);
     assert!(message.contains("a.yaml"), "{message}");
     assert_eq!((names(&device), generation(&device, "web")), (vec!["web".to_owned()], 1));
 
     write(&device.manifests("b.yaml"), &service("db"));
     wait_until_only_running(&device, &["db", "web"]);
-    until_no_condition(&device, "manifestsRefused");
+    until_no_condition(&device, "ManifestsRejected");
 
     write(&device.manifests("b.yaml"), &service("db").replace("pull: never", "pull: never, x: 1"));
-    until_condition(&device, "manifestsRefused", &["b.yaml:5: spec.x: "]);
+    until_condition(&device, "ManifestsRejected", &["b.yaml:5: spec.x: "]);
     assert_eq!(device.workload("db").state, "Running");
     // After an agent crash, the workloads of a file that has become invalid are restored from the
     // store.
     device.kill9();
     device.start();
-    until_condition(&device, "manifestsRefused", &["b.yaml:5: spec.x: "]);
+    until_condition(&device, "ManifestsRejected", &["b.yaml:5: spec.x: "]);
     device.until_running(&["db", "web"]);
     // Editor backup and swap files are listed as ignored and are not applied.
     write(&device.manifests("b.yaml~"), &service("old"));
@@ -179,18 +179,22 @@ fn directory_found_empty_at_start_suspends_sync_until_confirmed() {
     device.kill9();
     fs::remove_file(device.manifests("a.yaml")).unwrap();
     device.start();
-    until_condition(&device, "manifestsHeld", &["is empty", "default/web", "bargee confirm"]);
+    until_condition(
+        &device,
+        "ManifestSyncSuspended",
+        &["is empty", "default/web", "bargee confirm"],
+    );
     pause(PAST_DEBOUNCE);
     assert_eq!(device.workload("web").state, "Running");
     // Syncing the emptied manifests directory stays suspended after another agent restart.
     device.kill9();
     device.start();
-    until_condition(&device, "manifestsHeld", &["is empty"]);
+    until_condition(&device, "ManifestSyncSuspended", &["is empty"]);
     let output = device.cli(&["confirm"]);
     assert_eq!(output.code, 0, "{}", output.err);
     assert!(output.out.contains("removed default/web"), "{}", output.out);
     until_names(&device, &[]);
-    until_no_condition(&device, "manifestsHeld");
+    until_no_condition(&device, "ManifestSyncSuspended");
     let output = device.cli(&["confirm"]);
     assert!(output.out.contains("nothing is waiting"), "{}", output.out);
 }
@@ -202,13 +206,13 @@ fn missing_directory_suspends_sync_until_restored_or_confirmed() {
     device.start();
     wait_until_only_running(&device, &["web"]);
     fs::rename(device.manifests(""), device.path("etc/away")).unwrap();
-    until_condition(&device, "manifestsHeld", &["is missing", "default/web"]);
+    until_condition(&device, "ManifestSyncSuspended", &["is missing", "default/web"]);
     fs::rename(device.path("etc/away"), device.manifests("")).unwrap();
-    until_no_condition(&device, "manifestsHeld");
+    until_no_condition(&device, "ManifestSyncSuspended");
     write(&device.manifests("a.yaml"), &changed("web"));
     device.until("web", |workload| workload.generation == 2);
     fs::remove_dir_all(device.manifests("")).unwrap();
-    until_condition(&device, "manifestsHeld", &["is missing"]);
+    until_condition(&device, "ManifestSyncSuspended", &["is missing"]);
     assert_eq!(device.cli(&["confirm"]).code, 0);
     until_names(&device, &[]);
 }
@@ -243,7 +247,7 @@ fn unmounting_directory_removes_no_workloads() {
     wait_until_only_running(&device, &["web"]);
     let before = device.fingerprint();
     drop(card);
-    until_condition(&device, "manifestsHeld", &["a different file system", "card-1"]);
+    until_condition(&device, "ManifestSyncSuspended", &["a different file system", "card-1"]);
     // Files in the directory beneath the mount point must not be mistaken for the contents of the
     // unmounted file system.
     write(&device.manifests("b.yaml"), &service("db"));
@@ -252,14 +256,14 @@ fn unmounting_directory_removes_no_workloads() {
 
     let card = MountedCard::insert(&device, "card-1");
     write(&device.manifests("a.yaml"), &service("web"));
-    until_no_condition(&device, "manifestsHeld");
+    until_no_condition(&device, "ManifestSyncSuspended");
     assert_eq!(device.fingerprint(), before);
     drop(card);
-    until_condition(&device, "manifestsHeld", &["a different file system"]);
+    until_condition(&device, "ManifestSyncSuspended", &["a different file system"]);
     let output = device.cli(&["confirm"]);
     assert_eq!(output.code, 0, "{}", output.err);
     wait_until_only_running(&device, &["db"]);
-    until_no_condition(&device, "manifestsHeld");
+    until_no_condition(&device, "ManifestSyncSuspended");
 }
 
 #[test]
@@ -274,10 +278,10 @@ fn directory_not_mounted_at_start_removes_no_workloads() {
     device.kill9();
     drop(card);
     device.start();
-    until_condition(&device, "manifestsHeld", &["card-2"]);
+    until_condition(&device, "ManifestSyncSuspended", &["card-2"]);
     let _card = MountedCard::insert(&device, "card-2");
     write(&device.manifests("a.yaml"), &service("web"));
-    until_no_condition(&device, "manifestsHeld");
+    until_no_condition(&device, "ManifestSyncSuspended");
     assert_eq!(device.fingerprint(), before);
 }
 
@@ -301,7 +305,7 @@ fn cli_changes_to_file_managed_workload_are_rejected_with_file_name() {
     // Conversely, a manifest file cannot take over a workload that was deployed with the CLI.
     device.deploy(&service("own"));
     write(&device.manifests("b.yaml"), &service("own"));
-    until_condition(&device, "manifestsRefused", &["b.yaml", "default/own", "local"]);
+    until_condition(&device, "ManifestsRejected", &["b.yaml", "default/own", "local"]);
     assert_eq!(device.cli(&["rm", "own"]).code, 0);
     device.until("own", |workload| workload.source == "directory");
 }
@@ -410,7 +414,7 @@ fn registry_is_added_and_removed_with_its_file() {
     device.start();
     // An empty manifests directory may just be unmounted, so the agent suspends syncing instead of
     // removing the registry.
-    until_condition(&device, "manifestsHeld", &["registry corp"]);
+    until_condition(&device, "ManifestSyncSuspended", &["registry corp"]);
     assert_eq!(sources(&device), ["directory"]);
     write(&device.manifests("b.yaml"), &service("web"));
     until("the registry to be removed", || sources(&device).is_empty().then_some(()));

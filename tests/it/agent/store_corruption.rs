@@ -96,7 +96,7 @@ fn start_and_compare(device: &mut Device, before: &Fingerprint, case: &str) {
     assert_eq!(device.workloads().len(), 3, "{case}");
     let log = device.log()[logged..].to_owned();
     let has_warning = log.lines().any(|line| line.contains("warn"));
-    assert_eq!(has_warning, device.condition("storeNotice").is_some(), "{case}: {log}");
+    assert_eq!(has_warning, device.condition("StoreNotice").is_some(), "{case}: {log}");
 }
 
 fn assert_still_managed(device: &Device) {
@@ -119,7 +119,7 @@ fn damaged_database_is_rebuilt_and_reported() {
             stop(&mut device, *by_kill);
             damage(&device);
             start_and_compare(&mut device, &before, case);
-            let notice = device.condition("storeNotice").unwrap_or_else(|| panic!("{case}"));
+            let notice = device.condition("StoreNotice").unwrap_or_else(|| panic!("{case}"));
             assert!(notice.contains("bargee.db"), "{case}: {notice}");
             assert!(notice.contains("workloads.json"), "{case}: {notice}");
         }
@@ -127,7 +127,7 @@ fn damaged_database_is_rebuilt_and_reported() {
         // The notice about the damaged store is gone after the next restart.
         stop(&mut device, false);
         device.start();
-        assert_eq!(device.condition("storeNotice"), None);
+        assert_eq!(device.condition("StoreNotice"), None);
     });
 }
 
@@ -180,7 +180,7 @@ fn damaged_sidecar_files_are_rewritten_from_database() {
         device.sigterm();
         damage(&device);
         start_and_compare(&mut device, &before, case);
-        assert!(device.condition("storeNotice").is_some(), "{case}");
+        assert!(device.condition("StoreNotice").is_some(), "{case}");
         assert_eq!(device.status().store_id, store, "{case}");
     }
     device.sigterm();
@@ -217,8 +217,9 @@ fn agent_with_lost_store_leaves_containers_alone() {
         damage(&device);
         device.engine.clear_requests();
         device.start();
-        let message =
-            until("the unknown containers to be reported", || device.condition("storeMissing"));
+        let message = until("the unknown containers to be reported", || {
+            device.condition("ForeignContainers")
+        });
         assert!(message.contains("bargee-a-") && message.contains("bargee-b-"), "{message}");
         assert_eq!(device.workloads().len(), 0);
         pause(Duration::from_secs(1));
@@ -230,7 +231,7 @@ fn agent_with_lost_store_leaves_containers_alone() {
         device.deploy(&(service("a") + &other + &service("c")));
         device.until_running(&["a", "c"]);
         let waiting = device.until_state("b", "Pending(WaitingToStart)");
-        assert!(waiting.state_info.contains("storeMissing"), "{}", waiting.state_info);
+        assert!(waiting.state_info.contains("ForeignContainers"), "{}", waiting.state_info);
         let after = device.fingerprint();
         assert!(before.iter().all(|one| after.contains(one)), "{before:?} {after:?}");
         assert_eq!(after.len(), 3);

@@ -8,6 +8,7 @@ use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
 use bargee::domain::protocol::request::WorkloadAction;
 use bargee::domain::protocol::response::{Applied, Change, Rejection};
 use bargee::domain::spec::workload::ValidationError;
+use bargee::domain::status::condition::ConditionType;
 use bargee::domain::status::state::{RuntimeState, State};
 use bargee::domain::status::task::TaskState;
 use bargee::domain::status::workload::{PullProgress, WorkloadStatus};
@@ -307,7 +308,11 @@ fn system_routes_report_status_version_and_config() {
     let fake = FakeBackend::new().with([view("shop", "web", WEB), stopped("shop", "db", DB)]);
     fake.set(|state| {
         state.status.tasks = 3;
-        state.status.conditions.insert("storeMissing", "another store".into());
+        state.status.conditions.set(
+            ConditionType::ForeignContainers,
+            "another store".into(),
+            BootInstant(0),
+        );
     });
     let test_server = serve(fake);
     assert_eq!(
@@ -321,7 +326,7 @@ fn system_routes_report_status_version_and_config() {
             "stream": "up", "counts": {"Running": 1, "Stopped": 1},
             "queue": {"tasks": 3, "limit": limits::TASK_QUEUE},
             "journal": {"entries": 0, "failing": 0},
-            "conditions": [{"type": "storeMissing", "message": "another store"}],
+            "conditions": [{"type": "ForeignContainers", "message": "another store"}],
         })
     );
     let version = get(&test_server.socket, "/v1/system/version").json();

@@ -7,6 +7,7 @@ use bargee::domain::ids::{ContainerId, ContainerName, Uid};
 use bargee::domain::protocol::request::Request;
 use bargee::domain::protocol::response::Rejection;
 use bargee::domain::record::journal_entry::{Entry, Intent, Seq};
+use bargee::domain::status::condition::ConditionType;
 use insta::assert_snapshot;
 use serde_json::json;
 
@@ -158,7 +159,10 @@ fn commands_print_the_agents_response() {
         ("adopt web", Request::Adopt(Some(Uid::new(WEB)))),
         ("ms adopt --all", Request::Adopt(None)),
         ("confirm", Request::Confirm(None)),
-        ("confirm engineChange", Request::Confirm(Some("engineChange".into()))),
+        (
+            "confirm EngineMigrationPending",
+            Request::Confirm(Some(ConditionType::EngineMigrationPending)),
+        ),
     ];
     for (index, (command, _)) in commands.iter().enumerate() {
         let output = Terminal::of(&server).run(command);

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use bargee::domain::status::condition::ConditionType;
 use bargee::domain::status::node::ManifestDirStatus;
 use bargee::domain::status::workload::WorkloadStatus;
 use insta::assert_snapshot;
 use serde_json::json;
 
 use crate::cli::terminal::{CommandOutput, Terminal};
+use crate::support::fake_backend::NOW;
 use crate::support::fake_backend::{DB, FakeBackend, WEB, serve, stopped, view};
 
 #[test]
@@ -34,7 +36,11 @@ fn status_of_a_degraded_agent() {
             ignored: vec!["a.yaml~".into()],
             ignored_count: 2,
         }));
-        state.status.conditions.insert("storeMissing", "3 containers need adoption".into());
+        state.status.conditions.set(
+            ConditionType::ForeignContainers,
+            "3 containers need adoption".into(),
+            NOW.instant,
+        );
     });
     assert_snapshot!(Terminal::of(&server).transcript(&["status"]));
     let status = Terminal::of(&server).run("status -o json").json();

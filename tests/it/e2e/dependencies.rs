@@ -340,7 +340,7 @@ fn dependency_cycle_is_rejected_from_cli_and_manifests_directory() {
     // A cycle is also rejected when one half was deployed with the CLI and the other half comes
     // from the manifests directory.
     write_manifest("f.yaml", &[service_after("f", &["x"]), service_after("g", &[])]);
-    let message = until("the manifest to be rejected", || agent.condition("manifestsRefused"));
+    let message = until("the manifest to be rejected", || agent.condition("ManifestsRejected"));
     assert!(
         message.contains("f.yaml") && message.contains("dependency cycle: default/"),
         "{message}"
@@ -348,7 +348,7 @@ fn dependency_cycle_is_rejected_from_cli_and_manifests_directory() {
     assert_eq!((workload_states(), container_runs(&agent)), before);
     write_manifest("f.yaml", &[Manifest::service("f")]);
     agent.until("x", "running", |workload| workload.state == "Running");
-    assert_eq!(agent.condition("manifestsRefused"), None);
+    assert_eq!(agent.condition("ManifestsRejected"), None);
 }
 
 #[test]

@@ -44,7 +44,7 @@ fn drain_stops_workloads_rejects_changes_and_next_start_resumes_them() {
         "{rejected:?}"
     );
     assert_eq!((rejected.code, agent.post("/v1/ms/off/start").0), (1, 503));
-    assert!(agent.condition("draining").is_some());
+    assert!(agent.condition("Draining").is_some());
     agent.until_exited();
     assert!(agent.containers().iter().all(|one| one.status == "exited"));
     assert_eq!(agent.container("deaf").inspect["State"]["ExitCode"], 137);

@@ -116,7 +116,7 @@ fn migration_preserves_workload_state_and_counters() {
         assert_eq!(after, before, "on {}", to.kind().name());
         assert_eq!(containers(&agent, to), ["crashed", "web"]);
         wait_until_engine_empty(&agent, from);
-        assert_eq!(agent.condition("engineLeft"), None);
+        assert_eq!(agent.condition("OldEngineCleanupPending"), None);
         from = to;
     }
 }
@@ -130,7 +130,7 @@ fn migration_with_named_volumes_requires_confirmation() {
     let before = agent.until_state("db", "Running(Ok)");
     restart_with(&mut agent, Kind::Docker);
     let message = until("the confirmation request", || {
-        condition(&agent, "engineChange").filter(|t| requests_confirmation(t))
+        condition(&agent, "EngineMigrationPending").filter(|t| requests_confirmation(t))
     });
     assert!(message.contains("named volumes and their data will stay on podman"), "{message}");
     assert_eq!(agent.until_state("db", "Running(Ok)").container_id, before.container_id);
@@ -157,7 +157,7 @@ fn migration_waits_for_new_engine_and_images_before_stopping() {
     restart_with(&mut agent, Kind::Podman);
     let wait_for_message = |fragment: &str| {
         until(format_args!("a migration condition containing '{fragment}'"), || {
-            condition(&agent, "engineChange").filter(|text| text.contains(fragment))
+            condition(&agent, "EngineMigrationPending").filter(|text| text.contains(fragment))
         })
     };
     wait_for_message("looking for podman");
@@ -202,17 +202,18 @@ fn containers_on_unreachable_old_engine_are_reported_then_removed() {
     restart_with(&mut agent, Kind::Podman);
     wait_until_on_engine(&agent, Kind::Podman);
     agent.until_running(&["web"]);
-    let message =
-        until("the condition about containers on the old engine", || agent.condition("engineLeft"));
+    let message = until("the condition about containers on the old engine", || {
+        agent.condition("OldEngineCleanupPending")
+    });
     assert!(message.contains(&format!("docker ({name})")), "{message}");
     // The list of containers left on the old engine is persisted, so it survives an agent restart.
     agent.kill9_and_start();
     until("the condition to be reported again", || {
-        agent.condition("engineLeft").filter(|t| t.contains(&name))
+        agent.condition("OldEngineCleanupPending").filter(|t| t.contains(&name))
     });
     docker.start_again();
     until("the old engine's containers to be removed", || {
-        agent.condition("engineLeft").is_none().then_some(())
+        agent.condition("OldEngineCleanupPending").is_none().then_some(())
     });
     assert_eq!(containers(&agent, &docker), [""; 0]);
     assert_eq!(containers(&agent, podman), ["web"]);
@@ -258,14 +259,15 @@ fn container_surviving_old_engine_is_not_duplicated_on_new_engine() {
     podman.stop();
     until("the drain to time out", || agent.log().contains("drain gave up after").then_some(()));
     let message = until("the agent to stay on the old engine", || {
-        condition(&agent, "engineChange")
+        condition(&agent, "EngineMigrationPending")
             .filter(|text| text.contains("its containers are still running"))
     });
     assert!(message.contains("podman is unreachable"), "{message}");
     assert_eq!(containers(&agent, docker), [""; 0]);
     podman.start_again();
     let message = until("the migration retry to be announced", || {
-        condition(&agent, "engineChange").filter(|text| text.contains("retrying within an hour"))
+        condition(&agent, "EngineMigrationPending")
+            .filter(|text| text.contains("retrying within an hour"))
     });
     assert!(message.contains("failed to stop all containers on podman"), "{message}");
     let after = agent.until_running(&["slow"]);

@@ -35,12 +35,12 @@ fn swap_data_dirs(engine: &TestEngine) {
 }
 
 fn wait_for_replaced_condition(agent: &Agent) -> String {
-    until("the engine replacement to be reported", || agent.condition("engineReplaced"))
+    until("the engine replacement to be reported", || agent.condition("EngineReplaced"))
 }
 
 fn wait_until_condition_cleared(agent: &Agent) {
     until("the engine replacement condition to clear", || {
-        agent.condition("engineReplaced").is_none().then_some(())
+        agent.condition("EngineReplaced").is_none().then_some(())
     });
 }
 
@@ -65,7 +65,7 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     assert!(message.contains("default/db") && message.contains("bargee confirm"), "{message}");
     agent.until_state("db", "Pending(WaitingToStart)");
     let web = agent.until_state("web", "Pending(WaitingToStart)");
-    assert!(web.state_info.starts_with("engineReplaced"), "{web:?}");
+    assert!(web.state_info.starts_with("EngineReplaced"), "{web:?}");
     assert!(web.next_attempt_at > 0, "{web:?}");
     // A newly deployed workload starts normally, while the existing ones keep waiting for the
     // engine's data, even across an agent restart.

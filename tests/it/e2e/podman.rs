@@ -103,7 +103,7 @@ fn polls_engine_when_events_are_disabled() {
     let agent = Agent::on(&engine);
     agent.deploy(&[Manifest::service("web")]);
     agent.until_running(&["web"]);
-    let message = until("the condition", || agent.condition("eventStream"));
+    let message = until("the condition", || agent.condition("EventStreamDegraded"));
     assert!(message.contains("polling instead"), "{message}");
     // Without engine events, the agent must detect the container's exit by polling.
     let web = agent.container("web");

@@ -39,7 +39,7 @@ fn empty_data_dir_neither_removes_nor_duplicates_containers() {
     agent.deploy(&[Manifest::service("web").bridged(), changed, Manifest::service("fresh")]);
     agent.until_running(&["web", "fresh"]);
     let waiting = agent.until_state("db", "Pending(WaitingToStart)");
-    assert!(waiting.state_info.contains("storeMissing"), "{}", waiting.state_info);
+    assert!(waiting.state_info.contains("ForeignContainers"), "{}", waiting.state_info);
     let web = agent.container("web");
     assert_eq!(agent.workload("web").container_id, web.id);
     let without_fresh = || {
@@ -78,7 +78,7 @@ fn assert_recovers(stop_agent: fn(&mut Agent), damage: fn(&Path)) {
     damage(&agent.data_dir().join("bargee.db"));
 
     agent.start();
-    let message = agent.condition("storeNotice");
+    let message = agent.condition("StoreNotice");
     let message =
         message.unwrap_or_else(|| panic!("no store notice was reported: {:?}", agent.status()));
     assert!(message.contains("bargee.db"), "{message}");
@@ -94,7 +94,7 @@ fn assert_recovers(stop_agent: fn(&mut Agent), damage: fn(&Path)) {
     agent.restart();
     agent.until_running(&["db"]);
     assert_eq!(agent.workloads().len(), 2);
-    assert_eq!(agent.condition("storeNotice"), None);
+    assert_eq!(agent.condition("StoreNotice"), None);
     until("two containers", || (agent.containers().len() == 2).then_some(()));
 }
 

@@ -45,7 +45,7 @@ fn adopts_containers_on_request_after_store_is_lost() {
     let store = agent.status().store_id;
     assert_ne!(store, lost);
     let message =
-        until("the unknown containers to be reported", || agent.condition("storeMissing"));
+        until("the unknown containers to be reported", || agent.condition("ForeignContainers"));
     let names = NAMES.map(|name| format!("bargee-{name}-"));
     assert!(names.iter().all(|name| message.contains(name)), "{message}");
 
@@ -54,7 +54,7 @@ fn adopts_containers_on_request_after_store_is_lost() {
     agent.deploy(&[service("db", "two"), service("web", "one")]);
     agent.until_running(&["web"]);
     let waiting = agent.until_state("db", "Pending(WaitingToStart)");
-    assert!(waiting.state_info.starts_with("storeMissing"), "{}", waiting.state_info);
+    assert!(waiting.state_info.starts_with("ForeignContainers"), "{}", waiting.state_info);
     assert_eq!(container_runs(&agent), before);
 
     let adopted = agent.ok(&["adopt", "db"]);
@@ -66,7 +66,9 @@ fn adopts_containers_on_request_after_store_is_lost() {
     agent.until_running(&["db"]);
     assert_eq!((store_of(&agent, "db"), store_of(&agent, "web")), (store, lost));
     assert_eq!(container_runs(&agent)[1], before[1]);
-    until("the condition to clear", || agent.condition("storeMissing").is_none().then_some(()));
+    until("the condition to clear", || {
+        agent.condition("ForeignContainers").is_none().then_some(())
+    });
 
     // The adopted containers now belong to the new store: they survive an agent restart and are
     // removed with their workloads.
@@ -169,7 +171,7 @@ fn agents_with_same_node_name_ignore_each_others_containers() {
     let mut second = Agent::new(shared(), &shared().url());
     second.set_node(first.node());
     second.start();
-    assert_eq!(second.condition("storeMissing"), None);
+    assert_eq!(second.condition("ForeignContainers"), None);
     deploy_both(&second);
     assert_own_workloads_converge(&second, false);
     let second_containers = own_containers(&second);
@@ -191,7 +193,7 @@ fn agents_with_same_node_name_ignore_each_others_containers() {
     for agent in [&first, &second] {
         agent.until_running(&NAMES);
         assert_own_workloads_converge(agent, false);
-        assert_eq!(agent.condition("storeMissing"), None);
+        assert_eq!(agent.condition("ForeignContainers"), None);
     }
     assert_eq!(
         (own_containers(&first), own_containers(&second)),

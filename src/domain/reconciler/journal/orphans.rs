@@ -4,14 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::super::Reconciler;
-use super::super::commits::CommitKind;
 use super::JournalDelta;
 use crate::domain::ids::{ContainerId, ContainerName, DnsLabel, OperationId, Uid};
 use crate::domain::protocol::effect::{Effect, Level};
 use crate::domain::protocol::operation::{
     ContainerRef, Operation, OperationKind, OperationResult, Signal,
 };
+use crate::domain::reconciler::Reconciler;
+use crate::domain::reconciler::commits::CommitKind;
 use crate::domain::record::journal_entry::{Intent, Seq};
 use crate::domain::runtime::container::{ContainerDetails, ContainerSummary};
 use crate::domain::runtime::error::EngineError;

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::Reconciler;
 use crate::domain::ids::{ContainerId, ContainerName, SpecHash, Uid};
 use crate::domain::protocol::effect::Level;
+use crate::domain::reconciler::Reconciler;
 use crate::domain::record::container::ContainerRecord;
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
 use crate::domain::record::resources::AppliedResources;

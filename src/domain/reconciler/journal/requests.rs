@@ -1,12 +1,12 @@
 //! Handles the user's journal requests (replay an entry, drop an entry) and the adoption of
 //! containers from another store.
 
-use super::super::Reconciler;
-use super::super::commits::CommitKind;
 use crate::domain::ids::{RequestId, Uid};
 use crate::domain::protocol::commit::{CommitError, Write};
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::response::{Rejection, Response};
+use crate::domain::reconciler::Reconciler;
+use crate::domain::reconciler::commits::CommitKind;
 use crate::domain::record::journal_entry::{Intent, Seq};
 use crate::domain::workload::Slot;
 

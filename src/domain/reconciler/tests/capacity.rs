@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::domain::protocol::response::Rejection;
+use crate::domain::status::condition::ConditionType;
 
 fn with_resources(
     name: &str,
@@ -127,10 +128,10 @@ fn rejects_unknown_cpus_and_reports_cpu_shortage() {
     row.manifest = with_exclusive_cpus("plc", 64_000);
     let mut world = world.restart_agent(BOOT);
     world.advance(1_000);
-    assert!(world.status.conditions.contains_key("processorsShort"));
+    assert!(world.status.conditions.contains(ConditionType::InsufficientCpu));
     world.request_action("plc", WorkloadAction::Remove);
     world.advance(60_000);
-    assert!(!world.status.conditions.contains_key("processorsShort"));
+    assert!(!world.status.conditions.contains(ConditionType::InsufficientCpu));
 }
 
 #[test]

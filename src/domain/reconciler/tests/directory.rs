@@ -7,6 +7,7 @@ use crate::domain::protocol::request::Apply;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::protocol::scan::{DirectoryListing, FileState, Scan, ScanResult};
 use crate::domain::spec::workload::{EnvFile, ValidationError};
+use crate::domain::status::condition::ConditionType;
 use crate::limits;
 
 pub(super) const FILE_SYSTEM: &str = "/dev/sda1 (ext4)";
@@ -47,8 +48,8 @@ impl World {
         self.report_scan(scan_result(FILE_SYSTEM, files));
     }
 
-    pub(super) fn condition(&self, kind: &str) -> Option<&str> {
-        self.status.conditions.get(kind).map(String::as_str)
+    pub(super) fn condition(&self, kind: ConditionType) -> Option<&str> {
+        self.status.conditions.message(kind)
     }
 
     fn confirm(&mut self) -> String {
@@ -106,11 +107,11 @@ fn workload_follows_file_creation_change_and_deletion() {
     assert_eq!(world.status_of("web").generation, 2);
     world.scan_files(&[("a.yaml", invalid_file())]);
     assert_eq!(world.status_of("web").generation, 2);
-    let message = world.condition("manifestsRefused").unwrap();
+    let message = world.condition(ConditionType::ManifestsRejected).unwrap();
     assert!(message.starts_with("/m/a.yaml:4: spec.image: is missing"), "{message}");
     world.scan_files(&[]);
     assert!(world.workload_statuses.is_empty() && world.engine.model.containers.is_empty());
-    assert_eq!(world.condition("manifestsRefused"), None);
+    assert_eq!(world.condition(ConditionType::ManifestsRejected), None);
 }
 
 #[test]
@@ -154,7 +155,12 @@ fn file_is_applied_once_conflicting_local_workload_is_removed() {
     ]);
     assert_eq!(world.status_of("web").source, Source::Local);
     assert_eq!(world.status_of("db").source, Source::Directory);
-    assert!(world.condition("manifestsRefused").unwrap().contains("defined by source local"));
+    assert!(
+        world
+            .condition(ConditionType::ManifestsRejected)
+            .unwrap()
+            .contains("defined by source local")
+    );
     world.request_action("web", WorkloadAction::Remove);
     assert_eq!(
         world.status_of("web").source,
@@ -162,7 +168,7 @@ fn file_is_applied_once_conflicting_local_workload_is_removed() {
         "the file should be applied without another scan"
     );
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.condition("manifestsRefused"), None);
+    assert_eq!(world.condition(ConditionType::ManifestsRejected), None);
 }
 
 fn with_disk_mount(name: &str) -> Arc<WorkloadManifest> {
@@ -196,7 +202,7 @@ fn empty_directory_at_startup_suspends_sync_until_confirmed_or_filled() {
         let mut world = world.restart_agent(BOOT);
         world.scan_files(&[]);
         assert_eq!(world.state("web"), State::RunningOk);
-        let message = world.condition("manifestsHeld").unwrap();
+        let message = world.condition(ConditionType::ManifestSyncSuspended).unwrap();
         assert!(message.contains("is empty") && message.contains("default/web"), "{message}");
         if confirmed {
             let done = world.confirm();
@@ -206,7 +212,7 @@ fn empty_directory_at_startup_suspends_sync_until_confirmed_or_filled() {
             world.scan_files(&[("a.yaml", valid_file(&[&web_manifest("image:2")]))]);
             assert_eq!(world.status_of("web").generation, 2);
         }
-        assert_eq!(world.condition("manifestsHeld"), None);
+        assert_eq!(world.condition(ConditionType::ManifestSyncSuspended), None);
         // If the directory is emptied while the agent is watching it, the workloads are removed
         // without confirmation.
         world.scan_files(&[]);
@@ -220,12 +226,14 @@ fn directory_that_disappears_and_returns_empty_suspends_sync() {
     world.scan_files(&[("a.yaml", valid_file(&[&web_manifest("image:1")]))]);
     for unavailable in [ScanResult::Missing, ScanResult::Unreadable("no permission".to_owned())] {
         world.report_scan(unavailable);
-        assert!(world.condition("manifestsHeld").is_some());
+        assert!(world.condition(ConditionType::ManifestSyncSuspended).is_some());
         world.scan_files(&[]);
-        assert!(world.condition("manifestsHeld").unwrap().contains("is empty"));
+        assert!(
+            world.condition(ConditionType::ManifestSyncSuspended).unwrap().contains("is empty")
+        );
         assert_eq!(world.state("web"), State::RunningOk);
         world.scan_files(&[("a.yaml", valid_file(&[&web_manifest("image:1")]))]);
-        assert_eq!(world.condition("manifestsHeld"), None);
+        assert_eq!(world.condition(ConditionType::ManifestSyncSuspended), None);
     }
 }
 
@@ -242,19 +250,19 @@ fn different_file_system_suspends_sync_until_confirmed() {
         1,
         "no file from the other file system should be applied"
     );
-    let message = world.condition("manifestsHeld").unwrap();
+    let message = world.condition(ConditionType::ManifestSyncSuspended).unwrap();
     assert!(message.contains("/dev/sdb1") && message.contains("/dev/sda1"), "{message}");
     world.scan_files(&[("a.yaml", valid_file(&[&web_manifest("image:1")]))]);
-    assert_eq!(world.condition("manifestsHeld"), None);
+    assert_eq!(world.condition(ConditionType::ManifestSyncSuspended), None);
     world.report_scan(other());
     world.confirm();
     assert_eq!(world.workload_statuses.len(), 1);
     assert_eq!(world.state("db"), State::RunningOk);
-    assert_eq!(world.condition("manifestsHeld"), None);
+    assert_eq!(world.condition(ConditionType::ManifestSyncSuspended), None);
     let mut world = world.restart_agent(BOOT);
     world.report_scan(other());
     assert_eq!(
-        world.condition("manifestsHeld"),
+        world.condition(ConditionType::ManifestSyncSuspended),
         None,
         "the confirmation should survive an agent restart"
     );
@@ -264,20 +272,20 @@ fn different_file_system_suspends_sync_until_confirmed() {
 fn directory_that_never_existed_raises_no_condition() {
     let mut world = World::new();
     world.report_scan(ScanResult::Missing);
-    assert!(world.status.conditions.is_empty());
+    assert!(world.status.conditions.iter().next().is_none());
     assert!(world.confirm().starts_with("nothing is waiting"));
     world.scan_files(&[]);
     world.report_scan(ScanResult::Missing);
     assert!(
-        world.condition("manifestsHeld").is_some(),
+        world.condition(ConditionType::ManifestSyncSuspended).is_some(),
         "a directory that existed before should raise the condition"
     );
     world.confirm();
-    assert_eq!(world.condition("manifestsHeld"), None);
+    assert_eq!(world.condition(ConditionType::ManifestSyncSuspended), None);
     world.scan_files(&[]);
     world.report_scan(ScanResult::Missing);
     assert!(
-        world.condition("manifestsHeld").is_some(),
+        world.condition(ConditionType::ManifestSyncSuspended).is_some(),
         "the earlier confirmation should not cover a new disappearance"
     );
 }
@@ -300,7 +308,7 @@ fn directory_change_is_retried_after_store_failure() {
         world.send_request(Request::Confirm(None)),
         Response::Rejected(Rejection::Store(_))
     ));
-    assert!(world.condition("manifestsHeld").is_some());
+    assert!(world.condition(ConditionType::ManifestSyncSuspended).is_some());
     assert_eq!(world.state("web"), State::RunningOk);
     world.store.fails = false;
     world.confirm();

@@ -4,6 +4,7 @@
 use super::*;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::record::Desired;
+use crate::domain::status::condition::ConditionType;
 use crate::limits;
 
 const POLICIES: [RestartPolicy; 3] =
@@ -228,7 +229,7 @@ fn drain_blocks_starts_pulls_and_changes() {
         .iter()
         .filter(|call| !matches!(call.as_str(), "list" | "inspect" | "SIGTERM" | "cancel 1"));
     assert_eq!(unexpected_calls.count(), 0, "{:?}", world.engine.calls);
-    assert!(world.status.conditions.contains_key("draining"));
+    assert!(world.status.conditions.contains(ConditionType::Draining));
     assert_eq!((world.finished_drains, world.store.durable.rows.len()), (0, 3));
     world.advance(1_000);
     assert_eq!(world.finished_drains, 1);

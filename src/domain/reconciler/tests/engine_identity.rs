@@ -12,6 +12,7 @@ use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::reconciler::tests::world::DataRoot;
 use crate::domain::reconciler::{InitialState, Reconciler};
+use crate::domain::status::condition::ConditionType;
 use crate::limits;
 
 const REPLACEMENT_WAIT_MS: u64 = limits::ENGINE_REPLACED_MS;
@@ -62,8 +63,8 @@ fn empty_data_root(name: &str) -> DataRoot {
     (BTreeMap::new(), engine_id(name))
 }
 
-fn replaced_condition(world: &World) -> Option<&String> {
-    world.status.conditions.get("engineReplaced")
+fn replaced_condition(world: &World) -> Option<&str> {
+    world.status.conditions.message(ConditionType::EngineReplaced)
 }
 
 fn confirm(world: &mut World) -> String {
@@ -147,7 +148,7 @@ fn recreates_after_timeout_but_needs_confirmation_for_volumes() {
         "the old ID should be kept while a workload waits for it"
     );
     let message =
-        replaced_condition(&world).expect("the engine-replaced condition should be set").clone();
+        replaced_condition(&world).expect("the engine-replaced condition should be set").to_owned();
     assert!(message.contains("default/db") && !message.contains("default/web"), "{message}");
     world.advance(10 * REPLACEMENT_WAIT_MS);
     assert_eq!(world.state("db"), State::PendingWaitingToStart);

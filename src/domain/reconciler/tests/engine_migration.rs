@@ -14,6 +14,7 @@ use crate::domain::protocol::event::MigrationProgress;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::record::migration::EngineMigration;
 use crate::domain::spec::workload::Image;
+use crate::domain::status::condition::ConditionType;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::timing::Timing;
 use crate::limits;
@@ -92,7 +93,9 @@ fn unreachable_engine_is_abandoned_after_timeout_if_nothing_runs() {
 #[test]
 fn old_engine_leftovers_are_reported_until_removed_or_confirmed() {
     let with_leftovers = |names: &str| EngineMigration::parse(&format!("left podman {names}\n"));
-    let cleanup_condition = |world: &World| world.status.conditions.get("engineLeft").cloned();
+    let cleanup_condition = |world: &World| {
+        world.status.conditions.message(ConditionType::OldEngineCleanupPending).map(str::to_owned)
+    };
     for is_confirmed in [false, true] {
         let mut store = Store::new();
         store.durable.migration = with_leftovers("bargee-web-01234567 bargee-db-01234567");
@@ -206,8 +209,8 @@ fn report_pending_volumes(world: &mut World) -> usize {
     count
 }
 
-fn confirm(world: &mut World, kind: &str) -> Response {
-    world.send_request(Request::Confirm(Some(kind.to_owned())))
+fn confirm(world: &mut World, kind: ConditionType) -> Response {
+    world.send_request(Request::Confirm(Some(kind)))
 }
 
 /// Builds a manifest that mounts the given named volume.
@@ -223,7 +226,10 @@ fn confirmation_covers_only_reported_volumes() {
     world.apply(&[&with_named_volume("a", "data")]);
     world.advance(MINUTE);
     assert_eq!(report_pending_volumes(&mut world), 1);
-    assert!(matches!(confirm(&mut world, "engineChange"), Response::Done(_)));
+    assert!(matches!(
+        confirm(&mut world, ConditionType::EngineMigrationPending),
+        Response::Done(_)
+    ));
     assert_eq!(planned_step(&world, false), MigrationDecision::DrainAndSwitch);
     world.apply(&[&with_named_volume("b", "data")]);
     world.advance(MINUTE);
@@ -262,7 +268,7 @@ fn long_name_lists_are_truncated_in_messages() {
     store.durable.migration = EngineMigration::parse(&format!("left podman {}\n", names.join(" ")));
     let mut world = World::unconnected(store, Engine::default());
     world.feed(Event::Migration(MigrationProgress::CleanupFailed("no socket".to_owned())));
-    let text = &world.status.conditions["engineLeft"];
+    let text = &world.status.conditions.message(ConditionType::OldEngineCleanupPending).unwrap();
     assert!(text.contains(" and 30 more"), "{text}");
 }
 
@@ -280,12 +286,15 @@ fn multiple_conditions_must_be_confirmed_by_name() {
     else {
         panic!("a confirmation without a name should be rejected as ambiguous")
     };
-    assert!(text.contains("engineChange, engineLeft"), "{text}");
+    assert!(text.contains("EngineMigrationPending, OldEngineCleanupPending"), "{text}");
     assert!(matches!(
-        confirm(&mut world, "manifestsHeld"),
+        confirm(&mut world, ConditionType::ManifestSyncSuspended),
         Response::Rejected(Rejection::NotFound(_))
     ));
-    assert!(matches!(confirm(&mut world, "engineLeft"), Response::Done(_)));
+    assert!(matches!(
+        confirm(&mut world, ConditionType::OldEngineCleanupPending),
+        Response::Done(_)
+    ));
     assert_eq!(
         report_pending_volumes(&mut world),
         1,

@@ -273,7 +273,7 @@ fn dropping_entry_during_claim_is_not_a_store_failure() {
     responses.into_iter().for_each(|response| world.queue(response));
     world.advance(0);
     assert_eq!(world.store.durable.entries.len(), 0);
-    assert!(world.status.conditions.is_empty(), "{:?}", world.status.conditions);
+    assert!(world.status.conditions.iter().next().is_none(), "{:?}", world.status.conditions);
 }
 
 /// Regression test: resolving a journal entry that still had another process's token made the store
@@ -294,7 +294,11 @@ fn entry_is_claimed_again_before_resolve_after_failed_claim() {
         world.advance(limits::ENGINE_POLL_INTERVAL_MS - 1);
         world.advance(limits::ROW_WRITE_MS);
         assert_eq!(world.store.durable.entries.len(), 0, "{has_row}");
-        assert!(world.status.conditions.is_empty(), "{has_row}: {:?}", world.status.conditions);
+        assert!(
+            world.status.conditions.iter().next().is_none(),
+            "{has_row}: {:?}",
+            world.status.conditions
+        );
     }
 }
 
@@ -317,5 +321,5 @@ fn waiting_removal_detects_store_recovery() {
     world.store.fails = false;
     world.advance(60_000);
     assert_eq!((world.running_count(), world.container_count()), (1, 1));
-    assert!(world.status.conditions.is_empty(), "{:?}", world.status.conditions);
+    assert!(world.status.conditions.iter().next().is_none(), "{:?}", world.status.conditions);
 }

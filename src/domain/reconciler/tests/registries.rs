@@ -8,6 +8,7 @@ use crate::domain::protocol::response::{AppliedRegistry, Rejection};
 use crate::domain::protocol::scan::{FileContents, FileState, ScanResult};
 use crate::domain::runtime::error::PullErrorReason;
 use crate::domain::spec::registry::{Login, Password, Registry, Secret};
+use crate::domain::status::condition::ConditionType;
 
 fn registry(name: &str, host: &str, password: &str) -> Registry {
     let password = Password::Text(Secret::new(password));
@@ -131,12 +132,19 @@ fn registry_from_manifest_file_exists_as_long_as_the_file() {
     };
     let mut world = auth_failed_world();
     world.scan_files(&[("a.yaml", file("new"))]);
-    assert!(world.status.conditions["manifestsRefused"].contains("`bargee registry rm corp`"));
+    assert!(
+        world
+            .status
+            .conditions
+            .message(ConditionType::ManifestsRejected)
+            .unwrap()
+            .contains("`bargee registry rm corp`")
+    );
     // Removing the conflicting local registry lets the file's definition take effect.
     let name = || DnsLabel::parse("corp").unwrap();
     assert!(matches!(world.send_request(Request::RemoveRegistry(name())), Response::Done(_)));
     assert_eq!(world.status.registries[0].source, Source::Directory);
-    assert!(!world.status.conditions.contains_key("manifestsRefused"));
+    assert!(!world.status.conditions.contains(ConditionType::ManifestsRejected));
     assert!(world.engine.calls.iter().filter(|call| *call == "pull r1:5000/a").count() > 1);
     for result in [
         apply_registries(&mut world, vec![registry("corp", "r1:5000", "other")]).map(drop),
@@ -152,7 +160,14 @@ fn registry_from_manifest_file_exists_as_long_as_the_file() {
         );
     }
     world.report_scan(ScanResult::Missing);
-    assert!(world.status.conditions["manifestsHeld"].contains("(registry corp)"));
+    assert!(
+        world
+            .status
+            .conditions
+            .message(ConditionType::ManifestSyncSuspended)
+            .unwrap()
+            .contains("(registry corp)")
+    );
     assert_eq!(world.status.registries.len(), 1);
     world.scan_files(&[("a.yaml", file("new"))]);
     world.scan_files(&[]);

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::domain::reconciler::tests::directory::valid_file;
+use crate::domain::status::condition::ConditionType;
 
 use Condition::Running;
 
@@ -24,12 +25,15 @@ fn dependency_cycle_rejects_only_the_file_that_closes_it() {
     };
     scan_all(&mut world, &standalone("x"), &b);
     assert_eq!(world.status_of("c").generation, 2, "an unrelated file should still be applied");
-    let message = world.condition("manifestsRefused").unwrap();
+    let message = world.condition(ConditionType::ManifestsRejected).unwrap();
     let cycle = "/m/b.yaml: spec.dependsOn: dependency cycle: default/";
     assert!(message.starts_with(cycle) && !message.contains("a.yaml"), "{message}");
     assert_eq!(world.workload_statuses.len(), 3);
     scan_all(&mut world, &standalone("x"), &standalone("b"));
-    assert_eq!((world.condition("manifestsRefused"), world.running_count()), (None, 4));
+    assert_eq!(
+        (world.condition(ConditionType::ManifestsRejected), world.running_count()),
+        (None, 4)
+    );
 }
 
 #[test]
@@ -45,11 +49,12 @@ fn rejected_file_is_applied_once_cycle_is_broken() {
         world.apply(&[&dependent("a", &[("b", Running)])]);
         world.scan_files(&[("b.yaml", valid_file(&[&dependent("b", &[("a", Running)])]))]);
         assert!(
-            world.condition("manifestsRefused").is_some() && world.workload_statuses.len() == 1
+            world.condition(ConditionType::ManifestsRejected).is_some()
+                && world.workload_statuses.len() == 1
         );
         trigger(&mut world);
         assert_eq!(
-            world.condition("manifestsRefused"),
+            world.condition(ConditionType::ManifestsRejected),
             None,
             "the file should be applied without another scan"
         );

@@ -20,6 +20,7 @@ use crate::domain::record::journal_entry::{Entry, Seq};
 use crate::domain::record::managed_images::ManagedImages;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::runtime::probe::ProbeTarget;
+use crate::domain::status::condition::ConditionType;
 use crate::domain::status::node::NodeStatus;
 use crate::domain::status::state::State;
 use crate::domain::status::task::Task;
@@ -538,7 +539,7 @@ impl World {
     }
 
     fn send(&mut self, operation: Operation) {
-        if self.reconciler.conditions.contains_key("storeFailing") {
+        if self.reconciler.conditions.contains(ConditionType::StoreWriteFailed) {
             self.unrecorded.insert(operation.id);
         }
         match operation.after {

@@ -1,0 +1,99 @@
+//! Node conditions: problems and notices that concern the whole node and need the user's attention.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::domain::time::BootInstant;
+
+/// The kinds of node conditions. The variant names are the names in the API.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Deserialize)]
+pub enum ConditionType {
+    /// The last commit to the store failed.
+    StoreWriteFailed,
+    /// The store is new or has lost data, and the engine has containers that it does not know.
+    ForeignContainers,
+    /// Something notable happened when the store was opened, such as a repair.
+    StoreNotice,
+    /// The engine's event stream is down or loses events, so the agent polls instead.
+    EventStreamDegraded,
+    /// The manifests directory is missing, unreadable, moved or emptied, so it is not synced.
+    ManifestSyncSuspended,
+    /// Some files in the manifests directory are invalid or conflict with other workloads.
+    ManifestsRejected,
+    /// The engine was replaced and no longer has the workloads' containers.
+    EngineReplaced,
+    /// A migration to another engine has been configured but cannot proceed yet.
+    EngineMigrationPending,
+    /// Containers remain on an engine that the agent has migrated away from.
+    OldEngineCleanupPending,
+    /// There are too few CPUs to give the workloads with `cpuBind` their exclusive CPUs.
+    InsufficientCpu,
+    /// The agent is stopping all workloads before it exits.
+    Draining,
+}
+
+impl fmt::Display for ConditionType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
+/// A node condition that currently holds.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Condition {
+    pub kind: ConditionType,
+    /// What is wrong and what the user can do about it.
+    pub message: String,
+    /// When the condition began. A change of the message does not reset this time.
+    pub since: BootInstant,
+}
+
+/// The node conditions that currently hold, at most one of each type.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Conditions(BTreeMap<ConditionType, Condition>);
+
+impl Conditions {
+    /// Sets a condition or updates its message. Returns true if the condition is new.
+    pub fn set(&mut self, kind: ConditionType, message: String, now: BootInstant) -> bool {
+        let since = self.0.get(&kind).map_or(now, |condition| condition.since);
+        self.0.insert(kind, Condition { kind, message, since }).is_none()
+    }
+
+    /// Clears a condition. Returns true if it was set.
+    pub fn clear(&mut self, kind: ConditionType) -> bool {
+        self.0.remove(&kind).is_some()
+    }
+
+    /// Returns the message of a condition, or `None` if the condition does not hold.
+    pub fn message(&self, kind: ConditionType) -> Option<&str> {
+        self.0.get(&kind).map(|condition| condition.message.as_str())
+    }
+
+    /// Returns true if the condition holds.
+    pub fn contains(&self, kind: ConditionType) -> bool {
+        self.0.contains_key(&kind)
+    }
+
+    /// Returns the conditions in the order in which [`ConditionType`] declares them.
+    pub fn iter(&self) -> impl Iterator<Item = &Condition> {
+        self.0.values()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn since_survives_a_new_message_but_not_a_clear() {
+        let (mut conditions, kind) = (Conditions::default(), ConditionType::StoreWriteFailed);
+        let since = |conditions: &Conditions| conditions.iter().next().unwrap().since;
+        assert!(conditions.set(kind, "disk full".into(), BootInstant(1)));
+        assert!(!conditions.set(kind, "I/O error".into(), BootInstant(2)));
+        assert_eq!(conditions.message(kind), Some("I/O error"));
+        assert_eq!(since(&conditions), BootInstant(1));
+        assert!(conditions.clear(kind));
+        assert!(conditions.set(kind, "disk full".into(), BootInstant(3)));
+        assert_eq!(since(&conditions), BootInstant(3));
+    }
+}
