@@ -137,17 +137,14 @@ impl Reconciler {
 
     /// Returns the manifests of all workloads that are not being removed.
     fn active_manifests(&self) -> BTreeMap<&Uid, &Arc<WorkloadManifest>> {
-        let kept = self
-            .workloads
-            .iter()
-            .filter(|(_, workload)| workload.record().desired != Desired::Deleted);
-        kept.map(|(uid, workload)| (uid, &workload.record().manifest)).collect()
+        let records = self.cx.workloads.active().map(Workload::record);
+        records.map(|record| (&record.uid, &record.manifest)).collect()
     }
 
     /// Returns the CPUs currently assigned to a workload with `cpuBind`.
     fn exclusive_cpuset(&self, uid: &Uid) -> Option<&str> {
         let workload =
-            self.workloads.get(uid).filter(|workload| workload.wants_exclusive_cpus())?;
+            self.cx.workloads.get(uid).filter(|workload| workload.wants_exclusive_cpus())?;
         let applied = workload
             .record()
             .current
@@ -159,24 +156,24 @@ impl Reconciler {
     /// Returns the CPUs that manifests list explicitly in `cpuset`.
     fn explicit_cpus(&self) -> Vec<u32> {
         let all =
-            self.workloads.values().map(|workload| &workload.record().manifest.spec.resources);
+            self.cx.workloads.iter().map(|workload| &workload.record().manifest.spec.resources);
         all.filter_map(|resources| resources.cpuset.as_deref()).flat_map(cpuset::parse).collect()
     }
 
     /// Assigns CPUs to every workload, and marks as due those whose assignment changed.
     pub(super) fn assign_cpus(&mut self) {
         let all: Vec<_> =
-            self.workloads.iter().filter(|(_, workload)| workload.wants_exclusive_cpus()).collect();
+            self.cx.workloads.iter().filter(|workload| workload.wants_exclusive_cpus()).collect();
         if all.is_empty() && !self.has_exclusive_cpus {
-            self.conditions.clear(ConditionType::InsufficientCpu);
+            self.cx.out.conditions.clear(ConditionType::InsufficientCpu);
             return;
         }
         let cpu_requests = |include_deleted: bool| {
-            let all = all.iter().filter(|(_, workload)| {
+            let all = all.iter().filter(|workload| {
                 include_deleted || workload.record().desired != Desired::Deleted
             });
-            let all = all.filter_map(|(uid, workload)| {
-                exclusive_millicpus(&workload.record().manifest).zip(Some(*uid))
+            let all = all.filter_map(|workload| {
+                exclusive_millicpus(&workload.record().manifest).zip(Some(workload.uid()))
             });
             all.map(|(milli, uid)| ExclusiveCpuRequest {
                 key: uid.clone(),
@@ -196,18 +193,19 @@ impl Reconciler {
         let assignment = assignment.filter(|_| !all.is_empty());
         self.has_exclusive_cpus = assignment.is_some();
         if self.has_exclusive_cpus || all.is_empty() {
-            self.conditions.clear(ConditionType::InsufficientCpu);
+            self.cx.out.conditions.clear(ConditionType::InsufficientCpu);
         } else {
             let text = "workloads with cpuBind request more exclusive CPUs than are available, so \
                      none of them has exclusive CPUs; `bargee node resources` lists them";
-            self.conditions.set(ConditionType::InsufficientCpu, text.to_owned(), self.now.instant);
+            self.cx.set_condition(ConditionType::InsufficientCpu, text.to_owned());
         }
         let pool: Option<Arc<str>> =
             assignment.as_ref().map(|assignment| assignment.pool.as_str().into());
         let exclusive = assignment.map(|assignment| assignment.exclusive).unwrap_or_default();
-        let mut changed = Vec::new();
+
         let all_cpus: Arc<str> = cpuset::format_cpuset(&self.capacity.cpus).into();
-        for (uid, workload) in &mut self.workloads {
+        self.cx.workloads.mark_if(|workload| {
+            let uid = workload.uid();
             let cores = exclusive
                 .get(uid)
                 .map(|exclusive| exclusive.as_str().into())
@@ -219,12 +217,10 @@ impl Reconciler {
             let is_older =
                 current.is_some_and(|current| current.spec_hash != workload.desired_hash);
             let cores = cores.or_else(|| is_older.then(|| all_cpus.clone()));
-            if workload.dependencies.assigned_cpus != cores {
-                workload.dependencies.assigned_cpus = cores;
-                changed.push(uid.clone());
-            }
-        }
-        changed.iter().for_each(|uid| self.mark(uid));
+            let has_changed = workload.dependencies.assigned_cpus != cores;
+            workload.dependencies.assigned_cpus = cores;
+            has_changed
+        });
     }
 }
 

@@ -1,10 +1,12 @@
 //! Handles the engine's event stream. Container events are hints that a workload needs inspecting,
 //! and the state of the stream shows whether the engine is reachable.
 
+use std::mem;
+
 use super::Reconciler;
 use super::requests::OldManifests;
 use crate::domain::ids::{ContainerId, ListId, Uid};
-use crate::domain::protocol::effect::{Effect, Level};
+use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
 use crate::domain::record::container::ContainerRecord;
 use crate::domain::runtime::capabilities::EngineInfo;
@@ -19,7 +21,7 @@ impl Reconciler {
     pub(super) fn on_stream_up(&mut self, info: EngineInfo) {
         self.engine_identity.invalidate();
         self.engine.stream_up = true;
-        self.engine.stream_since = self.now.instant;
+        self.engine.stream_since = self.cx.now();
         // The engine's capabilities were unknown during the outage. With live restore, the outage
         // did not stop any container.
         self.engine.missed_events &= !info.capabilities.live_restore;
@@ -27,9 +29,9 @@ impl Reconciler {
         let capabilities = info.capabilities;
         self.engine.info = info;
         self.engine.has_info = true;
-        self.workloads.values_mut().for_each(|workload| workload.set_capabilities(capabilities));
+        self.cx.workloads.iter_mut().for_each(|workload| workload.set_capabilities(capabilities));
         // Only a container list can show what happened before the event stream was opened.
-        self.engine.next_list_at = Some(self.now.instant);
+        self.engine.next_list_at = Some(self.cx.now());
         self.engine.list_in_flight = None;
         self.recheck_lost();
     }
@@ -62,11 +64,11 @@ impl Reconciler {
             self.engine.next_list_at = None;
         } else {
             let text = format!("the engine's event stream is down, polling instead: {error}");
-            self.set_condition(ConditionType::EventStreamDegraded, text);
+            self.cx.warn_condition(ConditionType::EventStreamDegraded, text);
             if self.engine_identity.is_verified() {
                 self.schedule_relist();
             } else {
-                self.engine.next_list_at = Some(self.now.instant);
+                self.engine.next_list_at = Some(self.cx.now());
             }
         }
     }
@@ -74,15 +76,14 @@ impl Reconciler {
     /// Marks the engine as unreachable. Logs once, and not again until it has reconnected.
     pub(super) fn set_engine_unreachable(&mut self, error: &EngineError) {
         if self.engine.up || !self.engine.listed && self.engine.error != error.message {
-            self.log(
-                Level::Warn,
-                format!("container engine is unreachable, retrying every 5s: {error}"),
-            );
+            self.cx
+                .out
+                .warn(format!("container engine is unreachable, retrying every 5s: {error}"));
         }
         self.engine_identity.invalidate();
         self.engine.up = false;
         self.engine.error.clone_from(&error.message);
-        self.engine.unreachable_since.get_or_insert(self.now.instant);
+        self.engine.unreachable_since.get_or_insert(self.cx.now());
     }
 
     pub(super) fn set_engine_connected(&mut self) {
@@ -94,33 +95,26 @@ impl Reconciler {
             "connected to container engine {} {} (API {})",
             info.name, info.version, info.api_version
         );
-        self.log(Level::Info, text);
+        self.cx.out.info(text);
         self.engine.up = true;
         self.engine.error.clear();
         self.engine.unreachable_since = None;
         // The engine is back, so cancel the retry delays that its outage caused.
-        for workload in self.workloads.values_mut() {
+        for workload in self.cx.workloads.iter_mut() {
             workload.operation.retry_at = None;
             workload.operation.unknown_results = 0;
             workload.operation.last_timeout = LastTimeout::None;
         }
-        self.mark_all();
-    }
-
-    /// Sets a node condition, and logs a warning if it was not already set.
-    pub(super) fn set_condition(&mut self, name: ConditionType, text: String) {
-        if self.conditions.set(name, text.clone(), self.now.instant) {
-            self.log(Level::Warn, text);
-        }
+        self.cx.workloads.mark_all();
     }
 
     // --- container events ----------------------------------------------------------------------
 
     pub(super) fn on_container_event(&mut self, event: &ContainerEvent) {
-        if std::mem::take(&mut self.engine.stream_unreliable) {
+        if mem::take(&mut self.engine.stream_unreliable) {
             // The event stream delivers events again. List the containers once more to catch up on
             // the events it missed.
-            self.engine.next_list_at = Some(self.now.instant);
+            self.engine.next_list_at = Some(self.cx.now());
         }
         self.handle_container_event(event);
     }
@@ -128,14 +122,14 @@ impl Reconciler {
     /// Handles a hint that a container has changed: flags it for inspection and marks its workload
     /// as due.
     pub(super) fn handle_container_event(&mut self, event: &ContainerEvent) {
-        let known = self.by_container.get(&event.id).or_else(|| {
+        let known = self.cx.workloads.container_owners().get(&event.id).or_else(|| {
             // The container's ID is not indexed until its create call returns, so fall back to the
             // workload UID in the event.
-            self.workloads.contains_key(&event.uid).then_some(&event.uid)
+            self.cx.workloads.contains(&event.uid).then_some(&event.uid)
         });
         let Some(uid) = known.cloned() else { return };
-        let activity_seq = self.activity_seq;
-        let Some(workload) = self.workloads.get_mut(&uid) else { return };
+        let activity_seq = self.cx.workloads.activity_seq();
+        let Some(workload) = self.cx.workloads.get_mut(&uid) else { return };
         workload.observed.last_activity_seq = activity_seq;
         if event.action == ContainerAction::Started && workload.consume_own_start_event(&event.id) {
             return;
@@ -157,33 +151,33 @@ impl Reconciler {
         };
         if matters && workload.record().retired.iter().any(is_event_container) {
             workload.retry_removals();
-            return self.mark(&uid);
+            return self.cx.workloads.mark(&uid);
         }
         let Some(slot) = workload.slot_of(&event.id) else { return };
+        workload.operation.retry_at = None;
         if slot == Slot::Retired && event.action == ContainerAction::Removed {
             workload.pop_retired_if_idle();
-            self.by_container.remove(&event.id);
+            self.cx.workloads.forget_container(&event.id);
         } else {
             workload.mark_stale(slot);
         }
-        workload.operation.retry_at = None;
-        self.mark(&uid);
+        self.cx.workloads.mark(&uid);
     }
 
     /// Sets a deadline by which the agent's own start of a container must appear on the event
     /// stream. A missed deadline marks the stream as unreliable.
     pub(super) fn expect_start_event(&mut self, uid: &Uid, id: &ContainerId) {
-        let deadline = self.deadline_in(limits::START_EVENT_MS);
+        let deadline = self.cx.deadline_in(limits::START_EVENT_MS);
         let stream_up = self.engine.stream_up;
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
-        let already_received = std::mem::take(&mut workload.observed.start_event_received);
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
+        let already_received = mem::take(&mut workload.observed.start_event_received);
         workload.observed.start_expected =
             (stream_up && !already_received).then(|| (id.clone(), deadline));
     }
 
     pub(super) fn check_start_event_received(&mut self, uid: &Uid) {
-        let now = self.now.instant;
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let now = self.cx.now();
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some((_, deadline)) =
             workload.observed.start_expected.take_if(|(_, deadline)| *deadline <= now)
         else {
@@ -195,9 +189,9 @@ impl Reconciler {
             self.engine.stream_unreliable = true;
             let text = "a container start did not appear on the engine's event stream within 5 s, \
                      polling instead";
-            self.set_condition(ConditionType::EventStreamDegraded, text.to_owned());
+            self.cx.warn_condition(ConditionType::EventStreamDegraded, text.to_owned());
             self.engine.next_list_at = Some(now);
-            self.effects.push(Effect::ReopenStream);
+            self.cx.out.emit(Effect::ReopenStream);
         }
     }
 
@@ -206,22 +200,23 @@ impl Reconciler {
     /// Requests a container list when one is due: once a minute, or every 5 s while the event
     /// stream is down or unreliable.
     pub(super) fn check_list_deadline(&mut self) {
-        let due = self.engine.next_list_at.is_some_and(|at| at <= self.now.instant);
+        let due = self.engine.next_list_at.is_some_and(|at| at <= self.cx.now());
         if !due || self.engine.list_in_flight.is_some() {
             return;
         }
         self.engine.last_list_id += 1;
         let id = ListId(self.engine.last_list_id);
-        self.engine.list_in_flight = Some((id, self.activity_seq));
+        self.engine.list_in_flight = Some((id, self.cx.workloads.activity_seq()));
         if !self.engine_identity.is_verified() {
-            self.effects.push(Effect::Identify);
+            self.cx.out.emit(Effect::Identify);
         }
-        self.effects.push(Effect::List(id));
+        self.cx.out.emit(Effect::List(id));
     }
 
     pub(super) fn next_list_time(&self, failed: bool) -> Option<BootInstant> {
         let must_poll = failed || !self.engine.stream_up || self.engine.stream_unreliable;
-        let interval = if must_poll { self.timing.retry } else { self.timing.full_compare };
-        Some(self.now.instant + interval)
+        let interval =
+            if must_poll { self.cx.env.timing.retry } else { self.cx.env.timing.full_compare };
+        Some(self.cx.now() + interval)
     }
 }

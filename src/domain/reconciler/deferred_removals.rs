@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::mem;
 
 use super::Reconciler;
-use super::start_limiter::QueueKey;
 use crate::domain::reconcile::plan::Decision;
 use crate::domain::record::Desired;
 use crate::domain::runtime::container::ContainerSummary;
+use crate::domain::state::QueueKey;
 use crate::domain::workload::{Slot, Workload};
 
 /// The container removals that are deferred to the end of a reconcile pass.

@@ -3,13 +3,13 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::mem;
 use std::sync::Arc;
 
 use super::Reconciler;
 use super::requests::{PendingChange, Reply, classify_change};
 use crate::domain::dependencies::cycle;
 use crate::domain::ids::{RequestId, Source, Uid, WorkloadKey, format_names};
-use crate::domain::protocol::effect::Level;
 use crate::domain::protocol::request::WorkloadAction;
 use crate::domain::protocol::response::{Change, Rejection, Response};
 use crate::domain::protocol::scan::{
@@ -22,6 +22,7 @@ use crate::domain::sources::directory::diff::{
 use crate::domain::status::condition::ConditionType;
 use crate::domain::status::node::ManifestDirStatus;
 use crate::domain::time::BootInstant;
+use crate::domain::workload::Workload;
 use crate::limits;
 
 /// The sync state of the manifests directory.
@@ -124,7 +125,7 @@ impl Reconciler {
     /// Applies the latest scan of the manifests directory, once no other change to the desired
     /// state is in flight.
     pub(super) fn sync_directory(&mut self) {
-        let is_backing_off = self.directory.retry_at.is_some_and(|at| at > self.now.instant);
+        let is_backing_off = self.directory.retry_at.is_some_and(|at| at > self.cx.now());
         let is_waiting = self.pending_commit.is_some() || self.drain.is_some();
         if !self.directory.due || is_backing_off || is_waiting || !self.accepts_changes() {
             return;
@@ -149,7 +150,7 @@ impl Reconciler {
     /// Schedules another sync of the manifests directory after its commit failed.
     pub(super) fn retry_directory(&mut self) {
         self.directory.due = true;
-        self.directory.retry_at = Some(self.now.instant + self.timing.retry);
+        self.directory.retry_at = Some(self.cx.retry_at());
     }
 
     /// Handles `bargee confirm`, which acknowledges a condition that blocks reconciliation. If
@@ -191,7 +192,7 @@ impl Reconciler {
         };
         let response = Response::Done(text);
         if changes.is_empty() {
-            self.respond(request_id, response);
+            self.cx.out.respond(request_id, response);
         } else {
             self.commit_changes(changes, Reply::Response(request_id, response));
         }
@@ -201,7 +202,7 @@ impl Reconciler {
     /// Returns the node conditions that are waiting for the user's confirmation.
     fn unconfirmed_conditions(&self) -> Vec<ConditionType> {
         let is_waiting = |kind: &ConditionType| {
-            self.conditions.contains(*kind)
+            self.cx.out.conditions.contains(*kind)
                 && (*kind != ConditionType::EngineMigrationPending
                     || self.migration.awaits_confirmation())
         };
@@ -243,10 +244,8 @@ impl Reconciler {
     }
 
     fn directory_records(&self) -> impl Iterator<Item = &WorkloadRecord> {
-        let records = self.by_key.values().filter_map(|uid| self.workloads.get(uid));
-        records
-            .map(|workload| workload.record())
-            .filter(|record| record.source == Source::Directory)
+        let records = self.cx.workloads.active().map(Workload::record);
+        records.filter(|record| record.source == Source::Directory)
     }
 
     /// Returns the display names of all workloads and registries that come from the manifests
@@ -282,10 +281,9 @@ impl Reconciler {
         listing: &DirectoryListing,
         new_uids: &[Uid],
     ) -> Vec<PendingChange> {
-        let owners = self.by_key.iter().filter_map(|(key, uid)| {
-            let record = self.workloads.get(uid)?.record();
-            let origin = record.origin.as_ref();
-            Some((key, ExistingWorkload { uid, source: record.source, origin }))
+        let owners = self.cx.workloads.active().map(Workload::record).map(|record| {
+            let (uid, origin) = (&record.uid, record.origin.as_ref());
+            (&record.manifest.key, ExistingWorkload { uid, source: record.source, origin })
         });
         let owners: BTreeMap<&WorkloadKey, ExistingWorkload> = owners.collect();
         let path = &self.directory.location.path;
@@ -296,7 +294,7 @@ impl Reconciler {
             let new_uids = diff::uids_for_remaining(all, &listing, new_uids);
             let mut plan = diff::plan_sync(path, &listing, &new_uids, &owners, registries);
             let mut changes = Vec::new();
-            for change in std::mem::take(&mut plan.changes) {
+            for change in mem::take(&mut plan.changes) {
                 self.add_changes(change, &mut changes);
             }
             // Reject only the files whose changes create a dependency cycle, then plan again
@@ -346,17 +344,16 @@ impl Reconciler {
                 changes.push(PendingChange::Action(uid, WorkloadAction::Remove))
             }
             DirectoryChange::Apply { existing: owner, new_uid, manifest, origin } => {
-                let existing =
-                    owner.and_then(|uid| self.workloads.get(&uid)).map(|workload| &**workload);
+                let existing = owner.and_then(|uid| self.cx.workloads.get(&uid));
                 let blocked_removal =
                     || self.find_blocked_removal(&manifest.key, Source::Directory);
                 let Some(workload) = existing.or_else(blocked_removal) else {
-                    let wall_ms = self.now.wall_ms;
+                    let wall_ms = self.cx.env.now.wall_ms;
                     let record = WorkloadRecord::new(new_uid, Source::Directory, manifest, wall_ms);
                     let record = WorkloadRecord { origin: Some(origin), ..record };
                     return changes.push(PendingChange::Insert(Box::new(record)));
                 };
-                let uid = &workload.record().uid;
+                let uid = workload.uid();
                 if workload.record().desired == Desired::Deleted {
                     changes.push(PendingChange::CancelRemoval(uid.clone()));
                 }
@@ -403,33 +400,31 @@ impl Reconciler {
         };
         self.update_directory_condition(ConditionType::ManifestSyncSuspended, text);
         if suspend_reason.is_some() {
-            self.conditions.clear(ConditionType::ManifestsRejected);
+            self.cx.out.conditions.clear(ConditionType::ManifestsRejected);
         }
     }
 
     /// Sets a node condition of the manifests directory, or clears it if `text` is empty. Logs one
     /// line for each change.
     fn update_directory_condition(&mut self, kind: ConditionType, text: String) {
-        let previous = self.conditions.message(kind);
+        let previous = self.cx.out.conditions.message(kind);
         if text.is_empty() {
-            if self.conditions.clear(kind) {
+            if self.cx.out.conditions.clear(kind) {
                 let message = match kind {
                     ConditionType::ManifestSyncSuspended => "manifests directory: syncing resumed",
                     _ => "manifests directory: all files are valid again",
                 };
-                self.log(Level::Info, message);
+                self.cx.out.info(message);
             }
         } else if previous != Some(&text) {
-            self.log(Level::Warn, text.clone());
-            self.conditions.set(kind, text, self.now.instant);
+            self.cx.out.warn(text.clone());
+            self.cx.set_condition(kind, text);
         }
     }
 
     /// Describes changes to the desired state in one line, for a log message or a response.
     pub(super) fn summarize_changes(&self, changes: &[PendingChange]) -> String {
-        let key = |uid: &Uid| {
-            self.workloads.get(uid).map(|workload| workload.record().manifest.key.to_string())
-        };
+        let key = |uid: &Uid| self.cx.workloads.get(uid).map(|workload| workload.key().to_string());
         let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for change in changes {
             let (label, key) = match change {

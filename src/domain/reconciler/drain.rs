@@ -6,15 +6,15 @@
 //! so that it does not count as a failure and the workloads start again when the agent does.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 
 use super::Reconciler;
 use crate::domain::ids::Uid;
 use crate::domain::protocol::effect::{DrainOutcome, Effect, Level};
-use crate::domain::protocol::response::{Rejection, Response};
+use crate::domain::protocol::response::Rejection;
 use crate::domain::reconcile::drain::is_stopped;
 use crate::domain::status::condition::ConditionType;
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
 use crate::domain::workload::dependency_state::DrainRank;
 use crate::limits;
@@ -89,19 +89,19 @@ impl Reconciler {
     /// Treats recent container exits as interruptions, because a host shutdown signals the
     /// containers before the agent.
     pub(super) fn on_stopping(&mut self) {
-        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
+        let context = self.cx.env.context();
         let engine_up = self.engine.up;
         let mut reclassified = BTreeSet::new();
-        for (uid, workload) in &mut self.workloads {
+        for workload in self.cx.workloads.iter_mut() {
             workload.restart.shutting_down = true;
             if workload.reclassify_recent_exits(engine_up, context) {
-                reclassified.insert(uid.clone());
+                reclassified.insert(workload.uid().clone());
             }
         }
         for uid in &reclassified {
             // No more reconcile passes will run for the workload, so queue its write and publish
             // its status here.
-            self.queue_flush_if_dirty(uid);
+            self.cx.queue_flush_if_dirty(uid);
             self.publish(uid);
         }
     }
@@ -112,27 +112,27 @@ impl Reconciler {
         }
         if self.quiesced.is_some() {
             // The quiesce outlasts an agent restart, so nothing would start the workloads again.
-            self.log(
-                Level::Info,
+            self.cx.out.info(
                 "skipping the drain because reconciliation is paused; leaving workloads running",
             );
-            return self.effects.push(Effect::Drained(DrainOutcome::Incomplete));
+            return self.cx.out.emit(Effect::Drained(DrainOutcome::Incomplete));
         }
         self.on_stopping();
         self.assign_drain_ranks();
-        let remaining = self.workloads.values().filter(|workload| !is_stopped(workload));
+        let remaining = self.cx.workloads.iter().filter(|workload| !is_stopped(workload));
         let remaining: BTreeSet<_> = remaining
-            .map(|workload| (DrainRank::in_drain(workload), workload.record().uid.clone()))
+            .map(|workload| (DrainRank::in_drain(workload), workload.uid().clone()))
             .collect();
         let text = format!(
             "draining: stopping {} within {}; a second signal leaves the rest running",
             format_workload_count(remaining.len()),
             Millis(limits::DRAIN_MS).to_compact_string()
         );
-        self.log(Level::Info, text);
+        self.cx.out.info(text);
+        self.cx.env.suspended = true;
         self.drain = Some(Drain {
             per_container,
-            started_at: self.now.instant,
+            started_at: self.cx.now(),
             total: remaining.len(),
             ranks: remaining.iter().map(|(rank, uid)| (uid.clone(), *rank)).collect(),
             remaining,
@@ -142,12 +142,12 @@ impl Reconciler {
             finished: false,
         });
         let text = "the agent is shutting down and stopping its workloads";
-        self.conditions.set(ConditionType::Draining, text.to_owned(), self.now.instant);
+        self.cx.set_condition(ConditionType::Draining, text.to_owned());
         self.reject_queued_requests();
         self.drop_signals("the agent is shutting down");
         self.cancel_all_pulls();
         self.shorten_stops(per_container);
-        self.mark_all();
+        self.cx.workloads.mark_all();
     }
 
     /// Rejects a request if the agent is draining its workloads before it exits.
@@ -156,16 +156,16 @@ impl Reconciler {
     }
 
     fn reject_queued_requests(&mut self) {
-        for (request_id, _) in std::mem::take(&mut self.queued_requests) {
-            self.respond(request_id, Response::Rejected(draining_rejection()));
+        for (request_id, _) in mem::take(&mut self.queued_requests) {
+            self.cx.out.reject(request_id, draining_rejection());
         }
     }
 
     /// Limits the stops that are already in progress to the drain's grace period.
     fn shorten_stops(&mut self, max_grace: Option<Millis>) {
         let Some(max_grace) = max_grace else { return };
-        let latest = self.now.instant + max_grace;
-        for workload in self.workloads.values_mut() {
+        let latest = self.cx.now() + max_grace;
+        for workload in self.cx.workloads.iter_mut() {
             for deadline in workload.stop_deadlines_mut() {
                 *deadline = deadline.map(|at| at.min(latest));
             }
@@ -177,15 +177,15 @@ impl Reconciler {
         self.assign_drain_ranks();
         let Some(drain) = &mut self.drain else { return };
         let remaining: Vec<Uid> = drain.ranks.keys().cloned().collect();
-        for workload in remaining.iter().filter_map(|uid| self.workloads.get(uid)) {
-            drain.insert(&workload.record().uid, DrainRank::in_drain(workload));
+        for workload in remaining.iter().filter_map(|uid| self.cx.workloads.get(uid)) {
+            drain.insert(workload.uid(), DrainRank::in_drain(workload));
         }
     }
 
     /// Updates the drain's set of remaining workloads, depending on whether this workload has
     /// stopped or is running again.
     pub(super) fn update_drain_progress(&mut self, uid: &Uid) {
-        let (Some(drain), Some(workload)) = (&mut self.drain, self.workloads.get(uid)) else {
+        let (Some(drain), Some(workload)) = (&mut self.drain, self.cx.workloads.get(uid)) else {
             return;
         };
         if is_stopped(workload) {
@@ -198,16 +198,16 @@ impl Reconciler {
     /// Removes a deleted workload from the drain.
     pub(super) fn remove_from_drain(&mut self, workload: &Workload) {
         if let Some(drain) = &mut self.drain {
-            drain.remove(&workload.record().uid);
+            drain.remove(workload.uid());
         }
     }
 
     /// Advances the drain: moves on to the next rank, kills the remaining workloads on timeout, and
     /// finishes when done or blocked.
     pub(super) fn advance_drain(&mut self) {
-        let can_stop = self.engine_is_ready() && self.is_store_writable();
-        let give_up_at = self.deadline_in(limits::DRAIN_BLOCKED_MS);
-        let now = self.now.instant;
+        let can_stop = self.engine_is_ready() && !self.cx.store.is_failing();
+        let give_up_at = self.cx.deadline_in(limits::DRAIN_BLOCKED_MS);
+        let now = self.cx.now();
         let Some(drain) = self.drain.as_mut().filter(|drain| !drain.finished) else { return };
         drain.blocked_until =
             if can_stop { None } else { Some(drain.blocked_until.unwrap_or(give_up_at)) };
@@ -232,29 +232,29 @@ impl Reconciler {
             drain.current_rank = next;
             let in_rank = drain.remaining.iter().filter(|(rank, _)| Some(*rank) == next);
             let in_rank: Vec<Uid> = in_rank.map(|(_, uid)| uid.clone()).collect();
-            in_rank.iter().for_each(|uid| self.mark(uid));
+            in_rank.iter().for_each(|uid| self.cx.workloads.mark(uid));
             self.run_pass();
         }
     }
 
     fn kill_remaining(&mut self) {
-        let now = self.now.instant;
+        let now = self.cx.now();
         let Some(drain) = &mut self.drain else { return };
         drain.timed_out = true;
         let remaining: Vec<Uid> = drain.remaining.iter().map(|(_, uid)| uid.clone()).collect();
         for uid in &remaining {
-            self.with_workload(uid, |workload, _| {
+            self.cx.update(uid, |workload, _| {
                 for deadline in workload.stop_deadlines_mut() {
                     *deadline = deadline.map(|at| at.min(now));
                 }
             });
-            self.mark(uid);
+            self.cx.workloads.mark(uid);
         }
         self.run_pass();
     }
 
     fn finish_drain(&mut self) {
-        let cause = if !self.is_store_writable() {
+        let cause = if self.cx.store.is_failing() {
             " because the stops cannot be written to the store"
         } else if !self.engine_is_ready() {
             " because the container engine is unreachable"
@@ -263,7 +263,7 @@ impl Reconciler {
         };
         let Some(drain) = &mut self.drain else { return };
         drain.finished = true;
-        let elapsed_secs = self.now.instant.since(drain.started_at).0 / 1_000;
+        let elapsed_secs = self.cx.now().since(drain.started_at).0 / 1_000;
         let text = match drain.remaining.len() {
             0 => format!(
                 "drained: {} stopped in {elapsed_secs} s",
@@ -271,9 +271,8 @@ impl Reconciler {
             ),
             remaining => {
                 let names = drain.remaining.iter().take(limits::MAX_MANIFEST_NAMES_LISTED);
-                let names = names.filter_map(|(_, uid)| self.workloads.get(uid));
-                let names: Vec<String> =
-                    names.map(|workload| workload.record().manifest.key.to_string()).collect();
+                let names = names.filter_map(|(_, uid)| self.cx.workloads.get(uid));
+                let names: Vec<String> = names.map(|workload| workload.key().to_string()).collect();
                 format!(
                     "drain gave up after {elapsed_secs} s{cause}; {} not stopped: {}",
                     format_workload_count(remaining),
@@ -286,8 +285,8 @@ impl Reconciler {
         } else {
             (Level::Warn, DrainOutcome::Incomplete)
         };
-        self.log(level, text);
-        self.effects.push(Effect::Drained(outcome));
+        self.cx.out.emit(Effect::Log(level, text));
+        self.cx.out.emit(Effect::Drained(outcome));
     }
 }
 

@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Reconciler;
-use super::commits::CommitKind;
 use super::drain::Drain;
-use super::journal::{JournalDelta, WriteAhead};
+use super::journal::WriteAhead;
 use crate::domain::ids::{ContainerName, EngineKind, ImageId, Uid, WorkloadKey};
-use crate::domain::protocol::commit::Write;
+use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::operation::{
     AppNetwork, ContainerRef, NewContainer, Operation, OperationKind, Signal,
@@ -23,9 +22,7 @@ use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::redact::secret_names;
 use crate::domain::spec::hash::{is_comparable, spec_hash};
 use crate::domain::spec::workload::{Network, WorkloadManifest};
-use crate::domain::status::condition::ConditionType;
 use crate::domain::status::task::TaskState;
-use crate::domain::timing::Context;
 use crate::domain::workload::timeouts::LastTimeout;
 use crate::domain::workload::{BlockedOn, Dispatch, InFlight, InFlightKind, Slot, Workload};
 use crate::limits;
@@ -35,7 +32,9 @@ impl Reconciler {
         match decision {
             Decision::Nothing | Decision::Quiesced | Decision::WaitForDependencies => {}
             Decision::Inspect(slot) => self.inspect(uid, slot),
-            Decision::Block(blocked_on) => self.block(uid, blocked_on),
+            Decision::Block(blocked_on) => {
+                self.cx.update(uid, |workload, _| workload.blocked_on = Some(blocked_on))
+            }
             Decision::Pull => self.begin_pull(uid),
             Decision::Preflight => self.check_update(uid),
             Decision::Create => self.create(uid),
@@ -49,7 +48,7 @@ impl Reconciler {
             Decision::OperatorKill => self.send_user_signal(uid),
             Decision::ReadOutput => self.read_output(uid),
             Decision::Remove => self.remove_retired(uid),
-            Decision::Retire(slot) => self.modify_workload(uid, |workload| {
+            Decision::Retire(slot) => self.cx.update(uid, |workload, _| {
                 if slot == Slot::Current && workload.needs_update() {
                     // The old revision's restart backoff does not apply to the new revision.
                     workload.committed_record_mut().backoff.until = None;
@@ -57,37 +56,25 @@ impl Reconciler {
                 workload.retire_slot(slot);
                 workload.promote_if_created();
             }),
-            Decision::AdoptRollback => {
-                let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
-                if let Some(workload) = self.workloads.get_mut(uid) {
-                    workload.adopt_rollback(context);
-                }
+            Decision::AdoptRollback => self.cx.update(uid, Workload::adopt_rollback),
+            Decision::RetireForRestart => {
+                self.cx.update(uid, |workload, _| workload.retire_for_restart())
             }
-            Decision::RetireForRestart => self.modify_workload(uid, Workload::retire_for_restart),
-            Decision::RetireForUpdate => self.modify_workload(uid, Workload::retire_for_update),
-            Decision::RollBack => self.modify_workload(uid, Workload::roll_back),
-            Decision::Recreate => self.modify_workload(uid, |workload| {
+            Decision::RetireForUpdate => {
+                self.cx.update(uid, |workload, _| workload.retire_for_update())
+            }
+            Decision::RollBack => self.cx.update(uid, |workload, _| workload.roll_back()),
+            Decision::Recreate => self.cx.update(uid, |workload, _| {
                 workload.committed_record_mut().current = None;
                 workload.set_observation(Slot::Current, Observation::Unknown);
                 workload.persist.dirty = true;
             }),
-            Decision::RestartDone => self.modify_workload(uid, |workload| {
-                workload.committed_record_mut().requests.restart.complete();
-                workload.persist.dirty = true;
-            }),
+            Decision::RestartDone => {
+                self.cx.update(uid, |workload, _| workload.record_mut().requests.restart.complete())
+            }
             Decision::RemoveNetwork => self.remove_network(uid),
             Decision::DeleteRecord => self.delete_record(uid),
         }
-    }
-
-    fn modify_workload(&mut self, uid: &Uid, change: impl FnOnce(&mut Workload)) {
-        if let Some(workload) = self.workloads.get_mut(uid) {
-            change(workload);
-        }
-    }
-
-    fn block(&mut self, uid: &Uid, blocked_on: BlockedOn) {
-        self.modify_workload(uid, |workload| workload.blocked_on = Some(blocked_on));
     }
 
     /// Sends an engine operation for a workload. If `write_ahead` requires a commit, the operation
@@ -99,17 +86,16 @@ impl Reconciler {
         op: OperationKind,
         write_ahead: WriteAhead,
     ) {
-        let id = self.next_operation_id();
-        self.activity_seq += 1;
-        let activity_seq = self.activity_seq;
+        let id = self.cx.out.next_operation_id();
+        let activity_seq = self.cx.workloads.advance_activity_seq();
         let dispatch = match (&write_ahead, kind) {
             (WriteAhead::Nothing, _) => Dispatch::Sent,
             (_, InFlightKind::Start(_)) => {
-                Dispatch::AfterCommitOr(self.deadline_in(limits::START_COMMIT_WAIT_MS))
+                Dispatch::AfterCommitOr(self.cx.deadline_in(limits::START_COMMIT_WAIT_MS))
             }
             _ => Dispatch::AfterCommit,
         };
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let limits = op.resource_update().cloned();
         workload.operation.in_flight =
             Some(InFlight { id, kind, dispatch, resource_update: limits });
@@ -124,17 +110,19 @@ impl Reconciler {
         let commit_kind = CommitKind::BeforeOperation(uid.clone(), id);
         let after = match write_ahead {
             WriteAhead::Nothing => None,
-            WriteAhead::Record => self.persist_record(uid, commit_kind, None),
-            WriteAhead::Intent(intent) => self.persist_record(uid, commit_kind, Some(intent)),
+            WriteAhead::Record => Some(self.commit_records(commit_kind, [uid], None)),
+            WriteAhead::Intent(intent) => {
+                Some(self.commit_records(commit_kind, [uid], Some(intent)))
+            }
         };
         self.operations.insert(id, uid.clone());
         self.start_tasks(uid);
-        self.effects.push(Effect::Run(Operation { id, after, kind: op }));
+        self.cx.out.emit(Effect::Run(Operation { id, after, kind: op }));
     }
 
     fn inspect(&mut self, uid: &Uid, slot: Slot) {
         let Some(container_record) =
-            self.workloads.get(uid).and_then(|workload| workload.container(slot))
+            self.cx.workloads.get(uid).and_then(|workload| workload.container(slot))
         else {
             return;
         };
@@ -145,7 +133,7 @@ impl Reconciler {
     }
 
     fn check_update(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get(uid) else { return };
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
         let op =
             OperationKind::Preflight(workload.record().manifest.clone(), workload.ports_to_check());
         let kind = InFlightKind::Preflight(workload.record().generation);
@@ -153,8 +141,8 @@ impl Reconciler {
     }
 
     fn create(&mut self, uid: &Uid) {
-        let boot = self.boot.clone();
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let boot = self.cx.env.boot.clone();
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         if matches!(workload.blocked_on, Some(BlockedOn::HostPath(_))) {
             // A missing host path is polled every few seconds, possibly for weeks, so use a check
             // that writes nothing to the store.
@@ -162,7 +150,7 @@ impl Reconciler {
             return self.send_operation(uid, InFlightKind::CheckPaths, op, WriteAhead::Nothing);
         }
         if workload.record().next.is_none() {
-            let name = self.name_generator.next_name(&workload.record().manifest.key.name);
+            let name = self.name_generator.next_name(&workload.key().name);
             workload.committed_record_mut().next = Some(workload.new_container_record(name));
             // The name was just generated, so no container can have it yet.
             workload.set_observation(Slot::Next, Observation::Absent);
@@ -192,7 +180,7 @@ impl Reconciler {
         let record = WorkloadRecord { manifest, generation, ..workload.record().clone() };
         // If the store is failing, create the container without a journal entry. Its labels are
         // enough to find it later.
-        let write_ahead = match (self.is_store_writable(), self.journal.has_entry_for(&name)) {
+        let write_ahead = match (!self.cx.store.is_failing(), self.journal.has_entry_for(&name)) {
             (false, _) => WriteAhead::Nothing,
             (true, false) => WriteAhead::Intent(Intent::Create {
                 uid: uid.clone(),
@@ -207,19 +195,13 @@ impl Reconciler {
         self.send_operation(uid, InFlightKind::Create, op, write_ahead);
     }
 
-    /// Returns true unless the last commit to the store failed. A full disk must not keep a
-    /// workload from running, so operations that cannot be recorded still proceed, unless they stop
-    /// or remove something.
-    pub(super) fn is_store_writable(&self) -> bool {
-        !self.conditions.contains(ConditionType::StoreWriteFailed)
-    }
-
     fn start(&mut self, uid: &Uid, slot: Slot) {
-        let boot = self.boot.clone();
+        let boot = self.cx.env.boot.clone();
         // If the store is stalled, only the first start waits for its commit. Later starts add
         // nothing to the store's queue.
-        let can_write = self.is_store_writable() && !self.has_write_ahead_in_flight(uid);
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let can_write =
+            !self.cx.store.is_failing() && !self.cx.store.has_write_ahead_in_flight(uid);
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some(container_record) = workload.container(slot) else { return };
         let (Some(id), has_run) = (container_record.id.clone(), container_record.run.is_some())
         else {
@@ -257,10 +239,10 @@ impl Reconciler {
     /// Sends the stop signal to the container in `slot`. The stop is persisted first, so that the
     /// resulting exit is never mistaken for a crash.
     fn stop(&mut self, uid: &Uid, slot: Slot) {
-        let now = self.now.instant;
+        let now = self.cx.now();
         let drain = self.drain.as_ref();
-        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let context = self.cx.env.context();
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let unhealthy = drain.is_none() && slot == Slot::Current && workload.stop_is_for_health();
         if unhealthy {
             workload.record_unhealthy_stop(context);
@@ -288,9 +270,9 @@ impl Reconciler {
     /// Sends the stop signal to a retired or previous container that is running alongside the
     /// workload's current container.
     fn stop_extra_container(&mut self, uid: &Uid, slot: Slot) {
-        let now = self.now.instant;
+        let now = self.cx.now();
         let drain = self.drain.as_ref();
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some(details) = workload.observation(slot).details() else { return };
         let id = details.id.clone();
         let signal = stop_signal(drain, details.stop_signal.as_ref());
@@ -309,8 +291,8 @@ impl Reconciler {
     }
 
     fn kill(&mut self, uid: &Uid, slot: Slot) {
-        let next_kill_at = self.deadline_in(limits::KILL_RETRY_MS);
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let next_kill_at = self.cx.deadline_in(limits::KILL_RETRY_MS);
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some(id) = workload.observation(slot).details().map(|details| details.id.clone())
         else {
             return;
@@ -329,7 +311,7 @@ impl Reconciler {
     /// Applies new resource limits to the running container. The attempt is persisted first,
     /// because the container's actual limits are unconfirmed until the engine responds.
     fn resize(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some(limits) = workload.pending_resize(Slot::Current) else { return };
         let Some(id) = workload.observed.current.details().map(|details| details.id.clone()) else {
             return;
@@ -340,7 +322,7 @@ impl Reconciler {
     }
 
     fn send_user_signal(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some((task, signal)) = workload.stop.pending_kill.take() else { return };
         let running = workload.observed.current.details().filter(|details| details.state.is_live());
         match running.map(|details| details.id.clone()) {
@@ -356,8 +338,8 @@ impl Reconciler {
     }
 
     fn read_output(&mut self, uid: &Uid) {
-        let until = self.deadline_in(limits::FAILED_OUTPUT_MS);
-        let Some(workload) = self.workloads.get(uid) else { return };
+        let until = self.cx.deadline_in(limits::FAILED_OUTPUT_MS);
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
         let Some(id) = workload.pending_output_container().cloned() else { return };
         let op = OperationKind::ReadOutput(id, workload.record().manifest.clone());
         self.send_operation(uid, InFlightKind::ReadOutput(until), op, WriteAhead::Nothing);
@@ -365,8 +347,8 @@ impl Reconciler {
 
     fn remove_retired(&mut self, uid: &Uid) {
         let (can_write, retry_at) =
-            (self.is_store_writable(), self.now.instant + self.timing.row_write);
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+            (!self.cx.store.is_failing(), self.cx.now() + self.cx.env.timing.row_write);
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some(container_record) = workload.record().retired.first().cloned() else { return };
         if !can_write && !self.journal.has_entry_for(&container_record.name) {
             // The removal cannot be journaled now, so retry it later without blocking the
@@ -400,22 +382,19 @@ impl Reconciler {
     }
 
     fn remove_network(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get(uid) else { return };
-        let application = workload.record().manifest.key.application.clone();
-        let name = app_network_name(&self.store, &application);
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
+        let application = workload.key().application.clone();
+        let name = app_network_name(&self.cx.env.store, &application);
         self.networks_being_removed.insert(application);
         let op = OperationKind::RemoveNetwork(name);
         self.send_operation(uid, InFlightKind::RemoveNetwork, op, WriteAhead::Nothing);
     }
 
     fn delete_record(&mut self, uid: &Uid) {
-        let mut writes = vec![Write::Delete(uid.clone())];
-        let resolved = self.collect_resolutions(uid, &mut writes);
-        let commit = self.persist(CommitKind::DeleteRecord(uid.clone()), true, writes);
-        self.attach_to_commit(commit, JournalDelta::resolving(resolved));
-        let operation = self.next_operation_id();
-        self.store_state.dirty.remove(uid);
-        self.modify_workload(uid, |workload| {
+        let commit = self.commit_deletion(uid);
+        let operation = self.cx.out.next_operation_id();
+
+        self.cx.update(uid, |workload, _| {
             workload.persist.dirty = false;
             let kind = InFlightKind::DeleteRecord(commit);
             workload.operation.in_flight = Some(InFlight {
@@ -431,8 +410,8 @@ impl Reconciler {
 
     fn network_labels(&self, key: &WorkloadKey) -> BTreeMap<String, String> {
         [
-            (label::STORE.to_owned(), self.store.to_string()),
-            (label::NODE.to_owned(), self.node.clone()),
+            (label::STORE.to_owned(), self.cx.env.store.to_string()),
+            (label::NODE.to_owned(), self.cx.env.node.clone()),
             (label::APPLICATION.to_owned(), key.application.to_string()),
         ]
         .into_iter()
@@ -444,7 +423,7 @@ impl Reconciler {
         let key = &manifest.key;
         let (network_name, labels) = match &manifest.spec.network {
             Network::Bridge => {
-                let name = app_network_name(&self.store, &key.application);
+                let name = app_network_name(&self.cx.env.store, &key.application);
                 (Some(name), Some(self.network_labels(key)))
             }
             Network::Named(name) => (Some(name.clone()), None),
@@ -481,8 +460,8 @@ impl Reconciler {
                 (label::INSTANCE, name.to_string()),
                 (label::GENERATION, record.generation.to_string()),
                 (label::SPEC_HASH, hash.to_string()),
-                (label::STORE, self.store.to_string()),
-                (label::NODE, self.node.clone()),
+                (label::STORE, self.cx.env.store.to_string()),
+                (label::NODE, self.cx.env.node.clone()),
                 (label::SOURCE, record.source.as_str().to_owned()),
             ]
             .map(|(name, value)| (name.to_owned(), value)),
@@ -503,7 +482,7 @@ impl Reconciler {
                 ("BARGEE_UID", record.uid.to_string()),
                 ("BARGEE_NAME", key.name.to_string()),
                 ("BARGEE_APPLICATION", key.application.to_string()),
-                ("BARGEE_NODE", self.node.clone()),
+                ("BARGEE_NODE", self.cx.env.node.clone()),
                 ("BARGEE_SOURCE", record.source.as_str().to_owned()),
                 ("BARGEE_ENGINE", engine.to_owned()),
             ]

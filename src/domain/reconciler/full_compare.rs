@@ -1,16 +1,15 @@
 //! The full compare: checks every workload against one list of the engine's containers.
 
 use std::iter::successors;
+use std::mem;
 
 use super::Reconciler;
-use super::commits::CommitKind;
 use super::lost_processes::is_reported_alive;
-use super::start_limiter::QueueKey;
 use crate::domain::id_map::IdMap;
 use crate::domain::ids::{BootId, ContainerId, ContainerName, ListId, SpecHash, Uid};
 use crate::domain::message::Message;
+use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::Write;
-use crate::domain::protocol::effect::Level;
 use crate::domain::record::Desired;
 use crate::domain::record::container::{ContainerRecord, Run};
 use crate::domain::record::resources::AppliedResources;
@@ -29,7 +28,7 @@ use crate::domain::workload::{Slot, Workload};
 struct ContainersByWorkload<'a> {
     items: &'a [ContainerSummary],
     /// The index in `items` of each workload's first container.
-    first: IdMap<&'a Uid, usize>,
+    first: IdMap<Uid, usize>,
     /// For each container in `items`, the index of the same workload's next container.
     next: Vec<Option<usize>>,
     /// The listed containers that belong to no workload of this store.
@@ -41,7 +40,7 @@ impl<'a> ContainersByWorkload<'a> {
     /// `is_ours` decides from its labels.
     fn group(
         items: &'a [ContainerSummary],
-        by_container: &'a IdMap<ContainerId, Uid>,
+        by_container: &IdMap<ContainerId, Uid>,
         is_ours: impl Fn(&OwnerLabels) -> bool,
     ) -> Self {
         let first = IdMap::with_capacity_and_hasher(items.len(), Default::default());
@@ -52,7 +51,7 @@ impl<'a> ContainersByWorkload<'a> {
             // container inherits its labels, and passes them on to unrelated containers.
             let by_label = || is_ours(&item.labels).then_some(&item.labels.uid);
             match by_container.get(&item.id).or_else(|| by_label().filter(|_| !item.misnamed)) {
-                Some(uid) => grouped.next[n] = grouped.first.insert(uid, n),
+                Some(uid) => grouped.next[n] = grouped.first.insert(uid.clone(), n),
                 None if item.misnamed => {}
                 None => grouped.unowned.push(item),
             }
@@ -94,14 +93,15 @@ impl Reconciler {
         self.engine.next_list_at = self.next_list_time(false);
         // Clear the condition only after the event stream has been up for a while, so that a
         // flapping stream is logged once.
-        let is_stable = self.now.instant.since(self.engine.stream_since) >= self.timing.stable;
+        let is_stable = self.cx.now().since(self.engine.stream_since) >= self.cx.env.timing.stable;
         let trusted = self.engine.stream_up && !self.engine.stream_unreliable;
-        if trusted && is_stable && self.conditions.clear(ConditionType::EventStreamDegraded) {
-            self.log(Level::Info, "the engine's event stream is stable again; polling stopped");
+        if trusted && is_stable && self.cx.out.conditions.clear(ConditionType::EventStreamDegraded)
+        {
+            self.cx.out.info("the engine's event stream is stable again; polling stopped");
         }
         self.engine.listed = true;
         self.verify_identity(&items);
-        let missed_events = std::mem::take(&mut self.engine.missed_events);
+        let missed_events = mem::take(&mut self.engine.missed_events);
         self.compare_all(&items, sent_at, missed_events);
         self.set_engine_connected();
         self.mark_store_complete_if_possible();
@@ -119,34 +119,34 @@ impl Reconciler {
 
     fn compare_all(&mut self, items: &[ContainerSummary], sent_at: u64, missed_events: bool) {
         let is_ours =
-            |t: &OwnerLabels| t.store == self.store && self.workloads.contains_key(&t.uid);
-        let grouped = ContainersByWorkload::group(items, &self.by_container, is_ours);
+            |t: &OwnerLabels| t.store == self.cx.env.store && self.cx.workloads.contains(&t.uid);
+        let grouped =
+            ContainersByWorkload::group(items, self.cx.workloads.container_owners(), is_ours);
         // Ignore the containers that another live agent on this host manages.
         let peer_agents = &self.engine.peer_agents;
-        let is_unmanaged = |t: &OwnerLabels| t.node == self.node && !peer_agents.contains(&t.store);
+        let is_unmanaged =
+            |t: &OwnerLabels| t.node == self.cx.env.node && !peer_agents.contains(&t.store);
         let unclaimed = grouped.unowned.iter().filter(|summary| is_unmanaged(&summary.labels));
         let unclaimed =
             unclaimed.map(|&summary| (summary.labels.key.clone(), summary.clone())).collect();
-        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
+        let context = self.cx.env.context();
         let mut summaries = Vec::new();
         let mut with_untracked: Vec<Uid> = Vec::new();
-        for (uid, workload) in &mut self.workloads {
+        self.cx.workloads.mark_if(|workload| {
             summaries.clear();
-            summaries.extend(grouped.of(uid));
+            summaries.extend(grouped.of(workload.uid()));
             let comparison = compare(workload, &summaries, sent_at, missed_events, context);
             if workload.observed.needs_relist {
-                self.engine.next_list_at = Some(self.now.instant);
-            }
-            if comparison != Comparison::Same {
-                self.due.insert(QueueKey::of(workload));
+                self.engine.next_list_at = Some(context.now.instant);
             }
             if comparison == Comparison::Untracked {
-                with_untracked.push(uid.clone());
+                with_untracked.push(workload.uid().clone());
             }
-        }
+            comparison != Comparison::Same
+        });
         // A container with this store's ID but another node name belongs to an agent that runs with
         // a copy of this store.
-        let is_own = |t: &OwnerLabels| t.store == self.store && t.node == self.node;
+        let is_own = |t: &OwnerLabels| t.store == self.cx.env.store && t.node == self.cx.env.node;
         let orphans = grouped.unowned.iter().filter(|summary| is_own(&summary.labels));
         let orphans: Vec<ContainerSummary> = orphans.map(|&summary| summary.clone()).collect();
         // Sort for a deterministic order, because each workload may produce a log line.
@@ -154,12 +154,10 @@ impl Reconciler {
         for uid in with_untracked {
             self.on_untracked_found(&uid);
         }
-        let before = std::mem::replace(&mut self.engine.unclaimed, unclaimed);
+        let before = mem::replace(&mut self.engine.unclaimed, unclaimed);
         for key in before.keys() {
             // A workload may be waiting for the foreign container with its key to disappear.
-            if let Some(uid) = self.by_key.get(key).cloned() {
-                self.mark(&uid);
-            }
+            self.cx.workloads.mark_key(key);
         }
         self.deferred_removals.set_orphans(orphans);
     }
@@ -167,22 +165,23 @@ impl Reconciler {
     /// Marks a new store as complete once this node has no more containers that its records do not
     /// know.
     fn mark_store_complete_if_possible(&mut self) {
-        if self.store_state.complete || !self.engine.unclaimed.is_empty() {
+        if self.cx.store.is_complete() || !self.engine.unclaimed.is_empty() {
             return;
         }
-        self.store_state.complete = true;
-        self.persist(CommitKind::MarkComplete, false, vec![Write::MarkComplete]);
+        self.cx.store.set_complete(true);
+        self.cx.commit(CommitKind::MarkComplete, vec![Write::MarkComplete]);
     }
 
     /// Handles listed containers that have a workload's labels but are not in its record. If the
     /// current container still has to be inspected, the decision waits, because they may be either
     /// duplicates or the workload's only containers.
     fn on_untracked_found(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get(uid) else { return };
-        for candidate in &workload.observed.untracked {
-            self.by_container.insert(candidate.id.clone(), uid.clone());
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
+        let is_inspected = !workload.needs_inspect(Slot::Current);
+        for candidate in workload.observed.untracked.clone() {
+            self.cx.workloads.index_container(&candidate.id, uid);
         }
-        if !workload.needs_inspect(Slot::Current) {
+        if is_inspected {
             self.resolve_untracked(uid);
         }
     }
@@ -191,6 +190,7 @@ impl Reconciler {
     pub(super) fn resolve_untracked_after_inspect(&mut self, uid: &Uid, slot: Slot) {
         if slot == Slot::Current
             && self
+                .cx
                 .workloads
                 .get(uid)
                 .is_some_and(|workload| !workload.observed.untracked.is_empty())
@@ -203,10 +203,10 @@ impl Reconciler {
     /// after the store was rebuilt or could not write. The best match is adopted if it is better
     /// than the current container, and the rest are removed.
     fn resolve_untracked(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
-        let mut untracked = std::mem::take(&mut workload.observed.untracked);
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
+        let mut untracked = mem::take(&mut workload.observed.untracked);
         untracked.retain(|summary| !self.is_orphan_being_removed(&summary.labels.container_name));
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         untracked.sort_by_key(|summary| {
             (
                 is_desired_spec(workload, &summary.labels.spec_hash),
@@ -245,25 +245,25 @@ impl Reconciler {
             workload.retire(record_from_summary(&duplicate), Observation::Unknown);
         }
         if !names.is_empty() {
-            let key = workload.record().manifest.key.clone();
+            let key = workload.key().clone();
             let text = format!("{key}: removing duplicate containers: {names:?}");
-            self.log(Level::Warn, text);
+            self.cx.out.warn(text);
         }
     }
 
     /// Returns how many containers of another store are waiting to be adopted by a workload.
     pub(super) fn unadopted_count(&self) -> usize {
-        if self.store_state.complete { 0 } else { self.engine.unclaimed.len() }
+        if self.cx.store.is_complete() { 0 } else { self.engine.unclaimed.len() }
     }
 
     /// While the store is new, lets a workload adopt a container that another store created with
     /// the same key and spec. With `force`, which the user requests, the spec may differ. Returns
     /// the name of the adopted container.
     pub(super) fn adopt(&mut self, uid: &Uid, force: bool) -> Option<ContainerName> {
-        if self.store_state.complete || self.engine.unclaimed.is_empty() {
+        if self.cx.store.is_complete() || self.engine.unclaimed.is_empty() {
             return None;
         }
-        let workload = self.workloads.get_mut(uid)?;
+        let workload = self.cx.workloads.get_mut(uid)?;
         let has_no_container =
             workload.record().current.is_none() && workload.record().next.is_none();
         if !has_no_container
@@ -272,7 +272,7 @@ impl Reconciler {
         {
             return None;
         }
-        let key = &workload.record().manifest.key;
+        let key = workload.key();
         let found = self.engine.unclaimed.get(key)?;
         let hash = &found.labels.spec_hash;
         if !force && (*hash != workload.desired_hash || !is_comparable(hash)) {
@@ -285,14 +285,15 @@ impl Reconciler {
             instance.generation = instance.generation.min(workload.record().generation);
         }
         let name = instance.name.clone();
-        self.by_container.insert(found.id.clone(), uid.clone());
+        let id = found.id.clone();
         self.engine.unclaimed.remove(&key);
         let text = format!("{key}: adopting container {} from another store", instance.name);
         workload.committed_record_mut().current = Some(instance);
         workload.set_observation(Slot::Current, Observation::Unknown);
         workload.blocked_on = None;
         workload.persist.dirty = true;
-        self.log(Level::Info, text);
+        self.cx.workloads.index_container(&id, uid);
+        self.cx.out.info(text);
         Some(name)
     }
 }
@@ -326,7 +327,7 @@ fn compare(
         }
         return Comparison::Changed;
     }
-    let mut changed = std::mem::take(&mut workload.observed.needs_relist);
+    let mut changed = mem::take(&mut workload.observed.needs_relist);
     for slot in [Slot::Current, Slot::Next, Slot::Previous, Slot::Retired] {
         let Some(instance) = workload.container(slot) else { continue };
         let summary = summaries.iter().copied().find(|summary| summary_matches(summary, instance));

@@ -3,19 +3,18 @@
 //! back, so they are not recreated immediately.
 
 use std::collections::BTreeSet;
+use std::mem;
 
 use super::Reconciler;
-use super::commits::CommitKind;
 use super::full_compare::summary_matches;
 use super::requests::PendingChange;
 use crate::domain::ids::{EngineId, EngineKind, Uid, format_names};
+use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::Write;
-use crate::domain::protocol::effect::Level;
 use crate::domain::record::Desired;
 use crate::domain::runtime::container::ContainerSummary;
 use crate::domain::status::condition::ConditionType;
 use crate::domain::time::BootInstant;
-use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
 use crate::limits;
 
@@ -118,14 +117,10 @@ impl Reconciler {
     /// the wait starts over.
     pub(super) fn restore_engine_wait(&mut self, workload: &mut Workload) {
         let Some(since) = &workload.record().engine_lost_since else { return };
-        if since.boot != self.boot {
-            workload.mark_engine_lost(Context {
-                now: self.now,
-                boot: &self.boot,
-                timing: &self.timing,
-            });
+        if since.boot != self.cx.env.boot {
+            workload.mark_engine_lost(self.cx.env.context());
         }
-        self.engine_identity.waiting.insert(workload.record().uid.clone());
+        self.engine_identity.waiting.insert(workload.uid().clone());
         self.engine_identity.changed = true;
     }
 
@@ -141,43 +136,42 @@ impl Reconciler {
     /// found" result proves nothing.
     pub(super) fn may_be_on_lost_engine(&self, uid: &Uid) -> bool {
         !self.engine_identity.verified
-            || self.workloads.get(uid).is_some_and(|workload| workload.is_engine_lost())
+            || self.cx.workloads.get(uid).is_some_and(|workload| workload.is_engine_lost())
     }
 
     /// Verifies the engine's identity using the first container list since it could have been
     /// replaced. If it was replaced, the workloads start waiting for their original engine.
     pub(super) fn verify_identity(&mut self, items: &[ContainerSummary]) {
-        if std::mem::replace(&mut self.engine_identity.verified, true) {
+        if mem::replace(&mut self.engine_identity.verified, true) {
             return;
         }
         self.engine_identity.id_needs_check = true;
         // Requests that arrived in the meantime were waiting for this verification.
-        self.mark_all();
+        self.cx.workloads.mark_all();
         let present_uids = self.workloads_with_containers(items);
         if present_uids.iter().any(|uid| self.engine_identity.waiting.contains(uid)) {
-            self.log(Level::Info, "the original container engine is back with its containers");
+            self.cx.out.info("the original container engine is back with its containers");
             self.end_engine_wait(|_| true);
         }
-        let recorded = self.workloads.values().filter(|workload| {
+        let recorded = self.cx.workloads.iter().filter(|workload| {
             let record = workload.record();
             let has_container = record.current.as_ref().is_some_and(|current| current.id.is_some());
             has_container
                 && record.desired != Desired::Deleted
                 && record.engine_lost_since.is_none()
         });
-        let recorded: Vec<Uid> = recorded.map(|workload| workload.record().uid.clone()).collect();
+        let recorded: Vec<Uid> = recorded.map(|workload| workload.uid().clone()).collect();
         let all_missing = !recorded.iter().any(|uid| present_uids.contains(uid));
         if all_missing && self.is_engine_replaced(&recorded) {
             for uid in recorded {
-                self.with_workload(&uid, |workload, context| workload.mark_engine_lost(context));
-                self.mark(&uid);
+                self.cx.update(&uid, |workload, context| workload.mark_engine_lost(context));
+                self.cx.workloads.mark(&uid);
                 self.engine_identity.waiting.insert(uid);
             }
             self.engine_identity.changed = true;
             // Persist this immediately, because any container created on this engine from now on
             // would make it look like the original one.
-            self.store_state.next_flush = None;
-            self.store_state.urgent = true;
+            self.cx.store.expedite_flush();
         }
     }
 
@@ -199,7 +193,7 @@ impl Reconciler {
         let threshold = if id_missing { 1 } else { limits::ENGINE_REPLACED_CONTAINERS };
         // Containers of finished jobs are routinely pruned, so their absence proves nothing.
         let is_unfinished =
-            |uid: &Uid| self.workloads.get(uid).is_some_and(|workload| !workload.has_finished());
+            |uid: &Uid| self.cx.workloads.get(uid).is_some_and(|workload| !workload.has_finished());
         recorded.len() >= threshold && recorded.iter().any(is_unfinished)
     }
 
@@ -209,13 +203,13 @@ impl Reconciler {
         let mut present_uids = BTreeSet::new();
         for summary in items {
             let by_label = || {
-                let ours = summary.labels.store == self.store && !summary.misnamed;
+                let ours = summary.labels.store == self.cx.env.store && !summary.misnamed;
                 ours.then_some(&summary.labels.uid)
             };
-            let uid = self.by_container.get(&summary.id).or_else(by_label);
-            let Some(workload) = uid.and_then(|uid| self.workloads.get(uid)) else { continue };
+            let uid = self.cx.workloads.container_owners().get(&summary.id).or_else(by_label);
+            let Some(workload) = uid.and_then(|uid| self.cx.workloads.get(uid)) else { continue };
             if workload.record().next.as_ref().is_none_or(|next| !summary_matches(summary, next)) {
-                present_uids.insert(workload.record().uid.clone());
+                present_uids.insert(workload.uid().clone());
             }
         }
         present_uids
@@ -226,14 +220,15 @@ impl Reconciler {
     fn end_engine_wait(&mut self, filter: impl Fn(&Workload) -> bool) -> Vec<String> {
         let mut keys = Vec::new();
         for uid in self.engine_identity.waiting.clone() {
-            let Some(workload) = self.workloads.get_mut(&uid).filter(|workload| filter(workload))
+            let Some(workload) =
+                self.cx.workloads.get_mut(&uid).filter(|workload| filter(workload))
             else {
                 continue;
             };
             workload.clear_engine_lost();
-            keys.push(workload.record().manifest.key.to_string());
+            keys.push(workload.key().to_string());
             self.engine_identity.stop_waiting(&uid);
-            self.mark(&uid);
+            self.cx.workloads.mark(&uid);
         }
         keys
     }
@@ -241,7 +236,7 @@ impl Reconciler {
     /// Ends the wait for the original engine for workloads whose wait has timed out. Only workloads
     /// without named volumes time out.
     pub(super) fn expire_engine_waits(&mut self) {
-        let now = self.now.instant;
+        let now = self.cx.now();
         if !self.engine_is_ready() || self.engine_identity.wait_deadline.is_none_or(|at| at > now) {
             return;
         }
@@ -255,7 +250,7 @@ impl Reconciler {
                 "the original container engine did not return within {minutes} minutes; \
                  recreating: {keys}"
             );
-            self.log(Level::Warn, text);
+            self.cx.out.warn(text);
         }
     }
 
@@ -267,46 +262,42 @@ impl Reconciler {
     /// Handles the user's confirmation that the replacement engine is the right one. Returns a
     /// message and the changes that recreate the waiting workloads, or `None` if none is waiting.
     pub(super) fn confirm_engine(&self) -> Option<(String, Vec<PendingChange>)> {
-        let waiting = self.engine_identity.waiting.iter().filter_map(|uid| self.workloads.get(uid));
-        let waiting: Vec<&Workload> = waiting
-            .map(|workload| &**workload)
-            .filter(|workload| workload.is_engine_lost())
-            .collect();
+        let waiting = self.cx.workloads.select(&self.engine_identity.waiting);
+        let waiting: Vec<&Workload> =
+            waiting.filter(|workload| workload.is_engine_lost()).collect();
         if waiting.is_empty() {
             return None;
         }
-        let keys: Vec<String> =
-            waiting.iter().map(|workload| workload.record().manifest.key.to_string()).collect();
+        let keys: Vec<String> = waiting.iter().map(|workload| workload.key().to_string()).collect();
         let text = format!(
             "accepted the new container engine; recreating with empty volumes: {}",
             format_names(&keys)
         );
-        let accepted = waiting
-            .iter()
-            .map(|workload| PendingChange::AcceptEngine(workload.record().uid.clone()));
+        let accepted =
+            waiting.iter().map(|workload| PendingChange::AcceptEngine(workload.uid().clone()));
         Some((text, accepted.collect()))
     }
 
     /// Ends a workload's wait for its original engine, after the user's confirmation has been
     /// committed.
     pub(super) fn on_engine_accepted(&mut self, uid: &Uid) {
-        self.with_workload(uid, |workload, _| workload.clear_engine_lost());
+        self.cx.update(uid, |workload, _| workload.clear_engine_lost());
         self.engine_identity.stop_waiting(uid);
-        self.mark(uid);
+        self.cx.workloads.mark(uid);
     }
 
     /// Updates the node condition for a replaced engine and persists the engine kind. Also persists
     /// the engine ID, once no workload is waiting for another engine.
     pub(super) fn sync_engine_identity(&mut self) {
-        if std::mem::take(&mut self.engine_identity.changed) {
+        if mem::take(&mut self.engine_identity.changed) {
             self.engine_identity.id_needs_check = true;
             self.update_engine_replaced_condition();
         }
         let identity = &mut self.engine_identity;
-        let needs_write = std::mem::take(&mut identity.kind_needs_write);
+        let needs_write = mem::take(&mut identity.kind_needs_write);
         if let Some(kind) = identity.kind.filter(|_| needs_write) {
             identity.kind_persisted = true;
-            self.persist(CommitKind::EngineKind, false, vec![Write::SetEngineKind(kind)]);
+            self.cx.commit(CommitKind::EngineKind, vec![Write::SetEngineKind(kind)]);
         }
         let identity = &mut self.engine_identity;
         let can_persist =
@@ -322,7 +313,7 @@ impl Reconciler {
             if is_other {
                 self.reset_managed_images();
             }
-            self.persist(CommitKind::EngineId, false, vec![Write::SetEngineId(id)]);
+            self.cx.commit(CommitKind::EngineId, vec![Write::SetEngineId(id)]);
         }
     }
 
@@ -339,19 +330,16 @@ impl Reconciler {
     }
 
     fn update_engine_replaced_condition(&mut self) {
-        let waiting = self.engine_identity.waiting.iter().filter_map(|uid| self.workloads.get(uid));
-        let waiting: Vec<&Workload> = waiting
-            .map(|workload| &**workload)
-            .filter(|workload| workload.is_engine_lost())
-            .collect();
+        let waiting = self.cx.workloads.select(&self.engine_identity.waiting);
+        let waiting: Vec<&Workload> =
+            waiting.filter(|workload| workload.is_engine_lost()).collect();
         self.engine_identity.wait_deadline =
             waiting.iter().filter_map(|workload| workload.engine_lost_deadline()).min();
         if waiting.is_empty() {
-            if self.conditions.clear(ConditionType::EngineReplaced) {
-                self.log(
-                    Level::Info,
-                    "no workload is waiting for the original container engine anymore",
-                );
+            if self.cx.out.conditions.clear(ConditionType::EngineReplaced) {
+                self.cx
+                    .out
+                    .info("no workload is waiting for the original container engine anymore");
             }
             return;
         }
@@ -359,11 +347,11 @@ impl Reconciler {
             let matching = waiting
                 .iter()
                 .filter(|workload| workload.engine_lost_deadline().is_none() == has_volumes);
-            matching.map(|workload| workload.record().manifest.key.to_string()).collect::<Vec<_>>()
+            matching.map(|workload| workload.key().to_string()).collect::<Vec<_>>()
         };
         let text = self.engine_replaced_message(&keys(false), &keys(true));
-        if self.conditions.message(ConditionType::EngineReplaced) != Some(&text) {
-            self.set_condition(ConditionType::EngineReplaced, text);
+        if self.cx.out.conditions.message(ConditionType::EngineReplaced) != Some(&text) {
+            self.cx.warn_condition(ConditionType::EngineReplaced, text);
         }
     }
 

@@ -1,12 +1,12 @@
 //! Handles image pulls that users request directly, and tracks which images bargee pulled so that
 //! they can be pruned.
 
+use std::mem;
 use std::sync::Arc;
 
 use super::Reconciler;
-use super::commits::CommitKind;
-use crate::domain::ids::{CommitId, PullId, RequestId, TaskId};
-use crate::domain::protocol::commit::Write;
+use crate::domain::ids::{PullId, RequestId, TaskId};
+use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::response::{Rejection, Response};
 use crate::domain::record::managed_images::ManagedImages;
 use crate::domain::runtime::error::EngineError;
@@ -14,66 +14,30 @@ use crate::domain::spec::workload::Image;
 use crate::domain::status::task::TaskState;
 use crate::limits;
 
-/// The set of images that bargee pulled, and whether it has been written to the store.
-#[derive(Debug, Default)]
-pub(super) struct ImageTracker {
-    pulled: Arc<ManagedImages>,
-    /// True if the set of pulled images has changed since it was last included in a commit.
-    dirty: bool,
-    /// The latest commit that includes the set of pulled images.
-    last_commit: Option<CommitId>,
-}
-
-impl ImageTracker {
-    /// Creates the tracker from the set of pulled images in the store.
-    pub(super) fn new(pulled: ManagedImages) -> Self {
-        Self { pulled: Arc::new(pulled), ..Self::default() }
-    }
-
-    /// Returns the set of images that bargee pulled, which image pruning reads from the node
-    /// status.
-    pub(super) fn snapshot(&self) -> Arc<ManagedImages> {
-        self.pulled.clone()
-    }
-
-    /// Returns the write that adds the set of pulled images to `commit`, if the set has changed.
-    /// Joining the next commit avoids an extra disk sync. If the change is lost in a crash, the
-    /// only effect is that the image is never pruned.
-    pub(super) fn attach_to_commit(&mut self, commit: CommitId) -> Option<Write> {
-        let dirty = std::mem::take(&mut self.dirty);
-        dirty.then(|| {
-            self.last_commit = Some(commit);
-            Write::PulledImages(self.pulled.clone())
-        })
-    }
-
-    /// Marks the set of pulled images as unsaved again if the failed `commit` included it.
-    pub(super) fn on_commit_failed(&mut self, commit: CommitId) {
-        self.dirty |= self.last_commit == Some(commit);
-    }
-
-    fn modify(&mut self, change: impl FnOnce(&mut ManagedImages) -> bool) {
-        self.dirty |= change(Arc::make_mut(&mut self.pulled));
-    }
-}
-
 impl Reconciler {
+    /// Edits the set of pulled images, and saves it with the next commit if `change` returns true.
+    fn change_managed_images(&mut self, change: impl FnOnce(&mut ManagedImages) -> bool) {
+        if change(Arc::make_mut(&mut self.managed_images)) {
+            self.cx.store.save_images_later(self.managed_images.clone());
+        }
+    }
+
     /// Handles a user's request to pull an image, whether or not a workload uses it.
     pub(super) fn handle_pull(
         &mut self,
         request_id: RequestId,
         image: &Image,
     ) -> Result<(), Rejection> {
-        if self.is_suspended() {
+        if self.cx.env.suspended {
             let text =
                 "reconciliation is paused, so nothing can be pulled; run `bargee resume` first";
             return Err(Rejection::Conflict(text.to_owned()));
         }
         self.check_task_limit()?;
         let task = self.open_pull_task(&image.name);
-        self.pulls.join_task(task, image, self.timing.pull_stall);
+        self.pulls.join_task(task, image, self.cx.env.timing.pull_stall);
         self.start_queued_pulls();
-        self.respond(request_id, Response::Accepted(task));
+        self.cx.out.respond(request_id, Response::Accepted(task));
         Ok(())
     }
 
@@ -90,7 +54,7 @@ impl Reconciler {
             return Err(Rejection::NotFound(text));
         }
         self.abort_pull_tasks(tasks, "canceled by a user");
-        self.respond(request_id, Response::Done(format!("canceled the pull of {image}")));
+        self.cx.out.respond(request_id, Response::Done(format!("canceled the pull of {image}")));
         Ok(())
     }
 
@@ -123,27 +87,27 @@ impl Reconciler {
                 Err(error) => self.fail_pull_task(task, error),
             }
         }
-        if any && self.images.dirty {
+        if any && self.cx.store.has_unsaved_images() {
             // No engine operation follows a user-requested pull, so the set of pulled images needs
             // a commit of its own.
-            self.persist(CommitKind::ManagedImages, false, Vec::new());
+            self.cx.commit(CommitKind::Bookkeeping, Vec::new());
         }
     }
 
     pub(super) fn on_image_pulled(&mut self, pull: PullId, id: &str) {
         self.pulls.mark_new_image(pull);
-        self.images.modify(|pulled| pulled.add(id));
+        self.change_managed_images(|pulled| pulled.add(id));
     }
 
     pub(super) fn on_image_removed(&mut self, id: &str) {
-        self.images.modify(|pulled| pulled.remove(id));
+        self.change_managed_images(|pulled| pulled.remove(id));
     }
 
     /// Resets the set of pulled images after the engine has changed. On the new engine, only the
     /// images pulled in preparation for a migration count as bargee's.
     pub(super) fn reset_managed_images(&mut self) {
         let migrated = self.take_migrated_images();
-        self.images.modify(|pulled| std::mem::replace(pulled, migrated.clone()) != migrated);
+        self.change_managed_images(|pulled| mem::replace(pulled, migrated.clone()) != migrated);
     }
 
     /// Rejects the request if the task queue is full.

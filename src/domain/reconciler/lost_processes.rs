@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use super::Reconciler;
-use super::start_limiter::QueueKey;
 use crate::domain::ids::ContainerId;
 use crate::domain::record::container::ExitReason;
 use crate::domain::runtime::container::{ContainerDetails, ContainerState};
@@ -57,26 +56,23 @@ impl Workload {
 }
 
 impl Reconciler {
-    /// Inspects the containers with lost processes again. One may have been restarted while the
-    /// event stream was down, which a container list cannot show because it says `running` either
-    /// way.
+    /// Inspects the containers with lost processes again. One may have been restarted while the event
+    /// stream was down, which a container list cannot show because it says `running` either way.
     pub(super) fn recheck_lost(&mut self) {
-        for workload in self.workloads.values_mut() {
-            for slot in [Slot::Current, Slot::Next, Slot::Previous, Slot::Retired] {
-                if workload.is_process_lost(slot) {
-                    workload.mark_stale(slot);
-                    self.due.insert(QueueKey::of(workload));
-                }
-            }
-        }
+        self.cx.workloads.mark_if(|workload| {
+            let mut lost = vec![Slot::Current, Slot::Next, Slot::Previous, Slot::Retired];
+            lost.retain(|slot| workload.is_process_lost(*slot));
+            lost.iter().for_each(|slot| workload.mark_stale(*slot));
+            !lost.is_empty()
+        });
     }
 
     /// Handles a report that the PID which the engine gave for a container no longer exists or
     /// belongs to another process.
     pub(super) fn on_process_gone(&mut self, id: &ContainerId, pid: u32) {
-        let Some(uid) = self.by_container.get(id).cloned() else { return };
-        let activity_seq = self.activity_seq;
-        let Some(workload) = self.workloads.get_mut(&uid) else { return };
+        let Some(uid) = self.cx.workloads.container_owners().get(id).cloned() else { return };
+        let activity_seq = self.cx.workloads.activity_seq();
+        let Some(workload) = self.cx.workloads.get_mut(&uid) else { return };
         let Some(slot) = workload.slot_of(id) else { return };
         let seen =
             workload.observation(slot).details().filter(|seen| seen.id == *id && seen.pid == pid);
@@ -86,9 +82,9 @@ impl Reconciler {
         // was missed.
         workload.mark_stale(slot);
         workload.observed.last_activity_seq = activity_seq;
-        let by_container = &self.by_container;
+        let by_container = self.cx.workloads.container_owners();
         self.lost_processes.0.retain(|id, _| by_container.contains_key(id));
         self.lost_processes.0.insert(id.clone(), started_at_ns);
-        self.mark(&uid);
+        self.cx.workloads.mark(&uid);
     }
 }

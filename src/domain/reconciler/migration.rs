@@ -3,11 +3,12 @@
 //! the agent.
 
 use std::collections::BTreeSet;
+use std::mem;
 
 use super::Reconciler;
-use super::commits::CommitKind;
 use super::requests::PendingChange;
 use crate::domain::ids::{EngineKind, format_names};
+use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::event::MigrationProgress;
 use crate::domain::record::managed_images::ManagedImages;
@@ -52,11 +53,11 @@ impl Reconciler {
         match progress {
             MigrationProgress::Waiting(text) => {
                 self.migration.pending_confirmation = None;
-                self.set_condition(ConditionType::EngineMigrationPending, text);
+                self.cx.warn_condition(ConditionType::EngineMigrationPending, text);
             }
             MigrationProgress::AwaitingConfirmation(text, to, volumes) => {
                 self.migration.pending_confirmation = Some((to, volumes));
-                self.set_condition(ConditionType::EngineMigrationPending, text);
+                self.cx.warn_condition(ConditionType::EngineMigrationPending, text);
             }
             MigrationProgress::ImagePulled(id) => {
                 if self.migration.persisted.pulled_images.add(id.as_str()) {
@@ -67,7 +68,7 @@ impl Reconciler {
                 self.migration.persisted.old_engines.remove(&from);
                 self.persist_migration();
                 if self.migration.persisted.old_engines.is_empty() {
-                    self.conditions.clear(ConditionType::OldEngineCleanupPending);
+                    self.cx.out.conditions.clear(ConditionType::OldEngineCleanupPending);
                 }
             }
             // The user may have canceled the cleanup with `bargee confirm` in the meantime.
@@ -84,7 +85,7 @@ impl Reconciler {
                      reachable; run `bargee confirm` to skip the cleanup: {}; {reason}",
                     engines.join("; ")
                 );
-                self.set_condition(ConditionType::OldEngineCleanupPending, text);
+                self.cx.warn_condition(ConditionType::OldEngineCleanupPending, text);
             }
         }
     }
@@ -102,8 +103,8 @@ impl Reconciler {
     /// Cancels the cleanup of previous engines and leaves their containers in place. Returns `None`
     /// if no cleanup is pending.
     pub(super) fn skip_old_engine_cleanup(&mut self) -> Option<(String, Vec<PendingChange>)> {
-        self.conditions.clear(ConditionType::OldEngineCleanupPending).then_some(())?;
-        let engines = std::mem::take(&mut self.migration.persisted.old_engines).into_keys();
+        self.cx.out.conditions.clear(ConditionType::OldEngineCleanupPending).then_some(())?;
+        let engines = mem::take(&mut self.migration.persisted.old_engines).into_keys();
         let engines: Vec<&str> = engines.map(EngineKind::as_str).collect();
         self.persist_migration();
         Some((
@@ -115,7 +116,7 @@ impl Reconciler {
     /// Takes the list of images that bargee pulled onto the migration's target engine, which is now
     /// the active engine.
     pub(super) fn take_migrated_images(&mut self) -> ManagedImages {
-        let images = std::mem::take(&mut self.migration.persisted.pulled_images);
+        let images = mem::take(&mut self.migration.persisted.pulled_images);
         if images != ManagedImages::default() {
             self.persist_migration();
         }
@@ -124,6 +125,6 @@ impl Reconciler {
 
     fn persist_migration(&mut self) {
         let write = Write::SetEngineMigration(self.migration.persisted.clone());
-        self.persist(CommitKind::Bookkeeping, false, vec![write]);
+        self.cx.commit(CommitKind::Bookkeeping, vec![write]);
     }
 }

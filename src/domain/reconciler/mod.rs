@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use crate::domain::id_map::IdMap;
 use crate::domain::ids::{
-    BootId, CommitId, ContainerId, DnsLabel, EngineId, EngineKind, ListId, NameGenerator,
-    OperationId, RequestId, StoreId, Uid, WorkloadKey,
+    BootId, DnsLabel, EngineId, EngineKind, ListId, NameGenerator, OperationId, RequestId, StoreId,
+    Uid, WorkloadKey,
 };
-use crate::domain::protocol::commit::{Commit, Write};
-use crate::domain::protocol::effect::{Effect, Level};
+use crate::domain::persistence::Persistence;
+use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::event::Event;
 use crate::domain::protocol::request::Request;
 use crate::domain::protocol::scan::ManifestDirPath;
@@ -24,13 +24,13 @@ use crate::domain::record::managed_images::ManagedImages;
 use crate::domain::record::migration::EngineMigration;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::record::{Desired, WorkloadRecord};
-use crate::domain::runtime::error::EngineErrorKind;
 use crate::domain::spec::registry::Registries;
-use crate::domain::status::condition::{ConditionType, Conditions};
+use crate::domain::state::{Cx, Env, Outbox, QueueKey, WorkloadTable};
+use crate::domain::status::condition::ConditionType;
 use crate::domain::status::node::NodeStatus;
 use crate::domain::status::transition::TransitionReason;
 use crate::domain::time::{BootInstant, Now};
-use crate::domain::timing::{Context, Timing};
+use crate::domain::timing::Timing;
 use crate::domain::workload::Workload;
 use capacity::Capacity;
 
@@ -119,37 +119,17 @@ pub struct InitialState {
 /// desired state.
 #[derive(Debug)]
 pub struct Reconciler {
-    node: String,
-    store: StoreId,
-    boot: BootId,
+    cx: Cx,
     name_generator: NameGenerator,
-    now: Now,
-    timing: Timing,
 
-    workloads: IdMap<Uid, Box<Workload>>,
-    /// The workload that owns each key. Excludes workloads that are being removed.
-    by_key: BTreeMap<WorkloadKey, Uid>,
-    /// The workloads that are being removed, by key.
-    removals: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
     dependents: dependencies::Dependents,
-    /// The workload that each container ID belongs or once belonged to. Only a hint, to be checked
-    /// against the workload's record.
-    by_container: IdMap<ContainerId, Uid>,
-    /// The workloads marked as due, in the order in which the next pass reconciles them.
-    due: BTreeSet<start_limiter::QueueKey>,
     deferred_removals: deferred_removals::DeferredRemovals,
     lost_processes: lost_processes::LostProcesses,
     start_limiter: start_limiter::StartLimiter,
-    /// The time at which each workload must be reconciled again, at most one entry per workload.
-    requeue_deadlines: BTreeSet<(BootInstant, Uid)>,
-    /// A counter that increases with every event and every engine operation sent. Used to tell
-    /// whether a container list predates a workload's latest activity.
-    activity_seq: u64,
 
     engine: EngineConnection,
     engine_identity: identity::EngineIdentity,
     migration: migration::MigrationState,
-    store_state: StoreState,
     journal: journal::Journal,
     pulls: pulls::Pulls,
     /// The applications whose network is being removed.
@@ -170,17 +150,11 @@ pub struct Reconciler {
     tasks: tasks::Tasks,
     directory: directory::DirectorySource,
     registries: registries::RegistryState,
-    images: images::ImageTracker,
+    managed_images: Arc<ManagedImages>,
     /// Set while reconciliation is quiesced, that is, paused by the user.
     quiesced: Option<Quiesce>,
     drain: Option<drain::Drain>,
     status: Arc<NodeStatus>,
-    conditions: Conditions,
-    last_operation_id: u64,
-    effects: Vec<Effect>,
-    /// API responses, which are emitted after all other effects so that the state they refer to is
-    /// already published.
-    responses: Vec<Effect>,
     pass_stats: PassStats,
     /// The reason attached to state transitions caused by the event being handled.
     transition_reason: TransitionReason,
@@ -216,21 +190,6 @@ struct EngineConnection {
     unclaimed: BTreeMap<WorkloadKey, super::runtime::container::ContainerSummary>,
 }
 
-/// The reconciler's view of the store: commits in flight and records with unsaved changes.
-#[derive(Debug, Default)]
-struct StoreState {
-    complete: bool,
-    last_commit: u64,
-    /// The purpose of each commit in flight.
-    commits: BTreeMap<CommitId, commits::CommitKind>,
-    /// The workloads whose records are waiting for the next flush.
-    dirty: BTreeSet<Uid>,
-    /// The earliest time for the next flush of changed records.
-    next_flush: Option<BootInstant>,
-    /// True if a changed record must be flushed as soon as the store writer is free.
-    urgent: bool,
-}
-
 impl EngineConnection {
     /// Returns the state of an engine that has not been contacted yet.
     fn not_yet_connected(since: BootInstant) -> Self {
@@ -246,24 +205,17 @@ impl Reconciler {
     /// Creates a reconciler from the stored state. Also returns the initial effects, which publish
     /// that state.
     pub fn new(initial: InitialState, now: Now) -> (Self, Vec<Effect>) {
+        let InitialState { node, store, boot, timing, .. } = initial;
+        let env = Env { node, store, boot, now, timing, suspended: false };
+        let mut store = Persistence::default();
+        store.set_complete(initial.store_complete);
         let mut reconciler = Self {
-            node: initial.node,
-            store: initial.store,
-            boot: initial.boot,
+            cx: Cx { env, workloads: WorkloadTable::default(), store, out: Outbox::default() },
             name_generator: NameGenerator::new(initial.seed),
-            now,
-            timing: initial.timing,
-            workloads: IdMap::default(),
-            by_key: BTreeMap::new(),
-            removals: BTreeMap::new(),
             dependents: dependencies::Dependents::default(),
-            by_container: IdMap::default(),
-            due: BTreeSet::new(),
             deferred_removals: deferred_removals::DeferredRemovals::default(),
             lost_processes: lost_processes::LostProcesses::default(),
             start_limiter: start_limiter::StartLimiter::default(),
-            requeue_deadlines: BTreeSet::new(),
-            activity_seq: 0,
             engine: EngineConnection::not_yet_connected(now.instant),
             engine_identity: identity::EngineIdentity::new(
                 initial.known_engine,
@@ -271,7 +223,6 @@ impl Reconciler {
                 initial.engine,
             ),
             migration: migration::MigrationState::new(initial.migration),
-            store_state: StoreState { complete: initial.store_complete, ..StoreState::default() },
             journal: journal::Journal::new(initial.token, initial.next_seq),
             pulls: pulls::Pulls::default(),
             networks_being_removed: BTreeSet::new(),
@@ -286,28 +237,20 @@ impl Reconciler {
             tasks: tasks::Tasks::default(),
             directory: directory::DirectorySource::new(initial.manifests),
             registries: registries::RegistryState::new(initial.registries),
-            images: images::ImageTracker::new(initial.pulled),
+            managed_images: Arc::new(initial.pulled),
             quiesced: None,
             drain: None,
             status: Arc::new(NodeStatus::default()),
-            conditions: Conditions::default(),
-            last_operation_id: 0,
-            effects: Vec::new(),
-            responses: Vec::new(),
             pass_stats: PassStats::default(),
             transition_reason: TransitionReason::AgentStart,
         };
         if !initial.notices.is_empty() {
-            reconciler.conditions.set(
-                ConditionType::StoreNotice,
-                initial.notices.join("; "),
-                now.instant,
-            );
+            reconciler.cx.set_condition(ConditionType::StoreNotice, initial.notices.join("; "));
         }
         let mut records = initial.records;
         for key in drop_duplicate_keys(&mut records) {
             let text = format!("found two records for {key} in the store; removing one of them");
-            reconciler.log(Level::Warn, text);
+            reconciler.cx.out.warn(text);
         }
         reconciler.restore_workloads(records);
         reconciler.assign_cpus();
@@ -316,7 +259,7 @@ impl Reconciler {
         reconciler.run_pass();
         reconciler.sync_engine_identity();
         reconciler.publish_status();
-        let effects = std::mem::take(&mut reconciler.effects);
+        let effects = reconciler.cx.out.take_effects();
         (reconciler, effects)
     }
 
@@ -324,7 +267,7 @@ impl Reconciler {
     fn restore_workloads(&mut self, records: Vec<WorkloadRecord>) {
         for record in records {
             let mut workload = Workload::new(record);
-            let context = self.context();
+            let context = self.cx.env.context();
             workload.restore(context);
             workload.reschedule_update_after_boot(context);
             self.restore_engine_wait(&mut workload);
@@ -335,7 +278,7 @@ impl Reconciler {
     /// Handles one event and returns the effects for the caller to execute.
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Effect> {
         self.update_clock(now);
-        self.activity_seq += 1;
+        self.cx.workloads.advance_activity_seq();
         self.transition_reason = event.transition_reason(self.pending_commit.is_some());
         match event {
             Event::Deadline => {}
@@ -374,115 +317,33 @@ impl Reconciler {
         self.sync_directory();
         self.flush();
         self.publish_status();
-        self.effects.append(&mut self.responses);
-        std::mem::take(&mut self.effects)
+
+        self.cx.out.take_effects()
     }
 
-    fn context(&self) -> Context<'_> {
-        Context { now: self.now, boot: &self.boot, timing: &self.timing }
-    }
-
-    fn log(&mut self, level: Level, text: impl Into<String>) {
-        self.effects.push(Effect::Log(level, text.into()));
-    }
-
-    // --- workloads -----------------------------------------------------------------------------
-
-    /// Adds a workload to the table and its indexes, and marks it as due.
+    /// Adds a workload to the table and the dependency index, and marks it as due.
     fn insert(&mut self, mut workload: Workload) {
         workload.set_capabilities(self.engine.info.capabilities);
-        let uid = workload.record().uid.clone();
-        let key = workload.record().manifest.key.clone();
-        for container_record in workload.record().containers() {
-            if let Some(id) = &container_record.id {
-                self.by_container.insert(id.clone(), uid.clone());
-            }
-        }
-        if workload.record().desired == Desired::Deleted {
-            self.removals.entry(key).or_default().insert(uid.clone());
-        } else {
-            self.by_key.insert(key, uid.clone());
-        }
-        self.due.insert(start_limiter::QueueKey::of(&workload));
-        self.workloads.insert(uid.clone(), Box::new(workload));
+        let uid = workload.uid().clone();
+        self.cx.workloads.insert(workload);
         self.index_dependencies(&uid);
     }
 
-    /// Marks a workload as due, so that the next pass reconciles it.
-    fn mark(&mut self, uid: &Uid) {
-        if let Some(workload) = self.workloads.get(uid) {
-            self.due.insert(start_limiter::QueueKey::of(workload));
-        }
-    }
-
-    fn mark_all(&mut self) {
-        for workload in self.workloads.values() {
-            self.due.insert(start_limiter::QueueKey::of(workload));
-        }
-    }
-
-    /// Removes a workload from memory after its record was deleted, and marks as due the workload
-    /// that was waiting for its key.
+    /// Removes a workload from every component after its record was deleted from the store.
     fn remove(&mut self, uid: &Uid) {
         self.unindex_dependencies(uid);
         self.release_affected_dependents(uid);
-        let Some(workload) = self.workloads.remove(uid) else { return };
-        if let Some(requeue_at) = workload.requeue_at {
-            self.requeue_deadlines.remove(&(requeue_at, uid.clone()));
-        }
-        let key = workload.record().manifest.key.clone();
-        let queue_key = start_limiter::QueueKey::of(&workload);
-        self.due.remove(&queue_key);
-        self.start_limiter.remove(&queue_key);
+        let Some(workload) = self.cx.workloads.remove(uid) else { return };
+        self.start_limiter.remove(&QueueKey::of(&workload));
         self.leave_pull(uid);
         self.remove_from_drain(&workload);
         self.engine_identity.stop_waiting(uid);
-        self.store_state.dirty.remove(uid);
-        self.by_container.retain(|_, owner| owner != uid);
-        if self.by_key.get(&key) == Some(uid) {
-            self.by_key.remove(&key);
-        }
-        if let Some(uids) = self.removals.get_mut(&key) {
-            uids.remove(uid);
-            if uids.is_empty() {
-                self.removals.remove(&key);
-            }
-        }
+        self.cx.store.cancel_flush(uid);
         self.assign_cpus();
-        if let Some(successor) = self.by_key.get(&key).cloned() {
-            self.mark(&successor);
-        }
         if workload.probe.target.is_some() {
-            self.effects.push(Effect::Probe(uid.clone(), None));
+            self.cx.out.emit(Effect::Probe(uid.clone(), None));
         }
         self.publish_removed(&workload);
-    }
-
-    // --- commits -------------------------------------------------------------------------------
-
-    /// Sends a transaction to the store and returns its ID.
-    fn persist(
-        &mut self,
-        commit_kind: commits::CommitKind,
-        changes_desired_state: bool,
-        mut writes: Vec<Write>,
-    ) -> CommitId {
-        self.store_state.last_commit += 1;
-        let id = CommitId(self.store_state.last_commit);
-        writes.extend(self.images.attach_to_commit(id));
-        self.store_state.commits.insert(id, commit_kind);
-        self.effects.push(Effect::Persist(Commit { id, changes_desired_state, writes }));
-        id
-    }
-
-    fn next_operation_id(&mut self) -> OperationId {
-        self.last_operation_id += 1;
-        OperationId(self.last_operation_id)
-    }
-
-    /// Returns true if this kind of error indicates a problem with the engine as a whole.
-    fn indicates_engine_outage(kind: EngineErrorKind) -> bool {
-        matches!(kind, EngineErrorKind::Unreachable)
     }
 }
 

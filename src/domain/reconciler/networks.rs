@@ -2,11 +2,12 @@
 //! container.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 
 use super::Reconciler;
-use crate::domain::ids::{DnsLabel, OperationId, WorkloadKey};
-use crate::domain::protocol::effect::{Effect, Level};
-use crate::domain::protocol::operation::{Operation, OperationKind, OperationResult};
+use crate::domain::ids::{DnsLabel, OperationId};
+use crate::domain::protocol::operation::{OperationKind, OperationResult};
+use crate::domain::record::Desired;
 use crate::domain::runtime::container::app_network_name;
 use crate::domain::runtime::error::EngineError;
 
@@ -29,21 +30,20 @@ impl Reconciler {
     /// Removes the networks of applications that lost an orphaned container and have no workloads.
     pub(super) fn remove_unused_networks(&mut self) {
         if self.unused_networks.candidates.is_empty()
-            || self.is_suspended()
+            || self.cx.env.suspended
             || !self.engine_is_ready()
         {
             return;
         }
-        for application in std::mem::take(&mut self.unused_networks.candidates) {
-            let is_in_application = |key: &WorkloadKey| key.application == application;
-            if self.by_key.keys().chain(self.removals.keys()).any(is_in_application) {
+        for application in mem::take(&mut self.unused_networks.candidates) {
+            if self.cx.workloads.of_application(&application).next().is_some() {
                 continue;
             }
-            let op = OperationKind::RemoveNetwork(app_network_name(&self.store, &application));
-            let id = self.next_operation_id();
+            let op =
+                OperationKind::RemoveNetwork(app_network_name(&self.cx.env.store, &application));
+            let id = self.cx.out.run(op);
             self.networks_being_removed.insert(application.clone());
             self.unused_networks.operations.insert(id, application);
-            self.effects.push(Effect::Run(Operation { id, after: None, kind: op }));
         }
     }
 
@@ -58,7 +58,7 @@ impl Reconciler {
             return false;
         };
         if let Err(error) = result {
-            self.log(Level::Warn, format!("failed to remove an unused network: {error}"));
+            self.cx.out.warn(format!("failed to remove an unused network: {error}"));
         }
         self.finish_network_removal(&application);
         true
@@ -68,9 +68,9 @@ impl Reconciler {
     /// workloads that were waiting for it as due.
     pub(super) fn finish_network_removal(&mut self, application: &DnsLabel) {
         self.networks_being_removed.remove(application);
-        let waiting = self.by_key.iter().filter(|(key, _)| key.application == *application);
-        for uid in waiting.map(|(_, uid)| uid.clone()).collect::<Vec<_>>() {
-            self.mark(&uid);
-        }
+        self.cx.workloads.mark_if(|workload| {
+            workload.key().application == *application
+                && workload.record().desired != Desired::Deleted
+        });
     }
 }

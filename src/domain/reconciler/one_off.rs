@@ -11,6 +11,7 @@ use crate::domain::protocol::response::{Applied, Change, Rejection, Response};
 use crate::domain::record::WorkloadRecord;
 use crate::domain::record::one_off::OneOffRun;
 use crate::domain::spec::workload::{RestartPolicy, WorkloadManifest};
+use crate::domain::workload::Workload;
 use crate::limits;
 
 impl Reconciler {
@@ -28,8 +29,9 @@ impl Reconciler {
             let text = format!("{key}: a one-off run requires restart.policy: never");
             return Err(Rejection::Manifest(text));
         }
-        let is_retry = self.by_key.get(&key) == Some(&uid);
-        if !is_retry && (self.by_key.contains_key(&key) || self.workloads.contains_key(&uid)) {
+        let owner = self.cx.workloads.by_key(&key).map(Workload::uid);
+        let is_retry = owner == Some(&uid);
+        if !is_retry && (owner.is_some() || self.cx.workloads.contains(&uid)) {
             let text = format!("{key} already exists; remove it first or choose another name");
             return Err(Rejection::Conflict(text));
         }
@@ -37,10 +39,10 @@ impl Reconciler {
         let applied = Applied { key, uid: uid.clone(), generation: 1, change };
         let response = Response::Applied(vec![applied], Vec::new());
         if is_retry {
-            self.respond(request_id, response);
+            self.cx.out.respond(request_id, response);
             return Ok(());
         }
-        let record = WorkloadRecord::new(uid, Source::Local, manifest, self.now.wall_ms);
+        let record = WorkloadRecord::new(uid, Source::Local, manifest, self.cx.env.now.wall_ms);
         let record = WorkloadRecord { one_off: Some(one_off), ..record };
         let changes = vec![PendingChange::Insert(Box::new(record))];
         self.check_workload_limit(&changes)?;
@@ -53,14 +55,12 @@ impl Reconciler {
     /// Removes a finished one-off run with auto-remove set, if the client has not removed it in
     /// time.
     pub(super) fn auto_remove_one_off(&mut self, uid: &Uid) {
-        let now = self.now.instant;
-        let (soon, later) = (
-            self.deadline_in(limits::ONE_OFF_REMOVAL_POLL_INTERVAL_MS),
-            self.now.instant + self.timing.retry,
-        );
+        let now = self.cx.now();
+        let (soon, later) =
+            (self.cx.deadline_in(limits::ONE_OFF_REMOVAL_POLL_INTERVAL_MS), self.cx.retry_at());
         let can_commit =
             self.pending_commit.is_none() && self.drain.is_none() && self.accepts_changes();
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some(at) = workload.auto_remove_at() else { return };
         let must_wait = workload.operation.retry_at.is_some_and(|at| at > now)
             || workload.persist.commit_pending;

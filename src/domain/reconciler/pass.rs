@@ -2,11 +2,10 @@
 //! its status.
 
 use super::Reconciler;
-use crate::domain::ids::{DnsLabel, Uid, WorkloadKey};
-use crate::domain::protocol::effect::{Effect, Level};
+use crate::domain::ids::Uid;
+use crate::domain::protocol::effect::Effect;
 use crate::domain::reconcile::plan::{self, Decision, PlanContext};
 use crate::domain::record::Desired;
-use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
 use crate::domain::workload::timeouts::LastTimeout;
 use crate::limits;
@@ -16,18 +15,18 @@ impl Reconciler {
         // Bound the loop, in case a bug makes workloads mark each other as due forever. Workloads
         // that are still due are then handled with the next event.
         let mut remaining_iterations =
-            limits::MAX_PASS_ITERATIONS_PER_WORKLOAD * (self.workloads.len() + 1);
+            limits::MAX_PASS_ITERATIONS_PER_WORKLOAD * (self.cx.workloads.len() + 1);
         loop {
-            while let Some(queue_key) = self.due.pop_first() {
-                self.reconcile_in_order(queue_key.uid);
+            while let Some(uid) = self.cx.workloads.pop_due() {
+                self.reconcile_in_order(uid);
                 remaining_iterations -= 1;
                 if remaining_iterations == 0 {
-                    return self.log(Level::Warn, "bug: the reconcile pass did not terminate");
+                    return self.cx.out.warn("bug: the reconcile pass did not terminate");
                 }
             }
             // Admit waiting starts only after all due workloads, because a due workload may come
             // earlier in the start order.
-            let Some(queue_key) = self.start_limiter.next(self.now.instant) else { break };
+            let Some(queue_key) = self.start_limiter.next(self.cx.now()) else { break };
             self.reconcile_in_order(queue_key.uid);
         }
         self.run_deferred_removals();
@@ -36,9 +35,9 @@ impl Reconciler {
     /// Plans and executes decisions for one workload until nothing is left to do, then schedules
     /// its next timer and publishes its status.
     pub(super) fn reconcile_workload(&mut self, uid: &Uid) {
-        let is_idle = !self.engine_is_ready() || self.is_suspended();
-        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let is_idle = !self.engine_is_ready() || self.cx.env.suspended;
+        let context = self.cx.env.context();
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         self.pass_stats.due += 1;
         workload.dependencies.awaits_start_slot = false;
         workload.awaits_resume = false;
@@ -59,7 +58,7 @@ impl Reconciler {
         // one. The bound only turns an endless loop into a logged bug.
         let mut is_waiting = false;
         for iteration in 0.. {
-            let Some(workload) = self.workloads.get(uid) else { return };
+            let Some(workload) = self.cx.workloads.get(uid) else { return };
             let decision = plan::plan(workload, &self.plan_context(workload));
             if decision == Decision::Nothing
                 || self.must_wait_for_slow_slot(workload)
@@ -72,11 +71,11 @@ impl Reconciler {
                 break;
             }
             if decision == Decision::Quiesced {
-                self.with_workload(uid, |workload, _| workload.awaits_resume = true);
+                self.cx.update(uid, |workload, _| workload.awaits_resume = true);
                 break;
             }
             if iteration == 8 {
-                self.log(Level::Warn, format!("bug: planning did not converge: {decision:?}"));
+                self.cx.out.warn(format!("bug: planning did not converge: {decision:?}"));
                 break;
             }
             let starts = plan::leads_to_start(workload, &decision);
@@ -93,7 +92,7 @@ impl Reconciler {
         self.record_dependency_waits(uid, is_waiting);
         self.schedule_requeue(uid);
         self.resolve_finished_entries(uid);
-        self.queue_flush_if_dirty(uid);
+        self.cx.queue_flush_if_dirty(uid);
         self.sync_probe_target(uid);
         self.publish(uid);
         self.notify_dependents(uid);
@@ -106,36 +105,42 @@ impl Reconciler {
     /// other workloads.
     fn clean_up_while_waiting(&mut self, uid: &Uid) {
         let Some(workload) =
-            self.workloads.get(uid).filter(|workload| workload.operation.in_flight.is_none())
+            self.cx.workloads.get(uid).filter(|workload| workload.operation.in_flight.is_none())
         else {
             return;
         };
-        let decision = plan::plan_retired(workload, self.now.instant);
+        let decision = plan::plan_retired(workload, self.cx.now());
         self.execute(uid, decision);
     }
 
     /// Logs the workload's new failures and other notable changes, each only once.
     fn log_workload_changes(&mut self, uid: &Uid) {
-        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let context = self.cx.env.context();
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         for (level, message) in workload.take_log_lines(context) {
-            self.effects.push(Effect::Log(level, message));
+            self.cx.out.emit(Effect::Log(level, message));
         }
     }
 
     pub(super) fn plan_context<'a>(&'a self, workload: &Workload) -> PlanContext<'a> {
-        let key = &workload.record().manifest.key;
-        let predecessor = self.by_key.get(key) == Some(&workload.record().uid)
-            && self.is_being_removed(key, &workload.record().uid);
-        let claim = self.engine.unclaimed.get(key).filter(|_| !self.store_state.complete);
+        let key = workload.key();
+        let is_active = workload.record().desired != Desired::Deleted;
+        // Workloads that are being removed need the network only while they still have a container.
+        let needs_network = |other: &Workload| {
+            let record = other.record();
+            let is_in_use =
+                record.desired != Desired::Deleted || record.containers().next().is_some();
+            is_in_use && other.uid() != workload.uid()
+        };
+        let claim = self.engine.unclaimed.get(key).filter(|_| !self.cx.store.is_complete());
         PlanContext {
-            context: self.context(),
+            context: self.cx.env.context(),
             engine_ready: self.engine_is_ready(),
-            old_workload_exists: predecessor,
+            old_workload_exists: is_active && self.cx.workloads.being_removed(key).next().is_some(),
             network_being_removed: self.networks_being_removed.contains(&key.application),
             foreign_container: claim.map(|listed| listed.labels.container_name.as_str()),
-            last_of_application: workload.record().desired == Desired::Deleted
-                && self.is_last_in_application(&key.application, &workload.record().uid),
+            last_of_application: !is_active
+                && !self.cx.workloads.of_application(&key.application).any(needs_network),
             mode: self.mode(workload),
             dependency_gate: self.dependency_gate(workload),
         }
@@ -145,31 +150,6 @@ impl Reconciler {
     /// reconnected or was replaced.
     pub(super) fn engine_is_ready(&self) -> bool {
         self.engine.up && self.engine.listed && self.engine_identity.is_verified()
-    }
-
-    /// Returns true if a workload other than `uid` with this key is being removed.
-    fn is_being_removed(&self, key: &WorkloadKey, uid: &Uid) -> bool {
-        self.removals.get(key).is_some_and(|uids| uids.iter().any(|other| other != uid))
-    }
-
-    /// Returns true if no other workload of `application` exists, apart from those being removed
-    /// that have no container left.
-    fn is_last_in_application(&self, application: &DnsLabel, uid: &Uid) -> bool {
-        let first = WorkloadKey { application: application.clone(), name: DnsLabel::lowest() };
-        let active = self.by_key.range(first..).next();
-        if active.is_some_and(|(key, _)| key.application == *application) {
-            return false;
-        }
-        let being_removed = self.removals.iter();
-        let mut being_removed = being_removed.filter(|(key, _)| key.application == *application);
-        !being_removed.any(|(_, uids)| {
-            uids.iter().filter(|other| *other != uid).any(|other| {
-                self.workloads.get(other).is_some_and(|workload| {
-                    let record = workload.record();
-                    record.containers().next().is_some()
-                })
-            })
-        })
     }
 
     /// Returns true if the workload must wait because its engine calls have been timing out. All

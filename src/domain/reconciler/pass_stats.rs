@@ -1,5 +1,7 @@
 //! Counts the work done by reconcile passes, for the summary log line.
 
+use std::mem;
+
 use super::Reconciler;
 
 /// The work done by reconcile passes since the counters were last read.
@@ -14,6 +16,6 @@ pub struct PassStats {
 impl Reconciler {
     /// Returns the statistics of the reconcile passes since the last call, and resets them.
     pub fn take_pass_stats(&mut self) -> PassStats {
-        std::mem::take(&mut self.pass_stats)
+        mem::take(&mut self.pass_stats)
     }
 }

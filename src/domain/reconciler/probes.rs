@@ -11,17 +11,17 @@ use crate::domain::runtime::probe::ProbeResult;
 impl Reconciler {
     /// Tells the prober which container of the workload to health check, if that has changed.
     pub(super) fn sync_probe_target(&mut self, uid: &Uid) {
-        let context = self.context();
-        let Some(workload) = self.workloads.get(uid) else { return };
+        let context = self.cx.env.context();
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
         let target = workload.desired_probe_target(context);
         if workload.probe.target != target {
-            self.with_workload(uid, |workload, _| workload.probe.target.clone_from(&target));
-            self.effects.push(Effect::Probe(uid.clone(), target));
+            self.cx.update(uid, |workload, _| workload.probe.target.clone_from(&target));
+            self.cx.out.emit(Effect::Probe(uid.clone(), target));
         }
     }
 
     pub(super) fn on_probe_result(&mut self, uid: Uid, result: ProbeResult) {
-        let Some(workload) = self.workloads.get_mut(&uid) else { return };
+        let Some(workload) = self.cx.workloads.get_mut(&uid) else { return };
         let is_unchanged =
             workload.health() == Some(&result.health) && !workload.awaits_probe_result();
         let id = result.container.clone();

@@ -12,15 +12,14 @@ use crate::domain::status::node::NodeStatus;
 use crate::domain::status::state::State;
 use crate::domain::status::transition::{Transition, TransitionReason};
 use crate::domain::status::workload::WorkloadStatus;
-use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
 use crate::limits::TRANSITION_INFO_BYTES;
 
 impl Reconciler {
     pub(super) fn publish(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let pull = self.pulls.progress(uid);
-        let context = Context { now: self.now, boot: &self.boot, timing: &self.timing };
+        let context = self.cx.env.context();
         let status = status_builder::build_status(workload, context, pull);
         let before = workload.status.as_ref();
         if before.is_some_and(|before| **before == status) {
@@ -36,12 +35,14 @@ impl Reconciler {
         let transition = has_changed.then(|| self.transition(&status, from, status.state, reason));
         // Publish the status before the transition, so that a client that reacts to the transition
         // never reads the old status.
-        self.effects.push(Effect::Publish(uid.clone(), Some(status)));
-        self.effects.extend(transition);
+        self.cx.out.emit(Effect::Publish(uid.clone(), Some(status)));
+        if let Some(transition) = transition {
+            self.cx.out.emit(transition);
+        }
     }
 
     pub(super) fn publish_removed(&mut self, workload: &Workload) {
-        self.effects.push(Effect::Publish(workload.record().uid.clone(), None));
+        self.cx.out.emit(Effect::Publish(workload.uid().clone(), None));
         if let Some(status) = &workload.status {
             let transition = self.transition(
                 status,
@@ -49,7 +50,7 @@ impl Reconciler {
                 State::Removed,
                 TransitionReason::Request,
             );
-            self.effects.push(transition);
+            self.cx.out.emit(transition);
         }
     }
 
@@ -63,9 +64,9 @@ impl Reconciler {
         let message =
             if to == State::Removed { Message::default() } else { status.reason.message(None) };
         Effect::Transition(Transition {
-            at_ms: self.now.wall_ms,
-            at: self.now.instant,
-            boot: self.boot.clone(),
+            at_ms: self.cx.env.now.wall_ms,
+            at: self.cx.now(),
+            boot: self.cx.env.boot.clone(),
             reason,
             uid: status.uid.clone(),
             key: status.manifest.key.to_string(),
@@ -95,19 +96,19 @@ impl Reconciler {
             tasks: self.tasks.open_count(),
             quiesced: self.quiesced.clone(),
             registries: self.registries.statuses(),
-            managed_images: self.images.snapshot(),
+            managed_images: self.managed_images.clone(),
             manifests: self.directory.status(),
-            conditions: self.conditions.clone(),
+            conditions: self.cx.out.conditions.clone(),
         };
         if *self.status != status {
             self.status = Arc::new(status);
-            self.effects.push(Effect::PublishStatus(self.status.clone()));
+            self.cx.out.emit(Effect::PublishStatus(self.status.clone()));
         }
     }
 
     /// Reports the containers that a new store does not know as a node condition.
     fn update_foreign_condition(&mut self) {
-        if !self.store_state.complete && !self.engine.unclaimed.is_empty() {
+        if !self.cx.store.is_complete() && !self.engine.unclaimed.is_empty() {
             let names = self.engine.unclaimed.values().map(|l| l.labels.container_name.as_str());
             let text = format!(
                 "the store is new or has lost data, and these containers are unknown to it: {}; \
@@ -115,9 +116,9 @@ impl Reconciler {
                  spec, adopt them with `bargee adopt`, or remove them directly on the engine",
                 names.collect::<Vec<_>>().join(", ")
             );
-            self.conditions.set(ConditionType::ForeignContainers, text, self.now.instant);
+            self.cx.set_condition(ConditionType::ForeignContainers, text);
         } else {
-            self.conditions.clear(ConditionType::ForeignContainers);
+            self.cx.out.conditions.clear(ConditionType::ForeignContainers);
         }
     }
 }

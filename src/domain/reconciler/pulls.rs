@@ -3,6 +3,7 @@
 //! anymore, and gives up its slot when it stalls.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 
 use super::Reconciler;
 use crate::domain::ids::{PullId, TaskId, Uid};
@@ -185,15 +186,15 @@ impl Reconciler {
     /// Makes the workload wait for its image. There is only one pull per image, so it joins a pull
     /// that already exists.
     pub(super) fn begin_pull(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let (image, stall_timeout) = (
             workload.image_to_pull(),
-            stall_timeout_after(self.timing.pull_stall, workload.pull.stalls),
+            stall_timeout_after(self.cx.env.timing.pull_stall, workload.pull.stalls),
         );
         self.leave_pull(uid);
         self.pulls.join(uid, &image, stall_timeout);
         let phase = self.pulls.of(uid).map(|pull| pull.phase);
-        self.with_workload(uid, |workload, _| {
+        self.cx.update(uid, |workload, _| {
             workload.pull.active = true;
             workload.pull.error = None;
             workload.pull.phase = phase.unwrap_or_default();
@@ -205,12 +206,12 @@ impl Reconciler {
     /// Stops the workload from waiting for a pull that it no longer needs.
     pub(super) fn leave_pull_if_unneeded(&mut self, uid: &Uid) {
         let Some(pull) = self.pulls.of(uid) else { return };
-        let Some(workload) = self.workloads.get(uid) else { return };
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
         let is_same = pull.image == workload.image_to_pull();
         if is_same && workload.needs_pull() {
             return;
         }
-        self.with_workload(uid, |workload, _| workload.pull.active = false);
+        self.cx.update(uid, |workload, _| workload.pull.active = false);
         self.leave_pull(uid);
     }
 
@@ -224,14 +225,16 @@ impl Reconciler {
 
     /// Cancels a running pull that nothing is waiting for anymore.
     pub(super) fn cancel_unneeded_pull(&mut self, unneeded: Option<PullId>) {
-        self.effects.extend(unneeded.map(Effect::CancelPull));
+        if let Some(id) = unneeded {
+            self.cx.out.emit(Effect::CancelPull(id));
+        }
     }
 
     /// Cancels all pulls and fails their tasks, because the agent is shutting down.
     pub(super) fn cancel_all_pulls(&mut self) {
         let waiting: Vec<Uid> = self.pulls.by_workload.keys().cloned().collect();
         for uid in waiting {
-            self.with_workload(&uid, |workload, _| workload.pull.active = false);
+            self.cx.update(&uid, |workload, _| workload.pull.active = false);
             self.leave_pull(&uid);
         }
         let tasks = self.pulls.by_task.keys().copied().collect();
@@ -240,13 +243,13 @@ impl Reconciler {
 
     /// Starts queued pulls while slots are free.
     pub(super) fn start_queued_pulls(&mut self) {
-        if self.is_suspended() {
+        if self.cx.env.suspended {
             return;
         }
         while let Some(id) = self.pulls.next() {
             self.set_pull_phase(id, PullPhase::Downloading);
             if let Some(pull) = self.pulls.all.get(&id) {
-                self.effects.push(Effect::Pull(id, pull.image.clone()));
+                self.cx.out.emit(Effect::Pull(id, pull.image.clone()));
             }
         }
     }
@@ -254,10 +257,10 @@ impl Reconciler {
     fn set_pull_phase(&mut self, id: PullId, phase: PullPhase) {
         let Some(pull) = self.pulls.all.get_mut(&id) else { return };
         pull.phase = phase;
-        pull.last_progress_at = self.now.instant;
+        pull.last_progress_at = self.cx.now();
         for uid in pull.waiting.clone() {
-            self.with_workload(&uid, |workload, _| workload.pull.phase = phase);
-            self.mark(&uid);
+            self.cx.update(&uid, |workload, _| workload.pull.phase = phase);
+            self.cx.workloads.mark(&uid);
         }
         self.publish_pull_progress(id);
     }
@@ -272,10 +275,10 @@ impl Reconciler {
 
     pub(super) fn on_pull_progress(&mut self, id: PullId, progress: PullProgress) {
         let Some(pull) = self.pulls.all.get_mut(&id) else { return };
-        pull.last_progress_at = self.now.instant;
-        let has_changed = std::mem::replace(&mut pull.progress, progress) != progress;
+        pull.last_progress_at = self.cx.now();
+        let has_changed = mem::replace(&mut pull.progress, progress) != progress;
         for uid in pull.waiting.clone() {
-            self.mark(&uid);
+            self.cx.workloads.mark(&uid);
         }
         if has_changed {
             self.publish_pull_progress(id);
@@ -293,8 +296,8 @@ impl Reconciler {
         self.record_pull_result(&pull.image.name, result);
         self.end_pull_tasks(pull.tasks, (&pull.image, pull.is_new_image), result);
         for uid in pull.waiting {
-            self.mark(&uid);
-            self.with_workload(&uid, |workload, context| {
+            self.cx.workloads.mark(&uid);
+            self.cx.update(&uid, |workload, context| {
                 if !workload.pull.active {
                     return;
                 }
@@ -334,14 +337,14 @@ impl Reconciler {
     /// attempt may move the current container out of its slot, so the result of an in-flight
     /// operation would otherwise be attributed to the wrong container.
     pub(super) fn apply_pull_error(&mut self, uid: &Uid) {
-        self.with_workload(uid, |workload, context| {
+        self.cx.update(uid, |workload, context| {
             let Some((image, error)) =
                 workload.pull.error.take_if(|_| workload.operation.in_flight.is_none())
             else {
                 return;
             };
             let is_wanted = image == workload.image_to_pull() && workload.needs_pull();
-            let failed = std::mem::take(&mut workload.pull.active) && is_wanted;
+            let failed = mem::take(&mut workload.pull.active) && is_wanted;
             if failed && !workload.fall_back_to_local_image(&error) {
                 workload.release_reserved_name();
                 workload.on_attempt_failed(Slot::Next, &error, context);
@@ -351,7 +354,7 @@ impl Reconciler {
 
     /// Cancels and fails the pulls that have made no progress within their stall timeout.
     pub(super) fn fail_stalled_pulls(&mut self) {
-        let now = self.now.instant;
+        let now = self.cx.now();
         let stalled: Vec<PullId> =
             self.pulls.stall_deadlines().filter(|(_, at)| *at <= now).map(|(id, _)| id).collect();
         for id in stalled {
@@ -359,7 +362,7 @@ impl Reconciler {
             let text = format!("stalled for {} s", pull.stall_timeout.0 / 1_000);
             let kind = EngineErrorKind::Pull(PullErrorReason::Stalled);
             let error = EngineError::new(kind, "pull", &*pull.image.name, text);
-            self.effects.push(Effect::CancelPull(id));
+            self.cx.out.emit(Effect::CancelPull(id));
             self.on_pull_done(id, &Err(error));
         }
     }

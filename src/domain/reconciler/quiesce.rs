@@ -5,11 +5,10 @@
 //! and orphan cleanup, checks `is_suspended`.
 
 use super::Reconciler;
-use super::commits::CommitKind;
 use super::drain::draining_rejection;
 use crate::domain::ids::{RequestId, TaskId};
+use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::{CommitError, Write};
-use crate::domain::protocol::effect::Level;
 use crate::domain::protocol::request::WorkloadAction;
 use crate::domain::protocol::response::{Rejection, Response};
 use crate::domain::reconcile::plan::Mode;
@@ -30,12 +29,6 @@ impl Reconciler {
         }
     }
 
-    /// Returns true while the agent is quiesced or draining. No new engine work starts then, except
-    /// inspects and the drain's stops.
-    pub(super) fn is_suspended(&self) -> bool {
-        self.quiesced.is_some() || self.drain.is_some()
-    }
-
     /// Returns when the current quiesce expires.
     pub(super) fn quiesce_deadline(&self) -> Option<BootInstant> {
         self.quiesced.as_ref().map(|quiesced| quiesced.until)
@@ -45,42 +38,36 @@ impl Reconciler {
     /// Called once at startup, before any event is handled.
     pub(super) fn restore_quiesce(&mut self, stored: Option<Quiesce>) {
         let Some(stored) = stored else { return };
-        if stored.boot != self.boot {
-            self.persist(CommitKind::Bookkeeping, false, vec![Write::Quiesce(None)]);
-            return self.log(Level::Info, "reconciliation resumed: the host was rebooted");
+        if stored.boot != self.cx.env.boot {
+            self.cx.commit(CommitKind::Bookkeeping, vec![Write::Quiesce(None)]);
+            return self.cx.out.info("reconciliation resumed: the host was rebooted");
         }
-        if stored.is_expired(self.context()) {
-            self.persist(CommitKind::Bookkeeping, false, vec![Write::Quiesce(None)]);
-            return self.log(Level::Info, "reconciliation resumed: the pause expired");
+        if stored.is_expired(self.cx.env.context()) {
+            self.cx.commit(CommitKind::Bookkeeping, vec![Write::Quiesce(None)]);
+            return self.cx.out.info("reconciliation resumed: the pause expired");
         }
-        let remaining = stored.until.since(self.now.instant);
+        let remaining = stored.until.since(self.cx.now());
         let text =
             format!("reconciliation is still paused for another {} s", remaining.0.div_ceil(1_000));
-        self.log(Level::Info, text);
+        self.cx.out.info(text);
         self.quiesced = Some(stored);
+        self.cx.env.suspended = true;
     }
 
     // --- requests ---
 
     pub(super) fn handle_quiesce(&mut self, request_id: RequestId, duration: Millis) {
-        let quiesce = Quiesce::begin(self.quiesced.as_ref(), duration, self.context());
+        let quiesce = Quiesce::begin(self.quiesced.as_ref(), duration, self.cx.env.context());
         let write = Write::Quiesce(Some(quiesce.clone()));
-        self.persist(CommitKind::Quiesce(request_id, Some(quiesce)), false, vec![write]);
+        self.cx.commit(CommitKind::Quiesce(request_id, Some(quiesce)), vec![write]);
     }
 
     pub(super) fn handle_resume(&mut self, request_id: RequestId) {
-        if self.quiesced.is_none() && !self.has_quiesce_commit_in_flight() {
+        if self.quiesced.is_none() && !self.cx.store.has_quiesce_in_flight() {
             let text = "reconciliation is not paused, so there is nothing to resume".to_owned();
-            return self.respond(request_id, Response::Done(text));
+            return self.cx.out.respond(request_id, Response::Done(text));
         }
-        self.persist(CommitKind::Quiesce(request_id, None), false, vec![Write::Quiesce(None)]);
-    }
-
-    /// Returns true if a quiesce or resume is still being committed. That commit determines the
-    /// final state.
-    fn has_quiesce_commit_in_flight(&self) -> bool {
-        let mut purposes = self.store_state.commits.values();
-        purposes.any(|commit_kind| matches!(commit_kind, CommitKind::Quiesce(..)))
+        self.cx.commit(CommitKind::Quiesce(request_id, None), vec![Write::Quiesce(None)]);
     }
 
     /// Handles the result of committing a quiesce or resume request, and responds to the request.
@@ -90,12 +77,12 @@ impl Reconciler {
         quiesce: Option<Quiesce>,
         result: Result<(), CommitError>,
     ) {
-        if (result.is_err() || self.drain.is_some()) && !self.has_quiesce_commit_in_flight() {
+        if (result.is_err() || self.drain.is_some()) && !self.cx.store.has_quiesce_in_flight() {
             // Overwrite the stored quiesce with the intended state, because a failed commit may
             // have been written anyway. Also, a draining agent relies on its successor to restart
             // the workloads, so the successor must not start paused.
             let intended = self.quiesced.clone().filter(|_| quiesce.is_some());
-            self.persist(CommitKind::Bookkeeping, false, vec![Write::Quiesce(intended)]);
+            self.cx.commit(CommitKind::Bookkeeping, vec![Write::Quiesce(intended)]);
         }
         let response = match (quiesce, result) {
             (Some(_), Ok(())) if self.drain.is_some() => Response::Rejected(draining_rejection()),
@@ -115,7 +102,7 @@ impl Reconciler {
                 }
             }
         };
-        self.respond(request_id, response);
+        self.cx.out.respond(request_id, response);
     }
 
     /// Rejects a kill request while reconciliation is quiesced. A signal is not desired state that
@@ -129,7 +116,7 @@ impl Reconciler {
         else {
             return Ok(());
         };
-        let remaining = quiesced.until.since(self.now.instant).0.div_ceil(1_000);
+        let remaining = quiesced.until.since(self.cx.now()).0.div_ceil(1_000);
         Err(Rejection::Conflict(format!(
             "reconciliation is paused for another {remaining} s, and signals cannot be queued; \
              run `bargee resume` first"
@@ -140,7 +127,7 @@ impl Reconciler {
     /// `reason`.
     pub(super) fn drop_signals(&mut self, reason: &str) {
         let taken =
-            self.workloads.values_mut().filter_map(|workload| workload.stop.pending_kill.take());
+            self.cx.workloads.iter_mut().filter_map(|workload| workload.stop.pending_kill.take());
         let tasks: Vec<TaskId> = taken.map(|(task, _)| task).collect();
         for task in tasks {
             self.end_task(task, TaskState::Failed, format!("the signal was not sent: {reason}"));
@@ -151,7 +138,7 @@ impl Reconciler {
 
     fn begin_quiesce(&mut self, quiesce: Quiesce) -> String {
         // Round the remaining time up, because the commit took a moment.
-        let duration = Millis::seconds(quiesce.until.since(self.now.instant).0.div_ceil(1_000))
+        let duration = Millis::seconds(quiesce.until.since(self.cx.now()).0.div_ceil(1_000))
             .to_compact_string();
         let qualifier = if self.quiesced.is_some() { "another " } else { "" };
         let text = format!(
@@ -159,20 +146,22 @@ impl Reconciler {
              expires, `bargee resume` is run, or the host reboots"
         );
         self.quiesced = Some(quiesce);
-        self.log(Level::Info, text.clone());
+        self.cx.env.suspended = true;
+        self.cx.out.info(text.clone());
         self.drop_signals("reconciliation was paused");
         // Reconcile all workloads, so that those with pending work show the pause in their status.
-        self.mark_all();
+        self.cx.workloads.mark_all();
         text
     }
 
     /// Ends the quiesce if it has expired.
     pub(super) fn end_quiesce_if_expired(&mut self) {
-        if self.quiesced.as_ref().is_some_and(|quiesced| quiesced.is_expired(self.context())) {
+        if self.quiesced.as_ref().is_some_and(|quiesced| quiesced.is_expired(self.cx.env.context()))
+        {
             // An expired quiesce in the store has no effect, so clearing it is optional. Skip that
             // if it could overwrite a longer quiesce that is being committed.
-            if !self.has_quiesce_commit_in_flight() {
-                self.persist(CommitKind::Bookkeeping, false, vec![Write::Quiesce(None)]);
+            if !self.cx.store.has_quiesce_in_flight() {
+                self.cx.commit(CommitKind::Bookkeeping, vec![Write::Quiesce(None)]);
             }
             self.end_quiesce("the pause expired");
         }
@@ -182,13 +171,14 @@ impl Reconciler {
     /// the full compare happens when it reconnects.
     fn end_quiesce(&mut self, reason: &str) {
         let Some(quiesced) = self.quiesced.take() else { return };
-        let paused_secs = self.now.instant.since(quiesced.since).0 / 1_000;
-        self.log(Level::Info, format!("reconciliation resumed after {paused_secs} s: {reason}"));
+        self.cx.env.suspended = self.drain.is_some();
+        let paused_secs = self.cx.now().since(quiesced.since).0 / 1_000;
+        self.cx.out.info(format!("reconciliation resumed after {paused_secs} s: {reason}"));
         if self.engine.up {
             self.engine.list_in_flight = None;
-            self.engine.next_list_at = Some(self.now.instant);
+            self.engine.next_list_at = Some(self.cx.now());
         }
         self.start_queued_pulls();
-        self.mark_all();
+        self.cx.workloads.mark_all();
     }
 }

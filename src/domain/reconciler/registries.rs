@@ -1,6 +1,7 @@
 //! Manages the configured image registries and tracks the result of the latest pull from each.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::sync::Arc;
 
 use super::Reconciler;
@@ -110,7 +111,7 @@ impl Reconciler {
     /// retry immediately if their registry changed, because wrong credentials may have been the
     /// cause.
     pub(super) fn apply_registries(&mut self, configured: Arc<Registries>) {
-        let before = std::mem::replace(&mut self.registries.configured, configured.clone());
+        let before = mem::replace(&mut self.registries.configured, configured.clone());
         let differs = |a: &Registries, b: &Registries| -> BTreeSet<String> {
             let new = a.iter().filter(|(name, registry)| b.get(*name) != Some(*registry));
             new.map(|(_, registry)| registry.host.clone()).collect()
@@ -118,29 +119,29 @@ impl Reconciler {
         let mut changed = differs(&before, &configured);
         changed.extend(differs(&configured, &before));
         self.registries.last_pull.retain(|host, _| !changed.contains(host));
-        self.effects.push(Effect::UseRegistries(configured));
+        self.cx.out.emit(Effect::UseRegistries(configured));
         self.retry_pulls_of(&changed);
         self.directory.request_rescan();
     }
 
     fn retry_pulls_of(&mut self, hosts: &BTreeSet<String>) {
-        let at = BootScopedInstant { boot: self.boot.clone(), instant: self.now.instant };
-        self.retry_failed_starts(|workload| {
+        let at = BootScopedInstant { boot: self.cx.env.boot.clone(), instant: self.cx.now() };
+        self.cx.workloads.retry_failed_starts(|workload| {
             hosts.contains(host_of(&workload.image_to_pull().name))
         });
-        let mut due = Vec::new();
-        for (uid, workload) in &mut self.workloads {
-            let is_affected = hosts.contains(host_of(&workload.record().manifest.spec.image));
-            if let Some(failed) = &mut workload.committed_record_mut().errors.failed_update
-                && matches!(failed.retry, Retry::At(_))
-                && is_affected
-            {
+        self.cx.workloads.mark_if(|workload| {
+            let record = workload.record();
+            let retries = record
+                .errors
+                .failed_update
+                .as_ref()
+                .is_some_and(|failed| matches!(failed.retry, Retry::At(_)))
+                && hosts.contains(host_of(&record.manifest.spec.image));
+            if retries && let Some(failed) = &mut workload.record_mut().errors.failed_update {
                 failed.retry = Retry::At(at.clone());
-                workload.persist.dirty = true;
-                due.push(uid.clone());
             }
-        }
-        due.iter().for_each(|uid| self.mark(uid));
+            retries
+        });
     }
 
     /// Records the result of a pull for the registry of `image`, if that registry is configured.
@@ -162,7 +163,7 @@ impl Reconciler {
         };
         let existing = self.registries.last_pull.get(host);
         if existing.is_none_or(|last| last.result != outcome) {
-            let last = LastPull { result: outcome, since: self.now };
+            let last = LastPull { result: outcome, since: self.cx.env.now };
             self.registries.last_pull.insert(host.to_owned(), last);
         }
     }

@@ -8,11 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Reconciler;
-use super::commits::CommitKind;
 use crate::domain::ids::{CommitId, DnsLabel, Origin, RequestId, Source, TaskId, Uid, WorkloadKey};
 use crate::domain::message::Message;
+use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::{CommitError, Write};
-use crate::domain::protocol::effect::{Effect, Level};
 use crate::domain::protocol::request::{Apply, Request, WorkloadAction};
 use crate::domain::protocol::response::{Applied, Change, Rejection, Response};
 use crate::domain::record::container::NextStart;
@@ -104,7 +103,7 @@ impl PendingChange {
 impl Reconciler {
     pub(super) fn on_request(&mut self, request_id: RequestId, request: Request) {
         if let Err(rejection) = self.check_not_draining() {
-            return self.respond(request_id, Response::Rejected(rejection));
+            return self.cx.out.reject(request_id, rejection);
         }
         let is_change = !matches!(
             request,
@@ -112,7 +111,7 @@ impl Reconciler {
         );
         if is_change && !self.accepts_changes() {
             let text = "the agent is replaying its journal after a restart; retry in a few seconds";
-            return self.respond(request_id, Response::Rejected(Rejection::Busy(text.to_owned())));
+            return self.cx.out.reject(request_id, Rejection::Busy(text.to_owned()));
         }
         if self.pending_commit.is_none() || !is_change {
             return self.dispatch_request(request_id, request);
@@ -120,13 +119,9 @@ impl Reconciler {
         if self.queued_requests.len() >= limits::REQUEST_QUEUE {
             let text =
                 "too many changes are waiting for the store; retry in a few seconds".to_owned();
-            return self.respond(request_id, Response::Rejected(Rejection::Busy(text)));
+            return self.cx.out.reject(request_id, Rejection::Busy(text));
         }
         self.queued_requests.push_back((request_id, request));
-    }
-
-    pub(super) fn respond(&mut self, request_id: RequestId, response: Response) {
-        self.responses.push(Effect::Respond(request_id, response));
     }
 
     fn dispatch_request(&mut self, request_id: RequestId, request: Request) {
@@ -161,7 +156,7 @@ impl Reconciler {
             }
         };
         if let Err(rejection) = result {
-            self.respond(request_id, Response::Rejected(rejection));
+            self.cx.out.reject(request_id, rejection);
         }
     }
 
@@ -173,12 +168,14 @@ impl Reconciler {
         let pruned = if apply.prune { self.workloads_to_prune(&apply) } else { Vec::new() };
         for (manifest, new_uid) in apply.manifests.into_iter().zip(apply.uids) {
             let key = manifest.key.clone();
-            let existing = self.by_key.get(&key).and_then(|uid| self.workloads.get(uid));
-            let existing = existing
-                .map(|workload| &**workload)
+            let existing = self
+                .cx
+                .workloads
+                .by_key(&key)
                 .or_else(|| self.find_blocked_removal(&key, apply.source));
             let Some(workload) = existing else {
-                let record = WorkloadRecord::new(new_uid, apply.source, manifest, self.now.wall_ms);
+                let record =
+                    WorkloadRecord::new(new_uid, apply.source, manifest, self.cx.env.now.wall_ms);
                 let uid = record.uid.clone();
                 applied.push(Applied { key, uid, generation: 1, change: Change::Created });
                 changes.push(PendingChange::Insert(Box::new(record)));
@@ -224,7 +221,7 @@ impl Reconciler {
         self.check_cycles(&changes)?;
         self.check_capacity(&changes, apply.overcommit)?;
         if apply.dry_run || changes.is_empty() {
-            self.respond(request_id, Response::Applied(applied, registries));
+            self.cx.out.respond(request_id, Response::Applied(applied, registries));
             return Ok(());
         }
         self.commit_changes(
@@ -241,16 +238,15 @@ impl Reconciler {
         let kept: BTreeSet<&WorkloadKey> =
             apply.manifests.iter().map(|manifest| &manifest.key).collect();
         let applications: BTreeSet<&DnsLabel> = kept.iter().map(|key| &key.application).collect();
-        let others = self
-            .by_key
-            .iter()
-            .filter(|(key, _)| applications.contains(&key.application) && !kept.contains(key));
-        let others = others.filter_map(|(key, uid)| Some((key, self.workloads.get(uid)?.record())));
-        let exclusive =
-            others.filter(|(_, record)| record.source == apply.source && record.one_off.is_none());
-        exclusive
-            .map(|(key, record)| Applied {
-                key: key.clone(),
+        let is_pruned = |record: &&WorkloadRecord| {
+            let key = &record.manifest.key;
+            let is_missing = applications.contains(&key.application) && !kept.contains(key);
+            is_missing && record.source == apply.source && record.one_off.is_none()
+        };
+        let pruned = self.cx.workloads.active().map(Workload::record).filter(is_pruned);
+        pruned
+            .map(|record| Applied {
+                key: record.manifest.key.clone(),
                 uid: record.uid.clone(),
                 generation: record.generation,
                 change: Change::Removed,
@@ -261,7 +257,7 @@ impl Reconciler {
     /// Rejects `changes` if the new workloads would exceed the node's workload limit.
     pub(super) fn check_workload_limit(&self, changes: &[PendingChange]) -> Result<(), Rejection> {
         let added = changes.iter().filter(|c| matches!(c, PendingChange::Insert(_))).count();
-        if self.workloads.len() + added > limits::MAX_WORKLOADS {
+        if self.cx.workloads.len() + added > limits::MAX_WORKLOADS {
             let max = limits::MAX_WORKLOADS;
             return Err(Rejection::Conflict(format!("a node can have at most {max} workloads")));
         }
@@ -295,19 +291,17 @@ impl Reconciler {
         if let WorkloadAction::Kill(signal) = &action {
             let signal = signal.clone();
             let task = self.open_action_task(&action, &uid, "");
-            if let Some(workload) = self.workloads.get_mut(&uid) {
+            if let Some(workload) = self.cx.workloads.get_mut(&uid) {
                 workload.stop.pending_kill = Some((task, signal));
                 workload.operation.retry_at = None;
             }
-            self.mark(&uid);
-            self.respond(request_id, Response::Accepted(task));
+            self.cx.workloads.mark(&uid);
+            self.cx.out.respond(request_id, Response::Accepted(task));
             return Ok(());
         }
         // A request for this workload alone does not wait for its dependents, even if an earlier
         // cascading stop did.
-        self.with_workload(&uid, |workload, _| {
-            workload.dependencies.stops_after_dependents = false
-        });
+        self.cx.update(&uid, |workload, _| workload.dependencies.stops_after_dependents = false);
         let reply = Reply::Task(request_id, uid.clone(), String::new());
         self.commit_changes(vec![PendingChange::Action(uid, action)], reply);
         Ok(())
@@ -319,10 +313,10 @@ impl Reconciler {
         action: &WorkloadAction,
         uid: &Uid,
     ) -> Result<(), Rejection> {
-        let Some(workload) = self.workloads.get(uid) else {
+        let Some(workload) = self.cx.workloads.get(uid) else {
             return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
         };
-        let key = &workload.record().manifest.key;
+        let key = workload.key();
         let removes = matches!(action, WorkloadAction::Remove | WorkloadAction::RemoveNow);
         if workload.record().desired == Desired::Deleted && !removes {
             return Err(Rejection::Conflict(format!("{key} is being removed")));
@@ -354,7 +348,7 @@ impl Reconciler {
         uid: &Uid,
         done_message: &str,
     ) -> TaskId {
-        let (key, failures, count) = match self.workloads.get(uid) {
+        let (key, failures, count) = match self.cx.workloads.get(uid) {
             Some(workload) => {
                 let WorkloadRecord { manifest, requests, .. } = workload.record();
                 let count = if *action == WorkloadAction::Rebuild {
@@ -367,7 +361,7 @@ impl Reconciler {
             None => (String::new(), 0, 0),
         };
         let task = self.open_task(action, (uid, key, failures, count), done_message);
-        if !self.workloads.contains_key(uid) {
+        if !self.cx.workloads.contains(uid) {
             // The workload was removed while the request was being committed, so nothing else would
             // finish the task.
             self.end_tasks_of_removed(uid);
@@ -388,7 +382,7 @@ impl Reconciler {
                 records.push((true, (**record).clone()));
             }
             let Some(uid) = change.uid() else { continue };
-            let Some(workload) = self.workloads.get_mut(uid) else { continue };
+            let Some(workload) = self.cx.workloads.get_mut(uid) else { continue };
             workload.persist.commit_pending = true;
             let position = *positions.entry(uid).or_insert(records.len());
             if position == records.len() {
@@ -405,7 +399,7 @@ impl Reconciler {
             _ => None,
         });
         let writes = records.into_iter().map(write).chain(registries).collect();
-        let commit = self.persist(CommitKind::DesiredState, true, writes);
+        let commit = self.cx.commit(CommitKind::DesiredState, writes);
         self.pending_commit = Some(PendingCommit { commit, changes, reply });
     }
 
@@ -420,10 +414,10 @@ impl Reconciler {
             return;
         };
         for uid in pending.changes.iter().filter_map(PendingChange::uid) {
-            if let Some(workload) = self.workloads.get_mut(uid) {
+            if let Some(workload) = self.cx.workloads.get_mut(uid) {
                 workload.persist.commit_pending = false;
             }
-            self.mark(uid);
+            self.cx.workloads.mark(uid);
         }
         match (result, pending.reply) {
             (Ok(()), reply) => self.apply_committed(pending.changes, reply),
@@ -431,7 +425,7 @@ impl Reconciler {
                 let text = format!(
                     "failed to write the change to the store, so it was not applied: {error}"
                 );
-                self.respond(request_id, Response::Rejected(Rejection::Store(text)));
+                self.cx.out.reject(request_id, Rejection::Store(text));
             }
             (Err(_), Reply::Log(_)) => self.retry_directory(),
         }
@@ -457,13 +451,13 @@ impl Reconciler {
                     self.directory.request_rescan();
                 }
                 PendingChange::SetOrigin(ref uid, _) => {
-                    if let Some(workload) = self.workloads.get_mut(uid) {
+                    if let Some(workload) = self.cx.workloads.get_mut(uid) {
                         change_record(workload.committed_record_mut(), &change);
                     }
                 }
                 PendingChange::CancelRemoval(ref uid) => {
                     let uid = uid.clone();
-                    self.cancel_removal(&uid);
+                    self.supersede_tasks(&uid, "apply");
                     self.apply_change_to_workload(&uid, &change);
                 }
                 PendingChange::AcceptEngine(uid) => self.on_engine_accepted(&uid),
@@ -472,7 +466,7 @@ impl Reconciler {
                     let (uid, action) = (uid.clone(), action.clone());
                     self.apply_change_to_workload(&uid, &change);
                     if matches!(action, WorkloadAction::Remove | WorkloadAction::RemoveNow) {
-                        self.release_key(&uid);
+                        self.directory.request_rescan();
                     }
                     match &reply {
                         Reply::Task(_, requested_uid, done_message) if *requested_uid == uid => {
@@ -491,12 +485,12 @@ impl Reconciler {
             self.reorder_drain();
         }
         match (reply, task) {
-            (Reply::Response(request_id, response), _) => self.respond(request_id, response),
+            (Reply::Response(request_id, response), _) => self.cx.out.respond(request_id, response),
             (Reply::Task(request_id, ..), Some(task)) => {
-                self.respond(request_id, Response::Accepted(task))
+                self.cx.out.respond(request_id, Response::Accepted(task))
             }
             (Reply::Task(..), None) => {}
-            (Reply::Log(text), _) => self.log(Level::Info, text),
+            (Reply::Log(text), _) => self.cx.out.info(text),
         }
     }
 
@@ -504,7 +498,7 @@ impl Reconciler {
     /// waits and retries are cleared and the workload is planned again.
     fn apply_change_to_workload(&mut self, uid: &Uid, change: &PendingChange) {
         self.unindex_dependencies(uid);
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         change_record(workload.committed_record_mut(), change);
         match change {
             PendingChange::Action(_, WorkloadAction::Rebuild) => {
@@ -531,18 +525,8 @@ impl Reconciler {
         workload.restart.recent_exits.clear();
         self.engine_identity.on_spec_changed(uid);
         self.index_dependencies(uid);
-        self.mark(uid);
-    }
-
-    /// Releases the key of a workload that is being removed, so that a new workload can use it.
-    fn release_key(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get(uid) else { return };
-        let key = workload.record().manifest.key.clone();
-        if self.by_key.get(&key) == Some(uid) {
-            self.by_key.remove(&key);
-        }
-        self.removals.entry(key).or_default().insert(uid.clone());
-        self.directory.request_rescan();
+        self.cx.workloads.index_key(uid);
+        self.cx.workloads.mark(uid);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Changes the resource limits of running workloads in place, and restores the previous limits if
 //! the engine rejects the new ones.
 
+use std::mem;
 use std::sync::Arc;
 
 use super::Reconciler;
@@ -18,7 +19,7 @@ impl Reconciler {
         expected_generation: u64,
         manifest: Arc<WorkloadManifest>,
     ) -> Result<(), Rejection> {
-        let Some(workload) = self.workloads.get(&uid) else {
+        let Some(workload) = self.cx.workloads.get(&uid) else {
             return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
         };
         let key = manifest.key.clone();
@@ -52,7 +53,7 @@ impl Reconciler {
         let applied = Applied { key, uid: uid.clone(), generation, change };
         let response = Response::Applied(vec![applied], Vec::new());
         if change == Change::Unchanged {
-            self.respond(request_id, response);
+            self.cx.out.respond(request_id, response);
         } else {
             let changes = vec![PendingChange::SetResources(uid, manifest)];
             self.check_capacity(&changes, false)?;
@@ -63,16 +64,16 @@ impl Reconciler {
 
     pub(super) fn handle_reapply_resources(&mut self, request_id: RequestId, uids: &[Uid]) {
         for uid in uids {
-            self.with_workload(uid, |workload, _| {
+            self.cx.update(uid, |workload, _| {
                 workload.invalidate_limits();
                 // Rewrite the record too, because the stored row may be what differs.
                 workload.persist.dirty = true;
             });
-            self.mark(uid);
+            self.cx.workloads.mark(uid);
         }
         let count = uids.len();
         let text = if count == 1 { "workload".to_owned() } else { "workloads".to_owned() };
-        self.respond(
+        self.cx.out.respond(
             request_id,
             Response::Done(format!("reapplying resource limits to {count} {text}")),
         );
@@ -81,7 +82,7 @@ impl Reconciler {
     /// Queues the workload for restoring its previous resource limits if the engine rejected the
     /// new ones.
     pub(super) fn detect_rejected_resize(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get(uid) else { return };
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
         let runs_desired_spec = workload
             .record()
             .current
@@ -100,12 +101,12 @@ impl Reconciler {
     /// change to the desired state is in flight.
     pub(super) fn undo_rejected_resizes(&mut self) {
         let must_wait =
-            self.pending_commit.is_some() || self.drain.is_some() || !self.is_store_writable();
+            self.pending_commit.is_some() || self.drain.is_some() || self.cx.store.is_failing();
         if self.rejected_resizes.is_empty() || must_wait || !self.accepts_changes() {
             return;
         }
-        let rejected = std::mem::take(&mut self.rejected_resizes);
-        let rows = rejected.iter().filter_map(|uid| Some(self.workloads.get(uid)?.record()));
+        let rejected = mem::take(&mut self.rejected_resizes);
+        let rows = rejected.iter().filter_map(|uid| Some(self.cx.workloads.get(uid)?.record()));
         let before =
             rows.filter_map(|row| Some((row.uid.clone(), row.pre_resize_manifest.clone()?)));
         let changes: Vec<_> =

@@ -1,18 +1,18 @@
 //! Handles the results of engine operations, such as create, start and remove, and updates the
 //! affected workload.
 
+use std::mem;
+
 use super::Reconciler;
 use crate::domain::ids::{ContainerId, OperationId, Uid};
-use crate::domain::protocol::effect::Level;
 use crate::domain::protocol::operation::OperationResult;
 use crate::domain::record::resources::ResourceUpdate;
 use crate::domain::runtime::container::{ContainerDetails, ContainerState, Observation};
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::workload::PullPolicy;
 use crate::domain::status::task::TaskState;
-use crate::domain::timing::Context;
 use crate::domain::workload::timeouts::LastTimeout;
-use crate::domain::workload::{BlockedOn, InFlight, InFlightKind, Slot, Workload};
+use crate::domain::workload::{BlockedOn, InFlight, InFlightKind, Slot};
 use crate::limits;
 
 impl Reconciler {
@@ -28,8 +28,8 @@ impl Reconciler {
         }
         let Some(uid) = self.operations.remove(&operation) else { return };
         self.start_limiter.end(operation);
-        let activity_seq = self.activity_seq;
-        let Some(workload) = self.workloads.get_mut(&uid) else { return };
+        let activity_seq = self.cx.workloads.activity_seq();
+        let Some(workload) = self.cx.workloads.get_mut(&uid) else { return };
         if workload.operation.in_flight.as_ref().is_none_or(|in_flight| in_flight.id != operation) {
             return;
         }
@@ -39,24 +39,24 @@ impl Reconciler {
         workload.operation.last_timeout =
             workload.operation.last_timeout.after(in_flight.kind, timed_out);
         self.release_slow_slot(operation);
-        self.mark(&uid);
+        self.cx.workloads.mark(&uid);
         match result {
             Ok(outcome) => self.on_operation_succeeded(&uid, in_flight, outcome),
             Err(error) => {
-                if Self::indicates_engine_outage(error.kind) {
+                if error.kind == EngineErrorKind::Unreachable {
                     self.schedule_relist();
                 }
                 self.on_operation_failed(&uid, &in_flight, &error);
             }
         }
-        self.with_workload(&uid, |workload, _| workload.apply_deferred_events());
+        self.cx.update(&uid, |workload, _| workload.apply_deferred_events());
     }
 
     /// Stops waiting for the log output of a failed update once the read's deadline has passed. A
     /// result that arrives later is ignored.
     pub(super) fn abandon_overdue_output_read(&mut self, uid: &Uid) {
-        let now = self.now.instant;
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let now = self.cx.now();
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some(&InFlight { id: operation, kind, .. }) = workload.operation.in_flight.as_ref()
         else {
             return;
@@ -76,15 +76,7 @@ impl Reconciler {
             return;
         }
         self.slow_operation = None;
-        let slow: Vec<Uid> = self
-            .workloads
-            .iter()
-            .filter(|(_, workload)| workload.operation.last_timeout != LastTimeout::None)
-            .map(|(uid, _)| uid.clone())
-            .collect();
-        for uid in slow {
-            self.mark(&uid);
-        }
+        self.cx.workloads.mark_if(|workload| workload.operation.last_timeout != LastTimeout::None);
     }
 
     fn on_operation_succeeded(&mut self, uid: &Uid, in_flight: InFlight, outcome: OperationResult) {
@@ -100,15 +92,15 @@ impl Reconciler {
                 self.on_unknown_result(uid, Some(slot));
             }
             (InFlightKind::Inspect(slot), OperationResult::NotFound) => {
-                self.unindex_container(uid, slot);
-                self.with_workload(uid, |workload, context| workload.observe_absent(slot, context));
+                self.cx.workloads.unindex_container(uid, slot);
+                self.cx.update(uid, |workload, context| workload.observe_absent(slot, context));
                 self.resolve_untracked_after_inspect(uid, slot);
             }
             (InFlightKind::CheckPaths, OperationResult::HostPathsOk) => {
-                self.with_workload(uid, |workload, _| workload.blocked_on = None)
+                self.cx.update(uid, |workload, _| workload.blocked_on = None)
             }
             (InFlightKind::Preflight(generation), OperationResult::PreflightOk) => {
-                self.with_workload(uid, |workload, _| {
+                self.cx.update(uid, |workload, _| {
                     workload.rollout.preflight_generation = Some(generation)
                 });
             }
@@ -121,64 +113,47 @@ impl Reconciler {
             }
             (InFlightKind::Signal(_), OperationResult::Signaled) => {}
             (InFlightKind::Resize, OperationResult::Resized) => {
-                self.with_workload(uid, |workload, _| {
-                    workload.on_resize_applied(Slot::Current, limits)
-                });
+                self.cx
+                    .update(uid, |workload, _| workload.on_resize_applied(Slot::Current, limits));
             }
             (InFlightKind::Kill(task), OperationResult::Signaled) => {
                 self.end_task(task, TaskState::Done, String::new());
             }
             (InFlightKind::ReadOutput(_), OperationResult::Output(text)) => {
-                self.with_workload(uid, |workload, _| workload.store_failure_output(&text));
+                self.cx.update(uid, |workload, _| workload.store_failure_output(&text));
             }
             (InFlightKind::Remove, OperationResult::Removed) => {
-                self.unindex_container(uid, Slot::Retired);
-                self.with_workload(uid, |workload, _| workload.pop_retired());
+                self.cx.workloads.unindex_container(uid, Slot::Retired);
+                self.cx.update(uid, |workload, _| workload.pop_retired());
             }
             (InFlightKind::RemoveNetwork, OperationResult::NetworkRemoved) => {
                 self.on_workload_network_removal_done(uid);
-                self.with_workload(uid, |workload, _| workload.cleanup.network_removed = true);
+                self.cx.update(uid, |workload, _| workload.cleanup.network_removed = true);
             }
             (kind, outcome) => {
                 let text =
                     format!("bug: operation {kind:?} returned unexpected result {outcome:?}");
-                self.log(Level::Warn, text);
-                self.with_workload(uid, |workload, context| workload.on_unknown_result(context));
+                self.cx.out.warn(text);
+                self.cx.update(uid, |workload, context| workload.on_unknown_result(context));
             }
-        }
-    }
-
-    /// Removes the container in `slot` from the container-to-workload index after it is gone. This
-    /// is safe because engines never reuse container IDs.
-    pub(super) fn unindex_container(&mut self, uid: &Uid, slot: Slot) {
-        let Some(workload) = self.workloads.get(uid) else { return };
-        if let Some(id) = workload.container(slot).and_then(|instance| instance.id.as_ref()) {
-            self.by_container.remove(id);
-        }
-    }
-
-    /// Calls `change` on the workload `uid`, if it exists.
-    pub(super) fn with_workload(&mut self, uid: &Uid, change: impl FnOnce(&mut Workload, Context)) {
-        if let Some(workload) = self.workloads.get_mut(uid) {
-            change(workload, Context { now: self.now, boot: &self.boot, timing: &self.timing });
         }
     }
 
     /// Handles an inspect that found a container. A container found by name counts as the
     /// workload's only if its labels match.
     fn on_container_found(&mut self, uid: &Uid, slot: Slot, details: ContainerDetails) {
-        let Some(workload) = self.workloads.get(uid) else { return };
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
         let has_container_id = workload.container(slot).is_some_and(|i| i.id.is_some());
         let labels_match = details.labels.as_ref().is_some_and(|labels| labels.uid == *uid);
         if !has_container_id && !labels_match && slot == Slot::Retired {
-            return self.with_workload(uid, |workload, _| workload.pop_retired());
+            return self.cx.update(uid, |workload, _| workload.pop_retired());
         }
         if !has_container_id && !labels_match {
             let text = "the name is taken by a container that bargee does not manage; that \
                      container was not changed";
             let error = EngineError::new(EngineErrorKind::Transient, "create container", "", text);
             let is_obsolete = self.is_obsolete_failure(uid, Slot::Next, &error);
-            return self.with_workload(uid, |workload, context| {
+            return self.cx.update(uid, |workload, context| {
                 if let Some(next) = workload.committed_record_mut().next.take() {
                     workload.names.resolved.push(next.name);
                     workload.persist.dirty = true;
@@ -188,10 +163,10 @@ impl Reconciler {
                 }
             });
         }
-        self.by_container.insert(details.id.clone(), uid.clone());
         let details = self.lost_processes.override_if_lost(workload, details);
+        self.cx.workloads.index_container(&details.id, uid);
         let missed_events = self.engine.missed_events && slot.may_run();
-        self.with_workload(uid, |workload, context| {
+        self.cx.update(uid, |workload, context| {
             // If events were missed, the inspected container may have exited because the engine
             // went down.
             workload.observed.missed_events |= missed_events;
@@ -201,8 +176,8 @@ impl Reconciler {
     }
 
     fn on_created(&mut self, uid: &Uid, id: ContainerId) {
-        self.by_container.insert(id.clone(), uid.clone());
-        self.with_workload(uid, |workload, _| {
+        self.cx.workloads.index_container(&id, uid);
+        self.cx.update(uid, |workload, _| {
             let Some(next) = &mut workload.committed_record_mut().next else { return };
             next.id = Some(id.clone());
             let name = next.name.clone();
@@ -224,13 +199,13 @@ impl Reconciler {
         details: ContainerDetails,
         limits: Option<ResourceUpdate>,
     ) {
-        let Some(workload) = self.workloads.get(uid) else { return };
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
         let before = workload.container(slot).and_then(|instance| instance.run.as_ref());
         let before = before.map_or(0, |run| run.started_at_ns);
         let id = details.id.clone();
         if details.state.is_live() || details.started_at_ns != before {
             self.expect_start_event(uid, &id);
-            return self.with_workload(uid, |workload, context| {
+            return self.cx.update(uid, |workload, context| {
                 workload.blocked_on = None;
                 workload.observe(slot, details, context);
                 // On engines that recreate containers to restart them, a container gets its
@@ -244,13 +219,13 @@ impl Reconciler {
         let text = "the engine reported a successful start, but the container did not run";
         let error =
             EngineError::new(EngineErrorKind::Transient, "start container", id.as_str(), text);
-        self.with_workload(uid, |workload, context| workload.observe(slot, details, context));
+        self.cx.update(uid, |workload, context| workload.observe(slot, details, context));
         self.on_start_error(uid, slot, &error);
     }
 
     fn on_workload_network_removal_done(&mut self, uid: &Uid) {
-        if let Some(workload) = self.workloads.get(uid) {
-            let application = workload.record().manifest.key.application.clone();
+        if let Some(workload) = self.cx.workloads.get(uid) {
+            let application = workload.key().application.clone();
             self.finish_network_removal(&application);
         }
     }
@@ -276,14 +251,14 @@ impl Reconciler {
             }
             InFlightKind::Kill(task) => {
                 self.end_task(task, TaskState::Failed, error.to_string());
-                self.with_workload(uid, |workload, _| workload.mark_stale(Slot::Current));
+                self.cx.update(uid, |workload, _| workload.mark_stale(Slot::Current));
             }
             InFlightKind::ReadOutput(_) => {
-                self.with_workload(uid, |workload, _| workload.store_failure_output(""))
+                self.cx.update(uid, |workload, _| workload.store_failure_output(""))
             }
             InFlightKind::Remove => {
                 self.fail_retired_entry(uid, error);
-                self.with_workload(uid, |workload, c| {
+                self.cx.update(uid, |workload, c| {
                     workload.on_removal_failed(error.to_string(), c.now.instant)
                 });
             }
@@ -292,8 +267,8 @@ impl Reconciler {
                 if error.kind.is_result_unknown() {
                     return self.on_unknown_result(uid, None);
                 }
-                self.log(Level::Warn, format!("failed to remove an unused network: {error}"));
-                self.with_workload(uid, |workload, _| workload.cleanup.network_removed = true);
+                self.cx.out.warn(format!("failed to remove an unused network: {error}"));
+                self.cx.update(uid, |workload, _| workload.cleanup.network_removed = true);
             }
             InFlightKind::DeleteRecord(_) => {}
         }
@@ -301,13 +276,17 @@ impl Reconciler {
 
     /// Returns true if the workload's spec is still at `generation`.
     fn is_at_generation(&self, uid: &Uid, generation: u64) -> bool {
-        self.workloads.get(uid).is_some_and(|workload| workload.record().generation == generation)
+        self.cx
+            .workloads
+            .get(uid)
+            .is_some_and(|workload| workload.record().generation == generation)
     }
 
     /// Records on its journal entry that the first container awaiting removal could not be
     /// inspected or removed.
     fn fail_retired_entry(&mut self, uid: &Uid, error: &EngineError) {
-        let first = self.workloads.get(uid).and_then(|workload| workload.container(Slot::Retired));
+        let first =
+            self.cx.workloads.get(uid).and_then(|workload| workload.container(Slot::Retired));
         if let Some(name) = first.map(|instance| instance.name.clone()) {
             self.fail_entry(&name, &error.to_string());
         }
@@ -316,7 +295,7 @@ impl Reconciler {
     /// Handles an engine call whose result is unknown. The container in `slot` must be inspected
     /// before anything else is decided.
     fn on_unknown_result(&mut self, uid: &Uid, slot: Option<Slot>) {
-        self.with_workload(uid, |workload, context| {
+        self.cx.update(uid, |workload, context| {
             if let Some(slot) = slot {
                 workload.mark_stale(slot);
             }
@@ -326,7 +305,7 @@ impl Reconciler {
 
     fn on_create_error(&mut self, uid: &Uid, error: &EngineError) {
         if self.is_obsolete_failure(uid, Slot::Next, error) {
-            return self.with_workload(uid, |workload, _| workload.mark_stale(Slot::Next));
+            return self.cx.update(uid, |workload, _| workload.mark_stale(Slot::Next));
         }
         match error.kind {
             EngineErrorKind::ImageNotFound => self.on_image_not_found(uid),
@@ -335,15 +314,15 @@ impl Reconciler {
             kind if kind.is_result_unknown() => {
                 // The engine may still complete the create, even while the container is being
                 // inspected.
-                self.with_workload(uid, |workload, _| workload.mark_create_unconfirmed());
+                self.cx.update(uid, |workload, _| workload.mark_create_unconfirmed());
                 self.on_unknown_result(uid, Some(Slot::Next));
             }
-            EngineErrorKind::InvalidSpec => self.with_workload(uid, |workload, context| {
+            EngineErrorKind::InvalidSpec => self.cx.update(uid, |workload, context| {
                 workload.release_reserved_name();
                 workload.on_attempt_failed(Slot::Next, error, context);
             }),
             // Some engines return an error even though they created the container, so inspect it.
-            _ => self.with_workload(uid, |workload, context| {
+            _ => self.cx.update(uid, |workload, context| {
                 workload.mark_stale(Slot::Next);
                 workload.on_attempt_failed(Slot::Next, error, context);
             }),
@@ -354,12 +333,12 @@ impl Reconciler {
     /// the failure must not count against the current spec.
     fn is_obsolete_failure(&self, uid: &Uid, slot: Slot, error: &EngineError) -> bool {
         !error.kind.is_result_unknown()
-            && self.workloads.get(uid).is_some_and(|workload| workload.is_superseded(slot))
+            && self.cx.workloads.get(uid).is_some_and(|workload| workload.is_superseded(slot))
     }
 
     fn on_name_conflict(&mut self, uid: &Uid, error: &EngineError) {
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
-        if !std::mem::replace(&mut workload.names.conflict, true) {
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
+        if !mem::replace(&mut workload.names.conflict, true) {
             return workload.mark_stale(Slot::Next);
         }
         // The container name conflicted twice, yet no container of this workload has it. Give up
@@ -367,7 +346,7 @@ impl Reconciler {
         workload.names.conflict = false;
         workload.mark_create_unconfirmed();
         workload.set_observation(Slot::Next, Observation::Unknown);
-        self.with_workload(uid, |workload, context| {
+        self.cx.update(uid, |workload, context| {
             workload.retire_slot(Slot::Next);
             workload.on_attempt_failed(Slot::Next, error, context);
         });
@@ -378,7 +357,7 @@ impl Reconciler {
     }
 
     fn on_image_not_found(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let is_old_revision = *workload.next_hash() != workload.desired_hash;
         let spec = &workload.next_manifest().spec;
         let pulled_old_image = workload.pull.pulled_old_image.as_ref() == Some(&spec.image_ref());
@@ -398,14 +377,14 @@ impl Reconciler {
             (_, true) => "the image was pulled, but the engine cannot find it",
             // No pull starts while reconciliation is suspended. The next create reports the missing
             // image again.
-            (_, false) if self.is_suspended() => return,
+            (_, false) if self.cx.env.suspended => return,
             (_, false) => return self.begin_pull(uid),
         };
         let error =
             EngineError::new(EngineErrorKind::Transient, "find image", spec.image.clone(), text);
         workload.pull.pulled_generation = 0;
         workload.pull.pulled_old_image = None;
-        self.with_workload(uid, |workload, context| {
+        self.cx.update(uid, |workload, context| {
             workload.release_reserved_name();
             workload.on_attempt_failed(Slot::Next, &error, context);
         });
@@ -414,8 +393,8 @@ impl Reconciler {
     /// Handles a missing host path, such as a mount source. A workload normally waits for the path
     /// to appear. An update fails instead, because the old revision can keep the service running.
     fn on_host_path_missing(&mut self, uid: &Uid, error: &EngineError) {
-        let retry_at = self.deadline_in(limits::HOST_PATH_POLL_INTERVAL_MS);
-        self.with_workload(uid, |workload, context| {
+        let retry_at = self.cx.deadline_in(limits::HOST_PATH_POLL_INTERVAL_MS);
+        self.cx.update(uid, |workload, context| {
             if workload.record().one_off.is_some() && !workload.ran_before() {
                 workload.release_reserved_name();
                 return workload.on_attempt_failed(Slot::Next, error, context);
@@ -435,17 +414,17 @@ impl Reconciler {
 
     fn on_start_error(&mut self, uid: &Uid, slot: Slot, error: &EngineError) {
         if self.is_obsolete_failure(uid, slot, error) {
-            return self.with_workload(uid, |workload, _| workload.mark_stale(slot));
+            return self.cx.update(uid, |workload, _| workload.mark_stale(slot));
         }
         if error.kind != EngineErrorKind::HostPath && !error.kind.is_result_unknown() {
             // Host paths are checked before the start call, so any other error means that they
             // exist now.
-            self.with_workload(uid, |workload, _| workload.blocked_on = None);
+            self.cx.update(uid, |workload, _| workload.blocked_on = None);
         }
         let will_recheck =
             matches!(error.kind, EngineErrorKind::HostPath | EngineErrorKind::ContainerNotFound);
         if !will_recheck && !error.kind.is_result_unknown() {
-            self.with_workload(uid, |workload, _| {
+            self.cx.update(uid, |workload, _| {
                 workload.restart.failed_to_start =
                     workload.container(slot).and_then(|container| container.id.clone());
             });
@@ -453,9 +432,9 @@ impl Reconciler {
         match error.kind {
             EngineErrorKind::HostPath => self.on_host_path_missing(uid, error),
             EngineErrorKind::ContainerNotFound => {
-                self.with_workload(uid, |workload, _| workload.mark_stale(slot))
+                self.cx.update(uid, |workload, _| workload.mark_stale(slot))
             }
-            EngineErrorKind::NetworkNotFound => self.with_workload(uid, |workload, context| {
+            EngineErrorKind::NetworkNotFound => self.cx.update(uid, |workload, context| {
                 // The container's network was removed. Only a new container can be attached to a
                 // new network.
                 if slot == Slot::Current && !workload.recreate_on_restart {
@@ -464,15 +443,15 @@ impl Reconciler {
                 workload.on_attempt_failed(slot, error, context);
             }),
             kind if kind.is_result_unknown() => self.on_unknown_result(uid, Some(slot)),
-            EngineErrorKind::Conflict => self.with_workload(uid, |workload, context| {
+            EngineErrorKind::Conflict => self.cx.update(uid, |workload, context| {
                 // The container is in a state that cannot be started, such as paused or partly
                 // removed. Inspect it to find out which.
                 workload.mark_stale(slot);
                 workload.on_attempt_failed(slot, error, context);
             }),
-            _ => self.with_workload(uid, |workload, context| {
-                workload.on_attempt_failed(slot, error, context)
-            }),
+            _ => self
+                .cx
+                .update(uid, |workload, context| workload.on_attempt_failed(slot, error, context)),
         }
     }
 
@@ -480,7 +459,7 @@ impl Reconciler {
         match error.kind {
             // The container is no longer running. An inspect confirms that.
             EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict => {
-                self.with_workload(uid, |workload, _| workload.mark_stale(slot));
+                self.cx.update(uid, |workload, _| workload.mark_stale(slot));
             }
             _ => self.on_unknown_result(uid, Some(slot)),
         }
@@ -490,10 +469,10 @@ impl Reconciler {
         match error.kind {
             // The container is no longer running. It gets the new limits before its next start.
             EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict => {
-                self.with_workload(uid, |workload, _| workload.mark_stale(Slot::Current));
+                self.cx.update(uid, |workload, _| workload.mark_stale(Slot::Current));
             }
             kind if kind.is_result_unknown() => self.on_unknown_result(uid, Some(Slot::Current)),
-            _ => self.with_workload(uid, |workload, context| {
+            _ => self.cx.update(uid, |workload, context| {
                 if let Some(sent) = sent {
                     workload.on_resize_rejected(sent, error, context);
                 }
@@ -503,7 +482,7 @@ impl Reconciler {
 
     /// Schedules a container list call within the retry interval (5 s), unless one is due sooner.
     pub(super) fn schedule_relist(&mut self) {
-        let soon = self.now.instant + self.timing.retry;
+        let soon = self.cx.retry_at();
         self.engine.next_list_at = Some(self.engine.next_list_at.map_or(soon, |at| at.min(soon)));
     }
 }

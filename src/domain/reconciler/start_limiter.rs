@@ -8,47 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Reconciler;
-use crate::domain::ids::{OperationId, Uid, WorkloadKey};
+use crate::domain::ids::{OperationId, Uid};
 use crate::domain::record::Desired;
+use crate::domain::state::{QueueKey, Rank};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::workload::timeouts::LastTimeout;
 use crate::domain::workload::{InFlightKind, Slot, Workload};
 use crate::limits;
-
-/// Start priority of a workload; lower starts first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Rank {
-    source: u8,
-    schedule: u32,
-}
-
-impl Rank {
-    fn of(workload: &Workload) -> Self {
-        Self {
-            source: workload.record().source.reconcile_order(),
-            schedule: workload.record().manifest.spec.schedule,
-        }
-    }
-}
-
-/// The position of a workload in a reconcile pass: ordered by source, then by ascending `schedule`,
-/// then by key.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct QueueKey {
-    rank: Rank,
-    key: WorkloadKey,
-    pub(super) uid: Uid,
-}
-
-impl QueueKey {
-    pub(super) fn of(workload: &Workload) -> Self {
-        Self {
-            rank: Rank::of(workload),
-            key: workload.record().manifest.key.clone(),
-            uid: workload.record().uid.clone(),
-        }
-    }
-}
 
 /// The in-flight engine operations that may be followed by a container start, indexed by operation
 /// and by start priority.
@@ -174,12 +140,11 @@ impl Reconciler {
     /// start slot is free. Its record is flushed in the meantime, so that the start will not have
     /// to wait for the store.
     pub(super) fn try_acquire_start_slot(&mut self, uid: &Uid) -> bool {
-        let Some(workload) = self.workloads.get_mut(uid) else { return false };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return false };
         let admitted = self.start_limiter.try_admit(QueueKey::of(workload));
         workload.dependencies.awaits_start_slot = !admitted;
         if !admitted && workload.persist.dirty {
-            self.store_state.next_flush = None;
-            self.store_state.urgent = true;
+            self.cx.store.expedite_flush();
         }
         admitted
     }

@@ -105,7 +105,7 @@ impl Reconciler {
         let (state, message) = (TaskState::Pending, Message::default());
         let task =
             Task { id, action, uid, key, state, message, progress: None, pull_error_reason: None };
-        self.effects.push(Effect::PublishTask(Arc::new(task.clone())));
+        self.cx.out.emit(Effect::PublishTask(Arc::new(task.clone())));
         self.tasks.open.insert(
             id,
             OpenTask { task, failures, target_count: count, done_message: String::new() },
@@ -117,7 +117,7 @@ impl Reconciler {
     pub(super) fn publish_pull_task(&mut self, id: TaskId, progress: PullProgress) {
         let Some(open) = self.tasks.open.get_mut(&id) else { return };
         (open.task.state, open.task.progress) = (TaskState::Running, Some(progress));
-        self.effects.push(Effect::PublishTask(Arc::new(open.task.clone())));
+        self.cx.out.emit(Effect::PublishTask(Arc::new(open.task.clone())));
     }
 
     /// Fails a pull task with the pull's error.
@@ -131,7 +131,7 @@ impl Reconciler {
     /// Finishes the workload's open tasks as superseded by a later request, and discards any signal
     /// that has not been sent.
     pub(super) fn supersede_tasks(&mut self, uid: &Uid, superseded_by: &str) {
-        self.with_workload(uid, |workload, _| workload.stop.pending_kill = None);
+        self.cx.update(uid, |workload, _| workload.stop.pending_kill = None);
         for earlier in self.tasks.of(uid) {
             self.end_task(earlier, TaskState::Superseded, format!("a later {superseded_by}"));
         }
@@ -139,7 +139,7 @@ impl Reconciler {
 
     /// Marks the workload's pending tasks as running, because an engine operation was sent for it.
     pub(super) fn start_tasks(&mut self, uid: &Uid) {
-        if self.is_suspended() {
+        if self.cx.env.suspended {
             // While reconciliation is suspended the operation is only an inspect, which does not
             // advance any task.
             return;
@@ -147,7 +147,7 @@ impl Reconciler {
         for open in self.tasks.open.values_mut() {
             if open.task.belongs_to(uid) && open.task.state == TaskState::Pending {
                 open.task.state = TaskState::Running;
-                self.effects.push(Effect::PublishTask(Arc::new(open.task.clone())));
+                self.cx.out.emit(Effect::PublishTask(Arc::new(open.task.clone())));
             }
         }
     }
@@ -158,7 +158,7 @@ impl Reconciler {
         if self.tasks.open.is_empty() {
             return Vec::new();
         }
-        let Some(workload) = self.workloads.get(uid) else { return Vec::new() };
+        let Some(workload) = self.cx.workloads.get(uid) else { return Vec::new() };
         let Some(status) = &workload.status else { return Vec::new() };
         let own_tasks = self.tasks.open.values().filter(|open| open.task.belongs_to(uid));
         own_tasks
@@ -189,10 +189,10 @@ impl Reconciler {
     pub(super) fn end_task(&mut self, id: TaskId, state: TaskState, message: impl Into<Message>) {
         let (task, dropped) = self.tasks.end(id, state, message.into());
         if let Some(task) = task {
-            self.effects.push(Effect::PublishTask(task));
+            self.cx.out.emit(Effect::PublishTask(task));
         }
         if let Some(dropped) = dropped {
-            self.effects.push(Effect::DropTask(dropped));
+            self.cx.out.emit(Effect::DropTask(dropped));
         }
     }
 }

@@ -20,7 +20,9 @@ pub(crate) mod timeouts;
 
 use std::sync::Arc;
 
-use crate::domain::ids::{CommitId, ContainerId, ContainerName, OperationId, SpecHash, TaskId};
+use crate::domain::ids::{
+    CommitId, ContainerId, ContainerName, OperationId, SpecHash, TaskId, Uid, WorkloadKey,
+};
 use crate::domain::record::container::{ContainerRecord, NextStart, Run, RunHealth, StopRequest};
 use crate::domain::record::resources::ResourceUpdate;
 use crate::domain::record::{Backoff, BootScopedInstant, Desired, WorkloadRecord};
@@ -392,6 +394,14 @@ impl Workload {
     /// Returns the part of the workload's state that is persisted.
     pub fn record(&self) -> &WorkloadRecord {
         &self.record
+    }
+
+    pub(crate) fn uid(&self) -> &Uid {
+        &self.record.uid
+    }
+
+    pub(crate) fn key(&self) -> &WorkloadKey {
+        &self.record.manifest.key
     }
 
     /// Returns the record for a change that still has to be written to the store.

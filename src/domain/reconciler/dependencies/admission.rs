@@ -34,7 +34,7 @@ impl Reconciler {
         let mut new: BTreeMap<&WorkloadKey, Option<&WorkloadManifest>> = BTreeMap::new();
         for change in changes {
             let manifest_of =
-                |uid: &Uid| self.workloads.get(uid).map(|workload| &*workload.record().manifest);
+                |uid: &Uid| self.cx.workloads.get(uid).map(|workload| &*workload.record().manifest);
             match change {
                 PendingChange::Insert(record) => {
                     new.insert(&record.manifest.key, Some(&record.manifest));
@@ -57,7 +57,7 @@ impl Reconciler {
         }
         let depends_on = |key: &WorkloadKey| {
             let manifest = new.get(key).copied().unwrap_or_else(|| {
-                let workload = self.by_key.get(key).and_then(|uid| self.workloads.get(uid))?;
+                let workload = self.cx.workloads.by_key(key)?;
                 Some(&*workload.record().manifest)
             });
             manifest.map(|manifest| &manifest.spec.depends_on)
@@ -72,27 +72,12 @@ impl Reconciler {
         key: &WorkloadKey,
         source: Source,
     ) -> Option<&Workload> {
-        let removed = self.removals.get(key)?.iter().filter_map(|uid| self.workloads.get(uid));
+        let removed = self.cx.workloads.being_removed(key);
         let mut waiting = removed.filter(|workload| {
             !workload.record().removal_unblocked
                 && !workload.dependencies.blocking_dependents.is_empty()
         });
-        waiting.find(|workload| workload.record().source == source).map(|workload| &**workload)
-    }
-
-    /// Cancels a workload's removal that is still blocked by its dependents, and gives the workload
-    /// its key back.
-    pub(in crate::domain::reconciler) fn cancel_removal(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get(uid) else { return };
-        let key = workload.record().manifest.key.clone();
-        if let Some(uids) = self.removals.get_mut(&key) {
-            uids.remove(uid);
-            if uids.is_empty() {
-                self.removals.remove(&key);
-            }
-        }
-        self.by_key.insert(key, uid.clone());
-        self.supersede_tasks(uid, "apply");
+        waiting.find(|workload| workload.record().source == source)
     }
 
     /// Stops or removes a workload together with its running dependents. The dependents go first.
@@ -111,9 +96,8 @@ impl Reconciler {
         self.check_task_limit_for_action(&action, &uid)?;
         if action == WorkloadAction::Stop {
             all.iter().for_each(|uid| {
-                self.with_workload(uid, |workload, _| {
-                    workload.dependencies.stops_after_dependents = true
-                })
+                self.cx
+                    .update(uid, |workload, _| workload.dependencies.stops_after_dependents = true)
             });
         }
         let changes = all.into_iter().map(|uid| PendingChange::Action(uid, action.clone()));
@@ -124,9 +108,8 @@ impl Reconciler {
     /// Describes which dependents are included in a cascading action, or returns an empty string if
     /// there are none.
     fn describe_cascade(&self, uids: &[Uid]) -> String {
-        let keys = uids.iter().filter_map(|uid| self.workloads.get(uid));
-        let keys: Vec<String> =
-            keys.map(|workload| workload.record().manifest.key.to_string()).collect();
+        let keys = self.cx.workloads.select(uids);
+        let keys: Vec<String> = keys.map(|workload| workload.key().to_string()).collect();
         if keys.is_empty() {
             String::new()
         } else {
@@ -139,10 +122,10 @@ impl Reconciler {
         let mut found = BTreeSet::from([uid.clone()]);
         let mut order = Vec::new();
         let mut stack = vec![uid.clone()];
-        while let Some(workload) = stack.pop().and_then(|uid| self.workloads.get(&uid)) {
-            let key = &workload.record().manifest.key;
+        while let Some(workload) = stack.pop().and_then(|uid| self.cx.workloads.get(&uid)) {
+            let key = workload.key();
             for uid in self.dependents.of(key) {
-                let Some(other) = self.workloads.get(uid) else { continue };
+                let Some(other) = self.cx.workloads.get(uid) else { continue };
                 let edge = other.record().manifest.spec.depends_on.get(key);
                 let needs_running = edge.is_some_and(|edge| edge.condition.requires_running());
                 // Follow dependents that are being removed, because their removal may be waiting

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Reconciler;
-use super::start_limiter::QueueKey;
 use crate::domain::ids::{Uid, WorkloadKey};
 use crate::domain::reconcile::plan::{self, Decision, DependencyGate};
 use crate::domain::record::Desired;
@@ -31,14 +30,14 @@ impl Dependents {
 
     fn add(&mut self, workload: &Workload) {
         for key in workload.record().manifest.spec.depends_on.keys() {
-            self.0.entry(key.clone()).or_default().insert(workload.record().uid.clone());
+            self.0.entry(key.clone()).or_default().insert(workload.uid().clone());
         }
     }
 
     fn remove(&mut self, workload: &Workload) {
         for key in workload.record().manifest.spec.depends_on.keys() {
             if let Some(uids) = self.0.get_mut(key) {
-                uids.remove(&workload.record().uid);
+                uids.remove(workload.uid());
                 if uids.is_empty() {
                     self.0.remove(key);
                 }
@@ -48,65 +47,45 @@ impl Dependents {
 }
 
 impl Reconciler {
-    /// Adds a new or changed workload to the dependency index. Marks its dependencies as due,
-    /// because their readiness is only tracked while they have dependents.
+    /// Adds a new or changed workload to the dependency index. Marks its dependencies as due, because
+    /// their readiness is only tracked while they have dependents.
     pub(super) fn index_dependencies(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get(uid) else { return };
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
         self.dependents.add(workload);
-        let own_key = workload.record().manifest.key.clone();
-        let others = self.dependencies(workload);
-        others.iter().for_each(|other| self.mark(other));
+        let mut due = self.dependencies(workload);
         // A blocked removal of an older workload with the same key must not keep the new one
         // waiting, so plan it again.
-        let previous = self.removals.get(&own_key);
-        let previous: Vec<Uid> = previous.into_iter().flatten().cloned().collect();
-        previous.iter().for_each(|other| self.mark(other));
+        due.extend(self.cx.workloads.being_removed(workload.key()).map(Workload::uid).cloned());
+        due.iter().for_each(|other| self.cx.workloads.mark(other));
     }
 
     /// Returns the existing workloads that `workload` depends on, including those being removed.
     fn dependencies(&self, workload: &Workload) -> Vec<Uid> {
         let keys = workload.record().manifest.spec.depends_on.keys();
-        let removed = keys.clone().filter_map(|key| self.removals.get(key)).flatten();
-        removed.chain(keys.filter_map(|key| self.by_key.get(key))).cloned().collect()
+        let removed = keys.clone().flat_map(|key| self.cx.workloads.being_removed(key));
+        let active = keys.filter_map(|key| self.cx.workloads.by_key(key));
+        removed.chain(active).map(Workload::uid).cloned().collect()
     }
 
     /// Removes a workload from the dependency index before it is deleted or its spec changes. Marks
     /// as due the workloads whose stop or removal it may have blocked.
     pub(super) fn unindex_dependencies(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get(uid) else { return };
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
         let blocked = self.blocked_dependencies(workload);
         self.dependents.remove(workload);
-        blocked.iter().for_each(|other| self.mark(other));
+        blocked.iter().for_each(|other| self.cx.workloads.mark(other));
     }
 
     /// Reconciles `uid` after any of its dependencies that are due, so that its start is decided on
     /// their current state.
     pub(super) fn reconcile_in_order(&mut self, uid: Uid) {
         let mut path = vec![uid];
-        while let Some(last) = path.last() {
-            let first =
-                self.workloads.get(last).and_then(|workload| self.first_due_dependency(workload));
-            match first {
-                Some(queue_key) => {
-                    self.due.remove(&queue_key);
-                    path.push(queue_key.uid);
-                }
-                None => {
-                    if let Some(uid) = path.pop() {
-                        self.reconcile_workload(&uid);
-                    }
-                }
+        while let Some(uid) = path.pop() {
+            match self.cx.workloads.pop_due_dependency(&uid) {
+                Some(dependency) => path.extend([uid, dependency]),
+                None => self.reconcile_workload(&uid),
             }
         }
-    }
-
-    fn first_due_dependency(&self, workload: &Workload) -> Option<QueueKey> {
-        if workload.is_admitted() {
-            return None;
-        }
-        let keys = workload.record().manifest.spec.depends_on.keys();
-        let others = keys.filter_map(|key| self.workloads.get(self.by_key.get(key)?));
-        others.map(|other| QueueKey::of(other)).find(|queue_key| self.due.contains(queue_key))
     }
 
     /// Returns how the workload's dependencies and dependents currently restrict it.
@@ -128,8 +107,8 @@ impl Reconciler {
     /// Records whether the workload's old revision should keep being restarted while its new
     /// revision waits for dependencies.
     pub(super) fn update_old_revision_active(&mut self, uid: &Uid) {
-        let now = self.now.instant;
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let now = self.cx.now();
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         workload.dependencies.wait_expires_at =
             workload.dependencies.wait_expires_at.filter(|at| *at > now);
         if workload.operation.in_flight.is_some() {
@@ -142,12 +121,11 @@ impl Reconciler {
             && !workload.is_alive()
             && workload.needs_update()
             && !workload.rebuild_pending();
-        if is_eligible && let Some(workload) = self.workloads.get(uid) {
+        if is_eligible && let Some(workload) = self.cx.workloads.get(uid) {
             let is_active = self.will_start(workload)
                 && self.dependency_gate(workload) == DependencyGate::WaitingForDependency;
-            self.with_workload(uid, |workload, _| {
-                workload.dependencies.old_revision_active = is_active
-            });
+            self.cx
+                .update(uid, |workload, _| workload.dependencies.old_revision_active = is_active);
         }
     }
 
@@ -168,7 +146,7 @@ impl Reconciler {
         dependency: Dependency,
     ) -> Option<UnmetDependency> {
         let Dependency { condition, on_update } = dependency;
-        let other = self.by_key.get(key).and_then(|uid| self.workloads.get(uid));
+        let other = self.cx.workloads.by_key(key);
         let readiness = other.map(|other| other.dependencies.readiness).unwrap_or_default();
         // If a running workload and its dependency are both being updated, wait for the
         // dependency's update, so that the workload is replaced only once.
@@ -187,7 +165,7 @@ impl Reconciler {
     /// that the wait may never end.
     fn may_wait_indefinitely(&self, workload: &Workload) -> bool {
         workload.dependencies.unmet.iter().any(|unmet| {
-            let other = self.by_key.get(&unmet.key).and_then(|uid| self.workloads.get(uid));
+            let other = self.cx.workloads.by_key(&unmet.key);
             !unmet.is_being_replaced
                 && !other.is_some_and(|other| other.dependencies.readiness.update_pending)
         })
@@ -200,7 +178,7 @@ impl Reconciler {
         if !self.stop_dependents_for_update(uid, decision) {
             return false;
         }
-        let Some(workload) = self.workloads.get_mut(uid) else { return false };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return false };
         if plan::begins_new_run(workload, decision) {
             workload.dependencies.unmet.clear();
         }
@@ -225,7 +203,7 @@ impl Reconciler {
     /// Records which workloads this workload is waiting for, for its status. `is_waiting` is true
     /// if it has work to do but is blocked by dependencies or dependents.
     pub(super) fn record_dependency_waits(&mut self, uid: &Uid, is_waiting: bool) {
-        let Some(workload) = self.workloads.get(uid) else { return };
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
         let is_state_known = workload.operation.in_flight.is_none() && self.engine_is_ready();
         let is_stopped_for_update = !workload.dependencies.stopped_for.is_empty()
             && !workload.is_alive()
@@ -253,7 +231,7 @@ impl Reconciler {
             && (is_waiting && should_run
                 || workload.dependencies.awaits_start_slot
                 || workload.is_being_replaced());
-        self.with_workload(uid, |workload, _| {
+        self.cx.update(uid, |workload, _| {
             (workload.dependencies.unmet, workload.dependencies.blocking_dependents) =
                 (waits_for, blockers)
         });
@@ -265,12 +243,12 @@ impl Reconciler {
     /// Recomputes the workload's readiness as its dependents see it. If it changed, marks the
     /// workloads that wait on it as due.
     pub(super) fn notify_dependents(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get(uid) else { return };
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
         let Some(status) = &workload.status else { return };
         let is_running = status.state == State::RunningOk;
         let is_desired_revision =
             workload.record().observed_generation == workload.record().generation;
-        let key = &workload.record().manifest.key;
+        let key = workload.key();
         let has_no_edges = workload.record().manifest.spec.depends_on.is_empty()
             && self.dependents.of(key).next().is_none();
         if has_no_edges {
@@ -283,7 +261,7 @@ impl Reconciler {
             self.may_wait_indefinitely(workload),
         );
         let previous = workload.dependencies.readiness;
-        self.with_workload(uid, |workload, _| {
+        self.cx.update(uid, |workload, _| {
             workload.dependencies.readiness = readiness;
             if is_running {
                 let current = workload.record().current.as_ref();
@@ -294,19 +272,19 @@ impl Reconciler {
                 workload.dependencies.admit(workload.record().generation);
             }
         });
-        let Some(workload) = self.workloads.get(uid).filter(|_| readiness != previous) else {
+        let Some(workload) = self.cx.workloads.get(uid).filter(|_| readiness != previous) else {
             return;
         };
-        let key = &workload.record().manifest.key;
+        let key = workload.key();
         let blocking_changed =
             readiness.update_blocking_flags() != previous.update_blocking_flags();
         let updating_dependencies =
             workload.dependencies.affected_by.iter().filter(|_| blocking_changed);
         let mut to_mark: Vec<Uid> = updating_dependencies.cloned().collect();
-        let dependents = self.dependents.of(key).filter_map(|uid| self.workloads.get(uid));
+        let dependents = self.dependents.of(key).filter_map(|uid| self.cx.workloads.get(uid));
         let waiting = dependents.filter(|workload| !workload.dependencies.unmet.is_empty());
-        to_mark.extend(waiting.map(|workload| workload.record().uid.clone()));
+        to_mark.extend(waiting.map(|workload| workload.uid().clone()));
         to_mark.extend(self.blocked_dependencies(workload));
-        to_mark.iter().for_each(|other| self.mark(other));
+        to_mark.iter().for_each(|other| self.cx.workloads.mark(other));
     }
 }

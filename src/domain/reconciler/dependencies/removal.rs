@@ -9,7 +9,7 @@ use crate::domain::workload::Workload;
 impl Reconciler {
     /// Returns true if the workload's removal or cascading stop must wait for its dependents.
     pub(super) fn is_blocked_by_dependents(&self, workload: &Workload) -> bool {
-        let has_successor = self.by_key.contains_key(&workload.record().manifest.key);
+        let has_successor = self.cx.workloads.by_key(workload.key()).is_some();
         let is_waiting = match workload.record().desired {
             Desired::Running => false,
             Desired::Stopped => workload.dependencies.stops_after_dependents,
@@ -20,17 +20,13 @@ impl Reconciler {
 
     /// Returns the keys of the dependents that block the workload's update, stop or removal.
     pub(super) fn find_blocking_dependents(&self, workload: &Workload) -> Vec<WorkloadKey> {
-        let key = &workload.record().manifest.key;
+        let key = workload.key();
         if workload.record().desired == Desired::Running {
-            let affected = workload
-                .dependencies
-                .affected_dependents
-                .iter()
-                .filter_map(|uid| self.workloads.get(uid));
+            let affected = self.cx.workloads.select(&workload.dependencies.affected_dependents);
             let blocking = affected.filter(|other| self.needs_dependencies(other));
-            return blocking.map(|other| other.record().manifest.key.clone()).collect();
+            return blocking.map(|other| other.key().clone()).collect();
         }
-        let others = self.dependents.of(key).filter_map(|uid| self.workloads.get(uid));
+        let others = self.dependents.of(key).filter_map(|uid| self.cx.workloads.get(uid));
         let blocking = others.filter(|other| {
             let edge = other.record().manifest.spec.depends_on.get(key);
             let should_run = other.record().desired == Desired::Running;
@@ -41,7 +37,7 @@ impl Reconciler {
             };
             edge.is_some_and(|edge| edge.condition.requires_running()) && blocks
         });
-        blocking.map(|other| other.record().manifest.key.clone()).collect()
+        blocking.map(|other| other.key().clone()).collect()
     }
 
     /// Returns true if the workload needs its dependencies now: it is running, or is about to
@@ -57,18 +53,16 @@ impl Reconciler {
         let is_done = workload.has_finished() && workload.record().current.is_some();
         let stays_down = is_done
             || workload.retries_exhausted()
-            || workload.gave_up_on_crash_loop(self.context());
+            || workload.gave_up_on_crash_loop(self.cx.env.context());
         let is_eligible = workload.needs_update() || !stays_down;
         workload.record().desired == Desired::Running && is_eligible && !workload.is_engine_lost()
     }
 
     /// Returns the dependencies of `workload` whose stop or removal is blocked by dependents.
     pub(super) fn blocked_dependencies(&self, workload: &Workload) -> Vec<Uid> {
-        let keys = workload.record().manifest.spec.depends_on.keys();
-        let removed = keys.clone().filter_map(|key| self.removals.get(key)).flatten();
-        let stopped = keys.filter_map(|key| self.by_key.get(key));
-        let others = removed.chain(stopped).filter_map(|uid| self.workloads.get(uid));
-        let blocked = others.filter(|other| !other.dependencies.blocking_dependents.is_empty());
-        blocked.map(|other| other.record().uid.clone()).collect()
+        let is_blocked = |other: &Workload| !other.dependencies.blocking_dependents.is_empty();
+        let mut all = self.dependencies(workload);
+        all.retain(|uid| self.cx.workloads.get(uid).is_some_and(is_blocked));
+        all
     }
 }

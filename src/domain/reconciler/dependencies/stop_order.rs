@@ -10,20 +10,20 @@ use crate::domain::workload::dependency_state::DrainRank;
 impl Reconciler {
     /// Assigns each workload its rank in the drain's stop order.
     pub(in crate::domain::reconciler) fn assign_drain_ranks(&mut self) {
-        self.workloads.values_mut().for_each(|workload| workload.dependencies.drain_rank = None);
+        self.cx.workloads.iter_mut().for_each(|workload| workload.dependencies.drain_rank = None);
         let mut dependents: BTreeMap<Uid, usize> = BTreeMap::new();
-        for workload in self.workloads.values() {
-            dependents.entry(workload.record().uid.clone()).or_default();
+        for workload in self.cx.workloads.iter() {
+            dependents.entry(workload.uid().clone()).or_default();
             for other in self.dependencies(workload) {
                 *dependents.entry(other).or_default() += 1;
             }
         }
         let leaves = dependents.iter().filter(|(_, count)| **count == 0);
         let mut stack: Vec<Uid> = leaves.map(|(uid, _)| uid.clone()).collect();
-        while let Some(workload) = stack.pop().and_then(|uid| self.workloads.get(&uid)) {
+        while let Some(workload) = stack.pop().and_then(|uid| self.cx.workloads.get(&uid)) {
             let after = DrainRank::in_drain(workload).after();
             for other in self.dependencies(workload) {
-                self.with_workload(&other, |workload, _| {
+                self.cx.update(&other, |workload, _| {
                     workload.dependencies.drain_rank =
                         Some(DrainRank::in_drain(workload).max(after))
                 });

@@ -2,6 +2,7 @@
 //! stopped before the update, outermost first, and are started again afterward.
 
 use std::collections::BTreeSet;
+use std::mem;
 
 use crate::domain::ids::Uid;
 use crate::domain::reconcile::plan::Decision;
@@ -49,14 +50,14 @@ impl Reconciler {
     /// Returns true if no dependent blocks `decision`. Otherwise marks the blocking dependents that
     /// may be stopped, so that they stop for the update.
     pub(super) fn stop_dependents_for_update(&mut self, uid: &Uid, decision: &Decision) -> bool {
-        let Some(workload) = self.workloads.get(uid) else { return false };
+        let Some(workload) = self.cx.workloads.get(uid) else { return false };
         if !replaces_running_revision(workload, decision) {
             return true;
         }
         let previous = workload.dependencies.affected_dependents.clone();
         let AffectedDependents { all, must_wait, until } = self.find_affected_dependents(uid);
         let alive =
-            |uid: &&Uid| self.workloads.get(uid).is_some_and(|workload| workload.is_alive());
+            |uid: &&Uid| self.cx.workloads.get(uid).is_some_and(|workload| workload.is_alive());
         let running: BTreeSet<Uid> = all.iter().filter(alive).cloned().collect();
         // Release the dependents that no longer depend on this workload. If the update must wait
         // for some dependent, release all of them, so that they are not down during that wait.
@@ -65,7 +66,7 @@ impl Reconciler {
             .filter(|o| must_wait || !all.contains(o))
             .for_each(|o| self.release_from_update(o, uid));
         for other in previous.symmetric_difference(&all) {
-            self.with_workload(other, |workload, _| {
+            self.cx.update(other, |workload, _| {
                 if !workload.dependencies.affected_by.remove(uid) {
                     workload.dependencies.affected_by.insert(uid.clone());
                 }
@@ -76,12 +77,12 @@ impl Reconciler {
         let to_stop: Vec<Uid> =
             may_stop.filter(|other| !self.is_stopped_for_update_of(other, uid)).cloned().collect();
         for other in &to_stop {
-            self.with_workload(other, |workload, _| {
+            self.cx.update(other, |workload, _| {
                 workload.dependencies.stopped_for.insert(uid.clone());
             });
-            self.mark(other);
+            self.cx.workloads.mark(other);
         }
-        self.with_workload(uid, |workload, _| {
+        self.cx.update(uid, |workload, _| {
             (
                 workload.dependencies.affected_dependents,
                 workload.dependencies.dependents_wait_deadline,
@@ -91,7 +92,8 @@ impl Reconciler {
     }
 
     fn is_stopped_for_update_of(&self, uid: &Uid, other: &Uid) -> bool {
-        self.workloads
+        self.cx
+            .workloads
             .get(uid)
             .is_some_and(|workload| workload.dependencies.stopped_for.contains(other))
     }
@@ -99,8 +101,8 @@ impl Reconciler {
     /// Returns true if one of the `running` workloads depends on `uid` and therefore has to be
     /// stopped first.
     fn has_running_dependent(&self, uid: &Uid, running: &BTreeSet<Uid>) -> bool {
-        let Some(workload) = self.workloads.get(uid) else { return false };
-        self.dependents.of(&workload.record().manifest.key).any(|other| running.contains(other))
+        let Some(workload) = self.cx.workloads.get(uid) else { return false };
+        self.dependents.of(workload.key()).any(|other| running.contains(other))
     }
 
     /// Finds all direct and transitive dependents that must stop or finish before `uid` is updated.
@@ -108,13 +110,11 @@ impl Reconciler {
         let mut found = AffectedDependents::default();
         let mut stack = vec![uid.clone()];
         while let Some(uid) = stack.pop() {
-            let Some(key) =
-                self.workloads.get(&uid).map(|workload| &workload.record().manifest.key)
-            else {
+            let Some(key) = self.cx.workloads.get(&uid).map(|workload| workload.key()) else {
                 continue;
             };
             for other in self.dependents.of(key) {
-                let Some(workload) = self.workloads.get(other) else { continue };
+                let Some(workload) = self.cx.workloads.get(other) else { continue };
                 let Some(edge) = workload.record().manifest.spec.depends_on.get(key) else {
                     continue;
                 };
@@ -163,19 +163,19 @@ impl Reconciler {
         if policy == RestartPolicy::Never {
             return (true, None);
         }
-        let since = workload.running_since(self.context()).unwrap_or(self.now.instant);
+        let since = workload.running_since(self.cx.env.context()).unwrap_or(self.cx.now());
         let until = since + Millis(limits::JOB_MS);
-        if until > self.now.instant { (true, Some(until)) } else { (false, None) }
+        if until > self.cx.now() { (true, Some(until)) } else { (false, None) }
     }
 
     /// Releases the dependents that were stopped for this workload's update, because the update has
     /// finished or is postponed. Each starts again when its dependencies are met, or after a
     /// minute.
     pub(in crate::domain::reconciler) fn release_affected_dependents(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
-        let affected = std::mem::take(&mut workload.dependencies.affected_dependents);
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
+        let affected = mem::take(&mut workload.dependencies.affected_dependents);
         for other in affected {
-            self.with_workload(&other, |workload, _| {
+            self.cx.update(&other, |workload, _| {
                 workload.dependencies.affected_by.remove(uid);
             });
             self.release_from_update(&other, uid);
@@ -185,22 +185,21 @@ impl Reconciler {
     /// Records that workload `uid` no longer has to stay stopped for the update of workload
     /// `other`.
     fn release_from_update(&mut self, uid: &Uid, other: &Uid) {
-        let wait_expires_at = self.deadline_in(limits::DEPENDENTS_WAIT_MS);
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let wait_expires_at = self.cx.deadline_in(limits::DEPENDENTS_WAIT_MS);
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         if workload.dependencies.stopped_for.remove(other)
             && workload.dependencies.stopped_for.is_empty()
         {
             workload.dependencies.wait_expires_at = Some(wait_expires_at);
-            self.mark(uid);
+            self.cx.workloads.mark(uid);
         }
     }
 
     /// Returns the updates for which `workload` is stopped, as unmet dependencies for its status.
     pub(super) fn awaited_updates(&self, workload: &Workload) -> Vec<UnmetDependency> {
-        let updated =
-            workload.dependencies.stopped_for.iter().filter_map(|uid| self.workloads.get(uid));
+        let updated = self.cx.workloads.select(&workload.dependencies.stopped_for);
         let unmet = updated.map(|other| UnmetDependency {
-            key: other.record().manifest.key.clone(),
+            key: other.key().clone(),
             condition: Condition::Running,
             is_being_replaced: true,
         });

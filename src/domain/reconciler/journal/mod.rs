@@ -6,13 +6,14 @@
 //! `OrphanCleanup` removes the containers that belong to no workload.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::mem;
 use std::sync::Arc;
 
 use super::Reconciler;
-use super::commits::CommitKind;
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, Uid};
+use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::Write;
-use crate::domain::protocol::effect::{Effect, Level};
+use crate::domain::protocol::effect::Effect;
 use crate::domain::record::Desired;
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
 use crate::domain::time::BootInstant;
@@ -143,7 +144,7 @@ impl Reconciler {
             self.journal.by_container_name.insert(instance.clone(), seq);
         }
         let token = self.journal.token.clone();
-        let at_ms = self.now.wall_ms;
+        let at_ms = self.cx.env.now.wall_ms;
         let entry = Entry { seq, intent, token, at_ms, attempts: 0, error: String::new() };
         writes.push(Write::JournalAppend(entry.clone()));
         self.journal.entries.insert(seq, Arc::new(entry));
@@ -154,8 +155,8 @@ impl Reconciler {
     /// are committed together with its record. Returns their sequence numbers.
     pub(super) fn collect_resolutions(&mut self, uid: &Uid, writes: &mut Vec<Write>) -> Vec<Seq> {
         let mut seqs = self.journal.pending_resolutions.remove(uid).unwrap_or_default();
-        if let Some(workload) = self.workloads.get_mut(uid) {
-            for instance in std::mem::take(&mut workload.names.resolved) {
+        if let Some(workload) = self.cx.workloads.get_mut(uid) {
+            for instance in mem::take(&mut workload.names.resolved) {
                 seqs.extend(self.journal.by_container_name.remove(&instance));
             }
         }
@@ -163,32 +164,45 @@ impl Reconciler {
         seqs
     }
 
-    /// Commits the workload's record, the journal resolutions that follow from it, and a new
-    /// journal entry for `intent` if one is given.
-    pub(super) fn persist_record(
+    /// Commits the records of the given workloads, the journal resolutions that follow from them, and a
+    /// new journal entry for `intent` if one is given.
+    pub(super) fn commit_records<'a>(
         &mut self,
-        uid: &Uid,
-        commit_kind: CommitKind,
+        kind: CommitKind,
+        uids: impl IntoIterator<Item = &'a Uid>,
         intent: Option<Intent>,
-    ) -> Option<CommitId> {
-        let workload = self.workloads.get_mut(uid)?;
-        workload.persist.dirty = false;
-        let mut writes = vec![Write::Update(Arc::new(workload.record().clone()))];
-        self.store_state.dirty.remove(uid);
-        let resolved = self.collect_resolutions(uid, &mut writes);
-        let appended = intent.map(|intent| self.append_entry(intent, &mut writes));
-        let commit = self.persist(commit_kind, false, writes);
-        self.attach_to_commit(
-            commit,
-            JournalDelta { appended, resolved, ..JournalDelta::default() },
-        );
-        Some(commit)
+    ) -> CommitId {
+        let (mut writes, mut delta) = (Vec::new(), JournalDelta::default());
+        for uid in uids {
+            let Some(workload) = self.cx.workloads.get_mut(uid) else { continue };
+            workload.persist.dirty = false;
+            writes.push(Write::Update(Arc::new(workload.record().clone())));
+            self.cx.store.cancel_flush(uid);
+            delta.resolved.extend(self.collect_resolutions(uid, &mut writes));
+        }
+        delta.appended = intent.map(|intent| self.append_entry(intent, &mut writes));
+        self.commit_with_delta(kind, writes, delta)
     }
 
-    /// Remembers the journal changes in `commit`, so that they can be applied or undone when it
+    /// Commits the deletion of a workload's record, and resolves its finished journal entries.
+    pub(super) fn commit_deletion(&mut self, uid: &Uid) -> CommitId {
+        self.cx.store.cancel_flush(uid);
+        let mut writes = vec![Write::Delete(uid.clone())];
+        let delta = JournalDelta::resolving(self.collect_resolutions(uid, &mut writes));
+        self.commit_with_delta(CommitKind::DeleteRecord(uid.clone()), writes, delta)
+    }
+
+    /// Sends a commit and remembers its journal changes, so that they can be applied or undone when it
     /// finishes.
-    pub(super) fn attach_to_commit(&mut self, commit: CommitId, delta: JournalDelta) {
+    fn commit_with_delta(
+        &mut self,
+        kind: CommitKind,
+        writes: Vec<Write>,
+        delta: JournalDelta,
+    ) -> CommitId {
+        let commit = self.cx.commit(kind, writes);
         self.journal.deltas.insert(commit, delta);
+        commit
     }
 
     /// Resolves the workload's finished journal entries, unless another commit is about to do so.
@@ -196,8 +210,8 @@ impl Reconciler {
     /// removed.
     pub(super) fn resolve_finished_entries(&mut self, uid: &Uid) {
         self.schedule_late_create_checks(uid);
-        let can_write = self.is_store_writable();
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let can_write = !self.cx.store.is_failing();
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         workload.names.resolved.retain(|name| self.journal.has_entry_for(name));
         // The commit that deletes the workload's record is about to resolve its entries too.
         let is_being_deleted =
@@ -212,7 +226,7 @@ impl Reconciler {
             workload.persist.dirty = true;
             return;
         }
-        self.persist_record(uid, CommitKind::Bookkeeping, None);
+        self.commit_records(CommitKind::Bookkeeping, [uid], None);
     }
 
     /// Applies the journal changes of a finished commit if it is durable. Otherwise undoes them or
@@ -223,7 +237,7 @@ impl Reconciler {
             if let Some(seq) = delta.appended
                 && let Some(entry) = self.journal.entries.get(&seq)
             {
-                self.effects.push(Effect::PublishEntry(seq, Some(entry.clone())));
+                self.cx.out.emit(Effect::PublishEntry(seq, Some(entry.clone())));
             }
             for seq in delta.resolved {
                 self.unpublish_entry(seq);
@@ -241,7 +255,7 @@ impl Reconciler {
             self.defer_resolution(seq);
         }
         if !(delta.resolved.is_empty() && delta.claimed.is_empty()) {
-            self.journal.retry_at = Some(self.now.instant + self.timing.retry);
+            self.journal.retry_at = Some(self.cx.retry_at());
         }
     }
 
@@ -250,17 +264,14 @@ impl Reconciler {
     fn defer_resolution(&mut self, seq: Seq) {
         let uid = self.journal.entries.get(&seq).and_then(|entry| entry.intent.uid()).cloned();
         let Some(uid) = uid else { return };
-        if let Some(workload) = self.workloads.get_mut(&uid) {
-            workload.persist.dirty = true;
-            self.store_state.dirty.insert(uid.clone());
-        }
+        self.cx.rewrite_record(&uid);
         self.journal.pending_resolutions.entry(uid).or_default().push(seq);
     }
 
     /// Retries the journal claims and resolutions that failed. Resolutions for a workload that
     /// still exists wait for the next write of its record instead.
     fn retry_journal(&mut self) {
-        if self.journal.retry_at.take_if(|at| *at <= self.now.instant).is_none() {
+        if self.journal.retry_at.take_if(|at| *at <= self.cx.now()).is_none() {
             return;
         }
         let unclaimed = self.journal.unclaimed.iter().copied();
@@ -269,22 +280,22 @@ impl Reconciler {
         for seq in unresolved {
             self.claim_entries(&[seq]);
         }
-        let deleted_uids = self
-            .journal
-            .pending_resolutions
-            .keys()
-            .filter(|uid| !self.workloads.contains_key(*uid));
+        let deleted_uids =
+            self.journal.pending_resolutions.keys().filter(|uid| !self.cx.workloads.contains(*uid));
         for uid in deleted_uids.cloned().collect::<Vec<Uid>>() {
             let mut writes = Vec::new();
             let resolved = self.collect_resolutions(&uid, &mut writes);
-            let commit = self.persist(CommitKind::Bookkeeping, false, writes);
-            self.attach_to_commit(commit, JournalDelta::resolving(resolved));
+            self.commit_with_delta(
+                CommitKind::Bookkeeping,
+                writes,
+                JournalDelta::resolving(resolved),
+            );
         }
     }
 
     fn unpublish_entry(&mut self, seq: Seq) {
         if self.journal.remove_entry(seq).is_some() {
-            self.effects.push(Effect::PublishEntry(seq, None));
+            self.cx.out.emit(Effect::PublishEntry(seq, None));
         }
     }
 
@@ -294,7 +305,7 @@ impl Reconciler {
             self.journal.failing.insert(entry.seq);
         }
         self.journal.entries.insert(entry.seq, entry.clone());
-        self.effects.push(Effect::PublishEntry(entry.seq, Some(entry)));
+        self.cx.out.emit(Effect::PublishEntry(entry.seq, Some(entry)));
     }
 
     /// Records that the operation of a container's journal entry failed and will be retried. Each
@@ -313,9 +324,9 @@ impl Reconciler {
             "failed to resolve journal entry {} ({kind} {instance}), will retry: {cause}",
             seq.0
         );
-        self.log(Level::Warn, text);
+        self.cx.out.warn(text);
         self.publish_entry(entry);
-        if self.is_store_writable() {
+        if !self.cx.store.is_failing() {
             self.claim_entries(&[seq]);
         }
     }
@@ -329,8 +340,11 @@ impl Reconciler {
         let (claimed, writes): (Vec<Seq>, Vec<Write>) =
             known.map(|entry| (entry.seq, Write::JournalClaim((**entry).clone()))).unzip();
         if !writes.is_empty() {
-            let commit = self.persist(CommitKind::Bookkeeping, false, writes);
-            self.attach_to_commit(commit, JournalDelta { claimed, ..JournalDelta::default() });
+            self.commit_with_delta(
+                CommitKind::Bookkeeping,
+                writes,
+                JournalDelta { claimed, ..JournalDelta::default() },
+            );
         }
     }
 

@@ -3,15 +3,13 @@
 //! inspected, stopped and removed independently, without blocking any workload.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::mem;
 
 use super::JournalDelta;
 use crate::domain::ids::{ContainerId, ContainerName, DnsLabel, OperationId, Uid};
-use crate::domain::protocol::effect::{Effect, Level};
-use crate::domain::protocol::operation::{
-    ContainerRef, Operation, OperationKind, OperationResult, Signal,
-};
+use crate::domain::persistence::CommitKind;
+use crate::domain::protocol::operation::{ContainerRef, OperationKind, OperationResult, Signal};
 use crate::domain::reconciler::Reconciler;
-use crate::domain::reconciler::commits::CommitKind;
 use crate::domain::record::journal_entry::{Intent, Seq};
 use crate::domain::runtime::container::{ContainerDetails, ContainerSummary};
 use crate::domain::runtime::error::EngineError;
@@ -106,7 +104,7 @@ impl Reconciler {
         container: Option<ContainerId>,
         may_be_created_late: bool,
     ) {
-        self.schedule_orphan_cleanup(name, container, may_be_created_late, self.now.instant);
+        self.schedule_orphan_cleanup(name, container, may_be_created_late, self.cx.now());
     }
 
     pub(super) fn schedule_orphan_cleanup(
@@ -139,12 +137,12 @@ impl Reconciler {
 
     /// Sends the inspect operations that are due for orphaned containers.
     pub(super) fn run_orphan_cleanup(&mut self) {
-        let must_wait = self.is_suspended() || !self.engine_is_ready();
+        let must_wait = self.cx.env.suspended || !self.engine_is_ready();
         if self.journal.orphan_cleanup.queue.is_empty() || must_wait {
             return;
         }
         while self.journal.orphan_cleanup.operations.len() < limits::MAX_ORPHAN_OPERATIONS {
-            let Some(name) = self.journal.orphan_cleanup.pop_due(self.now.instant) else { break };
+            let Some(name) = self.journal.orphan_cleanup.pop_due(self.cx.now()) else { break };
             let Some(item) = self.journal.orphan_cleanup.items.get(&name) else { continue };
             let op = OperationKind::Inspect(ContainerRef::new(item.container.as_ref(), &name));
             self.start_replay_timer(&name);
@@ -153,8 +151,7 @@ impl Reconciler {
     }
 
     fn send_orphan_operation(&mut self, name: ContainerName, op: OperationKind) {
-        let id = self.next_operation_id();
-        self.effects.push(Effect::Run(Operation { id, after: None, kind: op }));
+        let id = self.cx.out.run(op);
         self.journal.orphan_cleanup.operations.insert(id, name);
     }
 
@@ -168,7 +165,7 @@ impl Reconciler {
         let Some(name) = self.journal.orphan_cleanup.operations.remove(&operation) else {
             return false;
         };
-        let now = self.now.instant;
+        let now = self.cx.now();
         let Some(item) = self.journal.orphan_cleanup.items.get_mut(&name) else { return true };
         let emptied = item.application.take_if(|_| matches!(result, Ok(OperationResult::Removed)));
         match result {
@@ -202,21 +199,22 @@ impl Reconciler {
     /// labels and no workload owns it.
     fn on_orphan_found(&mut self, name: ContainerName, details: &ContainerDetails) {
         let labels = details.labels.as_ref();
-        let ours = labels
-            .is_some_and(|labels| labels.store == self.store && labels.container_name == name);
-        let owner = labels.and_then(|labels| self.workloads.get(&labels.uid));
+        let ours = labels.is_some_and(|labels| {
+            labels.store == self.cx.env.store && labels.container_name == name
+        });
+        let owner = labels.and_then(|labels| self.cx.workloads.get(&labels.uid));
         let owned = owner.is_some_and(|workload| workload.owns(&name));
         if !ours || owned {
             return self.finish_orphan_cleanup(&name);
         }
-        let is_suspended = self.is_suspended();
+        let is_suspended = self.cx.env.suspended;
         let Some(item) = self.journal.orphan_cleanup.items.get_mut(&name) else { return };
         let id = details.id.clone();
         item.container = Some(id.clone());
         item.application = labels.map(|labels| labels.key.application.clone());
         item.may_be_created_late &= details.is_partially_created();
         if is_suspended {
-            let now = self.now.instant;
+            let now = self.cx.now();
             return self.journal.orphan_cleanup.schedule(name, now);
         }
         if details.state.is_live() && !item.signaled {
@@ -237,8 +235,7 @@ impl Reconciler {
     pub(super) fn resolve_orphan_entry(&mut self, seq: Seq) {
         let mut writes = Vec::new();
         self.journal.push_resolution(seq, &mut writes);
-        let commit = self.persist(CommitKind::Bookkeeping, false, writes);
-        self.attach_to_commit(commit, JournalDelta::resolving(vec![seq]));
+        self.commit_with_delta(CommitKind::Bookkeeping, writes, JournalDelta::resolving(vec![seq]));
     }
 
     // --- orphans -------------------------------------------------------------------------------
@@ -247,21 +244,21 @@ impl Reconciler {
     /// entry, once they have been listed for two full compares. Never runs while the store is new
     /// or may be missing records.
     pub(in super::super) fn sweep_orphans(&mut self, orphans: &[ContainerSummary]) {
-        if self.is_suspended() {
+        if self.cx.env.suspended {
             return;
         }
-        let before = std::mem::take(&mut self.journal.orphan_candidates);
-        if !self.store_state.complete {
+        let before = mem::take(&mut self.journal.orphan_candidates);
+        if !self.cx.store.is_complete() {
             return;
         }
-        let now = self.now.instant;
+        let now = self.cx.now();
         for candidate in orphans {
             let name = &candidate.labels.container_name;
             if self.journal.has_entry_for(name) || self.is_orphan_being_removed(name) {
                 continue;
             }
             let since = before.get(&candidate.id).copied().unwrap_or(now);
-            if now.since(since) < self.timing.orphan {
+            if now.since(since) < self.cx.env.timing.orphan {
                 self.journal.orphan_candidates.insert(candidate.id.clone(), since);
                 continue;
             }
@@ -269,7 +266,7 @@ impl Reconciler {
                 "removing orphaned container {name}: it was created by this store but belongs to \
                  no workload"
             );
-            self.log(Level::Warn, text);
+            self.cx.out.warn(text);
             self.journal_orphan_removal(
                 candidate.labels.uid.clone(),
                 name.clone(),
@@ -283,8 +280,11 @@ impl Reconciler {
         let intent = Intent::Remove { uid, container_name: instance.clone(), container };
         let mut writes = Vec::new();
         let appended = Some(self.append_entry(intent, &mut writes));
-        let commit = self.persist(CommitKind::OrphanRemoval(instance, id), false, writes);
-        self.attach_to_commit(commit, JournalDelta { appended, ..JournalDelta::default() });
+        self.commit_with_delta(
+            CommitKind::OrphanRemoval(instance, id),
+            writes,
+            JournalDelta { appended, ..JournalDelta::default() },
+        );
     }
 
     /// Starts removing an orphaned container, now that the journal entry for its removal is

@@ -3,9 +3,9 @@
 //! too long blocks only its own workload.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 
 use crate::domain::ids::{ContainerId, ContainerName, SpecHash, Uid};
-use crate::domain::protocol::effect::Level;
 use crate::domain::reconciler::Reconciler;
 use crate::domain::record::container::ContainerRecord;
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
@@ -87,8 +87,8 @@ impl Reconciler {
     /// Starts replaying the journal entries that an earlier agent process left, in order. Called
     /// once at startup, before any event is handled.
     pub(in super::super) fn start_replay(&mut self, entries: Vec<Entry>) {
-        self.journal.replay.engine_deadline = Some(self.deadline_in(limits::REPLAY_ENTRY_MS));
-        self.journal.replay.overall_deadline = self.deadline_in(limits::REPLAY_MS);
+        self.journal.replay.engine_deadline = Some(self.cx.deadline_in(limits::REPLAY_ENTRY_MS));
+        self.journal.replay.overall_deadline = self.cx.deadline_in(limits::REPLAY_MS);
         let mut seqs = Vec::new();
         for mut entry in entries {
             let seq = entry.seq;
@@ -97,7 +97,7 @@ impl Reconciler {
                     "journal entry {} ({kind}) cannot be read and was left in place: {}",
                     seq.0, entry.error
                 );
-                self.log(Level::Warn, text);
+                self.cx.out.warn(text);
                 self.publish_entry(entry);
                 continue;
             }
@@ -115,7 +115,7 @@ impl Reconciler {
                 // A commit with an unknown outcome left an older entry for the same container. The
                 // newer entry supersedes it.
                 self.journal.replay.unblock(before);
-                self.journal.retry_at = Some(self.now.instant);
+                self.journal.retry_at = Some(self.cx.now());
                 self.defer_resolution(before);
             }
             self.replay_intent(&intent);
@@ -130,7 +130,7 @@ impl Reconciler {
     /// workload's record owns that container, the entry is only resolved.
     fn replay_intent(&mut self, intent: &Intent) {
         let (Some(uid), Some(instance)) = (intent.uid(), intent.container_name()) else { return };
-        let Some(workload) = self.workloads.get_mut(uid) else {
+        let Some(workload) = self.cx.workloads.get_mut(uid) else {
             let may_be_created_late = matches!(intent, Intent::Create { .. });
             return self.start_orphan_cleanup(
                 instance.clone(),
@@ -167,7 +167,7 @@ impl Reconciler {
             }
             Intent::Unreadable { .. } => {}
         }
-        self.mark(uid);
+        self.cx.workloads.mark(uid);
     }
 
     /// Starts the replay timeout of a container's journal entry when an engine operation is sent
@@ -176,7 +176,7 @@ impl Reconciler {
         if self.accepts_changes() {
             return;
         }
-        let deadline = self.deadline_in(limits::REPLAY_ENTRY_MS);
+        let deadline = self.cx.deadline_in(limits::REPLAY_ENTRY_MS);
         if let Some(&seq) = self.journal.by_container_name.get(instance) {
             self.journal.replay.start_timer(seq, deadline);
         }
@@ -188,10 +188,10 @@ impl Reconciler {
         if self.journal.replay.accepts_changes {
             return;
         }
-        if self.is_suspended() {
+        if self.cx.env.suspended {
             return self.defer_replay();
         }
-        let now = self.now.instant;
+        let now = self.cx.now();
         while let Some(&(at, seq)) = self.journal.replay.deadlines.first() {
             if at > now {
                 break;
@@ -200,13 +200,13 @@ impl Reconciler {
         }
         let waited = self.journal.replay.engine_deadline.take_if(|at| *at <= now).is_some();
         if waited && !self.engine_is_ready() {
-            let remaining = std::mem::take(&mut self.journal.replay.blocking);
+            let remaining = mem::take(&mut self.journal.replay.blocking);
             if !remaining.is_empty() {
                 let text = format!(
                     "journal replay is waiting for the container engine: {} remaining",
                     format_entry_count(remaining.len())
                 );
-                self.log(Level::Warn, text);
+                self.cx.out.warn(text);
             }
         }
         if self.journal.replay.blocking.is_empty() || self.journal.replay.overall_deadline <= now {
@@ -219,13 +219,13 @@ impl Reconciler {
     /// with an unfinished entry.
     fn defer_replay(&mut self) {
         self.journal.replay.accepts_changes = true;
-        let remaining = std::mem::take(&mut self.journal.replay.blocking).len();
+        let remaining = mem::take(&mut self.journal.replay.blocking).len();
         if remaining > 0 {
             let text = format!(
                 "journal replay is deferred until reconciliation resumes: {} remaining",
                 format_entry_count(remaining)
             );
-            self.log(Level::Info, text);
+            self.cx.out.info(text);
         }
     }
 
@@ -239,12 +239,9 @@ impl Reconciler {
                 format_entry_count(resolved),
                 total - resolved
             );
-            self.log(Level::Info, text);
+            self.cx.out.info(text);
         } else if total > 0 {
-            self.log(
-                Level::Info,
-                format!("journal replay finished: {}", format_entry_count(total)),
-            );
+            self.cx.out.info(format!("journal replay finished: {}", format_entry_count(total)));
         }
     }
 
@@ -258,8 +255,8 @@ impl Reconciler {
     /// Schedules a recheck for each of the workload's container names that an interrupted create
     /// may still produce, after the first inspect found nothing.
     pub(super) fn schedule_late_create_checks(&mut self, uid: &Uid) {
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
-        for name in std::mem::take(&mut workload.names.recheck) {
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
+        for name in mem::take(&mut workload.names.recheck) {
             self.schedule_late_create_check(name);
         }
     }
@@ -269,7 +266,7 @@ impl Reconciler {
     pub(super) fn schedule_late_create_check(&mut self, name: ContainerName) {
         let Some(&seq) = self.journal.by_container_name.get(&name) else { return };
         self.journal.replay.unblock(seq);
-        let at = self.now.instant + self.timing.late_create;
+        let at = self.cx.now() + self.cx.env.timing.late_create;
         self.schedule_orphan_cleanup(name, None, false, at);
     }
 }

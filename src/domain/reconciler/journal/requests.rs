@@ -2,13 +2,12 @@
 //! containers from another store.
 
 use crate::domain::ids::{RequestId, Uid};
+use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::{CommitError, Write};
-use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::response::{Rejection, Response};
 use crate::domain::reconciler::Reconciler;
-use crate::domain::reconciler::commits::CommitKind;
 use crate::domain::record::journal_entry::{Intent, Seq};
-use crate::domain::workload::Slot;
+use crate::domain::workload::{Slot, Workload};
 
 impl Reconciler {
     /// Retries one journal entry, or all failed entries, without waiting for the backoff. Entries
@@ -43,7 +42,7 @@ impl Reconciler {
         if unreadable > 0 {
             text.push_str(&format!("; {unreadable} cannot be read"));
         }
-        self.responses.push(Effect::Respond(request_id, Response::Done(text)));
+        self.cx.out.respond(request_id, Response::Done(text));
         Ok(())
     }
 
@@ -55,15 +54,15 @@ impl Reconciler {
         else {
             return false;
         };
-        self.journal.orphan_cleanup.retry_now(instance, self.now.instant);
-        if let Some(workload) = self.workloads.get_mut(uid) {
+        self.journal.orphan_cleanup.retry_now(instance, self.cx.now());
+        if let Some(workload) = self.cx.workloads.get_mut(uid) {
             workload.operation.retry_at = None;
             if !workload.cleanup.removal_error.is_empty() {
                 workload.cleanup.retired_deadline = None;
                 workload.cleanup.failed_removals = 0;
                 workload.mark_stale(Slot::Retired);
             }
-            self.mark(uid);
+            self.cx.workloads.mark(uid);
         }
         true
     }
@@ -78,7 +77,7 @@ impl Reconciler {
             return Err(entry_not_found(seq));
         }
         self.journal.dropping.insert(seq);
-        self.persist(CommitKind::DropEntry(request_id, seq), false, vec![Write::JournalDrop(seq)]);
+        self.cx.commit(CommitKind::DropEntry(request_id, seq), vec![Write::JournalDrop(seq)]);
         Ok(())
     }
 
@@ -100,13 +99,13 @@ impl Reconciler {
                 Response::Done(format!("dropped journal entry {}", seq.0))
             }
         };
-        self.responses.push(Effect::Respond(request_id, response));
+        self.cx.out.respond(request_id, response);
     }
 
     fn abandon_intent(&mut self, intent: &Intent) {
         let (Some(uid), Some(instance)) = (intent.uid(), intent.container_name()) else { return };
         self.journal.orphan_cleanup.remove(instance);
-        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         // If an operation is in flight for the workload, its result decides what happens to the
         // container.
         if workload.operation.in_flight.is_none()
@@ -115,7 +114,7 @@ impl Reconciler {
             workload.names.unconfirmed_creates.retain(|name| name != instance);
             workload.pop_retired();
         }
-        self.mark(uid);
+        self.cx.workloads.mark(uid);
     }
 
     // --- adoption ---
@@ -128,17 +127,17 @@ impl Reconciler {
         uid: Option<Uid>,
     ) -> Result<(), Rejection> {
         let uids: Vec<Uid> = match uid {
-            Some(uid) if !self.workloads.contains_key(&uid) => {
+            Some(uid) if !self.cx.workloads.contains(&uid) => {
                 return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
             }
             Some(uid) => vec![uid],
-            None => self.by_key.values().cloned().collect(),
+            None => self.cx.workloads.active().map(Workload::uid).cloned().collect(),
         };
         let mut adopted = Vec::new();
         for uid in uids {
             if let Some(name) = self.adopt(&uid, true) {
                 adopted.push(name.to_string());
-                self.mark(&uid);
+                self.cx.workloads.mark(&uid);
             }
         }
         let mut text = match adopted.len() {
@@ -160,7 +159,7 @@ impl Reconciler {
                  workload with the same name, or remove the container directly on the engine"
             ));
         }
-        self.responses.push(Effect::Respond(request_id, Response::Done(text)));
+        self.cx.out.respond(request_id, Response::Done(text));
         Ok(())
     }
 }

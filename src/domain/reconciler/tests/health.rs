@@ -145,9 +145,9 @@ fn backoff_resets_after_30s_healthy() {
     world.set_health("web", Starting);
     world.set_health("web", Healthy);
     world.advance(29_999);
-    assert_eq!(world.reconciler.workloads.values().next().unwrap().record().backoff.exponent, 3);
+    assert_eq!(world.reconciler.cx.workloads.iter().next().unwrap().record().backoff.exponent, 3);
     world.advance(1);
-    assert_eq!(world.reconciler.workloads.values().next().unwrap().record().backoff.exponent, 0);
+    assert_eq!(world.reconciler.cx.workloads.iter().next().unwrap().record().backoff.exponent, 0);
     // A crash after 30 s of health is restarted immediately. A crash before the container becomes
     // healthy again backs off.
     world.exit("web", 1);

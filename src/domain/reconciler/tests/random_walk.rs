@@ -526,7 +526,7 @@ fn assert_desired_states(world: &World, seed: u64) {
                 assert_eq!(status.state, State::StoppedOk, "{context}");
             }
             Desired::Deleted => {
-                panic!("{context} {:#?}", world.reconciler.workloads.get(&row.uid))
+                panic!("{context} {:#?}", world.reconciler.cx.workloads.get(&row.uid))
             }
         }
     }

@@ -219,7 +219,7 @@ fn removed_containers_are_dropped_from_index() {
         world.advance(60_000);
     }
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.reconciler.by_container.len(), 1);
+    assert_eq!(world.reconciler.cx.workloads.container_owners().len(), 1);
 }
 
 #[test]

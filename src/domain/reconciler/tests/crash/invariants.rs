@@ -104,7 +104,7 @@ fn inconsistencies(world: &World) -> Vec<String> {
                 "{uid} has next {next:?}, retired {discards:?}, rollback target {previous:?}"
             ));
         }
-        let in_memory = world.reconciler.workloads.get(uid).map(|w| w.record());
+        let in_memory = world.reconciler.cx.workloads.get(uid).map(|w| w.record());
         if in_memory != Some(row) {
             violations
                 .push(format!("stored record {row:?} differs from in-memory record {in_memory:?}"));

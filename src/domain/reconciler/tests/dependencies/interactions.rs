@@ -24,7 +24,7 @@ fn transition_log(world: &World) -> Vec<String> {
 
 /// Asserts that no workload waits for another and that no dependency bookkeeping is left over.
 pub(super) fn assert_no_dependency_waits(world: &World) {
-    for w in world.reconciler.workloads.values() {
+    for w in world.reconciler.cx.workloads.iter() {
         let key = &w.record().manifest.key;
         let state = &w.dependencies;
         assert!(state.stopped_for.is_empty(), "{key} is still stopped for a dependency update");

@@ -281,8 +281,9 @@ fn rollback_stops_running_container_before_starting_old_one() {
     let uid = world.status_of("web").uid.clone();
     world
         .reconciler
-        .with_workload(&uid, |w, context| w.fail_verification("check failed", false, context));
-    world.reconciler.mark(&uid);
+        .cx
+        .update(&uid, |w, context| w.fail_verification("check failed", false, context));
+    world.reconciler.cx.workloads.mark(&uid);
     world.feed(Event::Deadline);
     assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));
     assert_eq!(world.engine.calls, ["SIGTERM", "inspect", "start", "read output", "remove"]);

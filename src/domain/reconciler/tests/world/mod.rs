@@ -20,7 +20,6 @@ use crate::domain::record::journal_entry::{Entry, Seq};
 use crate::domain::record::managed_images::ManagedImages;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::runtime::probe::ProbeTarget;
-use crate::domain::status::condition::ConditionType;
 use crate::domain::status::node::NodeStatus;
 use crate::domain::status::state::State;
 use crate::domain::status::task::Task;
@@ -539,7 +538,7 @@ impl World {
     }
 
     fn send(&mut self, operation: Operation) {
-        if self.reconciler.conditions.contains(ConditionType::StoreWriteFailed) {
+        if self.reconciler.cx.store.is_failing() {
             self.unrecorded.insert(operation.id);
         }
         match operation.after {

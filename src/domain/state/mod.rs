@@ -1,0 +1,113 @@
+//! The state that all components of the reconciler share while they handle an event.
+
+use std::mem;
+
+use crate::domain::ids::{BootId, CommitId, StoreId, Uid};
+use crate::domain::persistence::{CommitKind, Persistence};
+use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::effect::Effect;
+use crate::domain::status::condition::ConditionType;
+use crate::domain::time::{BootInstant, Millis, Now};
+use crate::domain::timing::{Context, Timing};
+use crate::domain::workload::Workload;
+
+mod outbox;
+mod table;
+
+pub(crate) use outbox::Outbox;
+pub(crate) use table::{QueueKey, Rank, WorkloadTable};
+
+/// The node's identity, the time and the settings. Components only read these, unless noted.
+#[derive(Debug)]
+pub(crate) struct Env {
+    /// The name of this node.
+    pub node: String,
+    pub store: StoreId,
+    pub boot: BootId,
+    /// The time of the event being handled.
+    pub now: Now,
+    pub timing: Timing,
+    /// True while the agent is quiesced or draining. No new engine work starts then, except
+    /// inspects and the drain's stops. Only `NodeMode` changes this.
+    pub suspended: bool,
+}
+
+impl Env {
+    /// Returns the part of the environment that a workload's state transitions need.
+    pub fn context(&self) -> Context<'_> {
+        Context { now: self.now, boot: &self.boot, timing: &self.timing }
+    }
+}
+
+/// The context that the reconciler passes to each component.
+#[derive(Debug)]
+pub(crate) struct Cx {
+    pub env: Env,
+    pub workloads: WorkloadTable,
+    pub store: Persistence,
+    pub out: Outbox,
+}
+
+impl Cx {
+    /// Returns the time of the event being handled, on the boot clock.
+    pub fn now(&self) -> BootInstant {
+        self.env.now.instant
+    }
+
+    /// Returns the instant `ms` milliseconds from now.
+    pub fn deadline_in(&self, ms: u64) -> BootInstant {
+        self.now() + Millis(ms)
+    }
+
+    /// Returns when to retry something that has just failed.
+    pub fn retry_at(&self) -> BootInstant {
+        self.now() + self.env.timing.retry
+    }
+
+    /// Calls `change` on the workload `uid`, if it exists.
+    pub fn update(&mut self, uid: &Uid, change: impl FnOnce(&mut Workload, Context)) {
+        if let Some(workload) = self.workloads.get_mut(uid) {
+            change(workload, self.env.context());
+        }
+    }
+
+    /// Sends a transaction to the store and returns its ID.
+    pub fn commit(&mut self, kind: CommitKind, writes: Vec<Write>) -> CommitId {
+        let commit = self.store.begin(kind, writes);
+        let id = commit.id;
+        self.out.emit(Effect::Persist(commit));
+        id
+    }
+
+    /// Queues a workload's record for the next flush if it has unsaved changes, and expedites that
+    /// flush if the workload requires it.
+    pub fn queue_flush_if_dirty(&mut self, uid: &Uid) {
+        let Some(workload) = self.workloads.get_mut(uid) else { return };
+        if workload.persist.dirty {
+            self.store.queue_flush(uid);
+        }
+        if mem::take(&mut workload.persist.flush_now) {
+            self.store.expedite_flush();
+        }
+    }
+
+    /// Queues a workload's record for the next flush, because a write of it has failed.
+    pub fn rewrite_record(&mut self, uid: &Uid) {
+        if let Some(workload) = self.workloads.get_mut(uid) {
+            workload.persist.dirty = true;
+            self.store.queue_flush(uid);
+        }
+    }
+
+    /// Sets a node condition or updates its message. Returns true if the condition is new.
+    pub fn set_condition(&mut self, kind: ConditionType, message: impl Into<String>) -> bool {
+        self.out.conditions.set(kind, message.into(), self.env.now.instant)
+    }
+
+    /// Sets a node condition, and logs its message as a warning if the condition is new.
+    pub fn warn_condition(&mut self, kind: ConditionType, message: String) {
+        if self.set_condition(kind, &message) {
+            self.out.warn(message);
+        }
+    }
+}

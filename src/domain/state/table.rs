@@ -1,0 +1,279 @@
+//! Holds all workloads, their indexes, and the queue of those that are due to be reconciled.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+
+use crate::domain::id_map::IdMap;
+use crate::domain::ids::{ContainerId, DnsLabel, Uid, WorkloadKey};
+use crate::domain::record::Desired;
+use crate::domain::time::BootInstant;
+use crate::domain::workload::{Slot, Workload};
+
+/// Start priority of a workload; lower starts first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Rank {
+    source: u8,
+    schedule: u32,
+}
+
+impl Rank {
+    pub fn of(workload: &Workload) -> Self {
+        let record = workload.record();
+        Self { source: record.source.reconcile_order(), schedule: record.manifest.spec.schedule }
+    }
+}
+
+/// The position of a workload in a reconcile pass: ordered by source, then by ascending `schedule`,
+/// then by key.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct QueueKey {
+    pub rank: Rank,
+    key: WorkloadKey,
+    pub uid: Uid,
+}
+
+impl QueueKey {
+    pub fn of(workload: &Workload) -> Self {
+        Self { rank: Rank::of(workload), key: workload.key().clone(), uid: workload.uid().clone() }
+    }
+}
+
+/// All workloads of the node, including those that are being removed.
+#[derive(Debug, Default)]
+pub(crate) struct WorkloadTable {
+    all: IdMap<Uid, Box<Workload>>,
+    /// The workload that owns each key. Excludes workloads that are being removed.
+    by_key: BTreeMap<WorkloadKey, Uid>,
+    /// The workloads that are being removed, by key.
+    removals: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
+    by_container: IdMap<ContainerId, Uid>,
+    /// The workloads marked as due, in the order in which the next pass reconciles them.
+    due: BTreeSet<QueueKey>,
+    /// The time at which each workload must be reconciled again, at most one entry per workload.
+    requeue_deadlines: BTreeSet<(BootInstant, Uid)>,
+    activity_seq: u64,
+}
+
+impl WorkloadTable {
+    pub fn get(&self, uid: &Uid) -> Option<&Workload> {
+        self.all.get(uid).map(Box::as_ref)
+    }
+
+    pub fn get_mut(&mut self, uid: &Uid) -> Option<&mut Workload> {
+        self.all.get_mut(uid).map(Box::as_mut)
+    }
+
+    pub fn contains(&self, uid: &Uid) -> bool {
+        self.all.contains_key(uid)
+    }
+
+    pub fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    /// Iterates over all workloads, in an arbitrary order that is the same in every run.
+    pub fn iter(&self) -> impl Iterator<Item = &Workload> {
+        self.all.values().map(Box::as_ref)
+    }
+
+    /// Iterates over all workloads, in an arbitrary order that is the same in every run.
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Workload> {
+        self.all.values_mut().map(Box::as_mut)
+    }
+
+    /// Returns the workloads with these UIDs, skipping those that no longer exist.
+    pub fn select<'a>(
+        &'a self,
+        uids: impl IntoIterator<Item = &'a Uid>,
+    ) -> impl Iterator<Item = &'a Workload> {
+        uids.into_iter().filter_map(|uid| self.get(uid))
+    }
+
+    /// Iterates over the workloads that are not being removed, in key order.
+    pub fn active(&self) -> impl Iterator<Item = &Workload> {
+        self.select(self.by_key.values())
+    }
+
+    /// Returns the workload that owns `key`. A workload that is being removed owns no key.
+    pub fn by_key(&self, key: &WorkloadKey) -> Option<&Workload> {
+        self.get(self.by_key.get(key)?)
+    }
+
+    /// Returns the workloads with this key that are being removed.
+    pub fn being_removed<'a>(
+        &'a self,
+        key: &WorkloadKey,
+    ) -> impl Iterator<Item = &'a Workload> + use<'a> {
+        self.select(self.removals.get(key).into_iter().flatten())
+    }
+
+    /// Returns the workloads of an application, followed by those of it that are being removed.
+    pub fn of_application<'a>(
+        &'a self,
+        application: &'a DnsLabel,
+    ) -> impl Iterator<Item = &'a Workload> {
+        let first = WorkloadKey { application: application.clone(), name: DnsLabel::lowest() };
+        let is_member = move |key: &WorkloadKey| key.application == *application;
+        let active = self.by_key.range(&first..).take_while(move |(key, _)| is_member(key));
+        let removed = self.removals.range(&first..).take_while(move |(key, _)| is_member(key));
+        self.select(active.map(|(_, uid)| uid).chain(removed.flat_map(|(_, uids)| uids)))
+    }
+
+    /// Adds a workload and marks it as due.
+    pub fn insert(&mut self, workload: Workload) {
+        let uid = workload.uid().clone();
+        for id in workload.record().containers().filter_map(|container| container.id.as_ref()) {
+            self.index_container(id, &uid);
+        }
+        self.all.insert(uid.clone(), Box::new(workload));
+        self.index_key(&uid);
+        self.mark(&uid);
+    }
+
+    /// Removes a workload, and marks as due the workload that was waiting for its key.
+    pub fn remove(&mut self, uid: &Uid) -> Option<Box<Workload>> {
+        self.set_requeue(uid, None);
+        let workload = self.all.remove(uid)?;
+        self.due.remove(&QueueKey::of(&workload));
+        self.by_container.retain(|_, owner| owner != uid);
+        self.unindex_key(workload.key(), uid);
+        self.mark_key(workload.key());
+        Some(workload)
+    }
+
+    /// Updates which workload owns a key, after a workload's removal was requested or canceled. A
+    /// workload that is being removed gives up its key, so that a new workload can use it.
+    pub fn index_key(&mut self, uid: &Uid) {
+        let Some(workload) = self.get(uid) else { return };
+        let (key, desired) = (workload.key().clone(), workload.record().desired);
+        self.unindex_key(&key, uid);
+        if desired == Desired::Deleted {
+            self.removals.entry(key).or_default().insert(uid.clone());
+        } else {
+            self.by_key.insert(key, uid.clone());
+        }
+    }
+
+    fn unindex_key(&mut self, key: &WorkloadKey, uid: &Uid) {
+        if self.by_key.get(key) == Some(uid) {
+            self.by_key.remove(key);
+        }
+        if self.removals.get_mut(key).is_some_and(|uids| uids.remove(uid) && uids.is_empty()) {
+            self.removals.remove(key);
+        }
+    }
+
+    /// Returns the workload that each container belongs or once belonged to. This is only a hint,
+    /// to be checked against the workload's record.
+    pub fn container_owners(&self) -> &IdMap<ContainerId, Uid> {
+        &self.by_container
+    }
+
+    /// Records that a container belongs to a workload.
+    pub fn index_container(&mut self, id: &ContainerId, uid: &Uid) {
+        self.by_container.insert(id.clone(), uid.clone());
+    }
+
+    /// Forgets the owner of the container in a workload's `slot` after the container is gone. This
+    /// is safe because engines never reuse container IDs.
+    pub fn unindex_container(&mut self, uid: &Uid, slot: Slot) {
+        if let Some(id) = self.all.get(uid).and_then(|owner| owner.container(slot)?.id.as_ref()) {
+            self.by_container.remove(id);
+        }
+    }
+
+    /// Forgets the owner of a container that is gone.
+    pub fn forget_container(&mut self, id: &ContainerId) {
+        self.by_container.remove(id);
+    }
+
+    /// Marks a workload as due, so that the next pass reconciles it.
+    pub fn mark(&mut self, uid: &Uid) {
+        self.due.extend(self.get(uid).map(QueueKey::of));
+    }
+
+    /// Marks the workload that owns `key` as due, if there is one.
+    pub fn mark_key(&mut self, key: &WorkloadKey) {
+        self.due.extend(self.by_key(key).map(QueueKey::of));
+    }
+
+    pub fn mark_all(&mut self) {
+        self.mark_if(|_| true);
+    }
+
+    /// Calls `visit` on every workload, and marks as due those for which it returns true.
+    pub fn mark_if(&mut self, mut visit: impl FnMut(&mut Workload) -> bool) {
+        for workload in self.all.values_mut() {
+            if visit(workload) {
+                self.due.insert(QueueKey::of(workload));
+            }
+        }
+    }
+
+    /// Cancels the backoff of the workloads that failed to start and match `is_affected`, so that
+    /// they retry immediately.
+    pub fn retry_failed_starts(&mut self, is_affected: impl Fn(&Workload) -> bool) {
+        self.mark_if(|workload| {
+            let backoff = &workload.record().backoff;
+            let is_retrying = backoff.failures > 0 && backoff.rejections == 0;
+            let retries = is_retrying && backoff.until.is_some() && is_affected(workload);
+            if retries {
+                workload.record_mut().backoff.until = None;
+            }
+            retries
+        });
+    }
+
+    /// Takes the first due workload out of the queue.
+    pub fn pop_due(&mut self) -> Option<Uid> {
+        self.due.pop_first().map(|queue_key| queue_key.uid)
+    }
+
+    /// Takes the first due dependency of a workload out of the queue. Returns `None` if the
+    /// workload has already been allowed to start, because its dependencies no longer matter then.
+    pub fn pop_due_dependency(&mut self, uid: &Uid) -> Option<Uid> {
+        let workload = self.get(uid).filter(|workload| !workload.is_admitted())?;
+        let keys = workload.record().manifest.spec.depends_on.keys();
+        let mut dependencies = keys.filter_map(|key| self.by_key(key)).map(QueueKey::of);
+        let first = dependencies.find(|queue_key| self.due.contains(queue_key))?;
+        self.due.remove(&first);
+        Some(first.uid)
+    }
+
+    /// Sets or clears the time at which a workload becomes due if no event marks it earlier.
+    pub fn set_requeue(&mut self, uid: &Uid, at: Option<BootInstant>) {
+        let Some(workload) = self.get_mut(uid).filter(|workload| workload.requeue_at != at) else {
+            return;
+        };
+        if let Some(old) = mem::replace(&mut workload.requeue_at, at) {
+            self.requeue_deadlines.remove(&(old, uid.clone()));
+        }
+        self.requeue_deadlines.extend(at.map(|at| (at, uid.clone())));
+    }
+
+    /// Marks as due the workloads whose requeue time has come.
+    pub fn mark_expired(&mut self, now: BootInstant) {
+        while let Some((_, uid)) = self.requeue_deadlines.first().filter(|(at, _)| *at <= now) {
+            let uid = uid.clone();
+            self.set_requeue(&uid, None);
+            self.mark(&uid);
+        }
+    }
+
+    /// Returns the earliest requeue time of any workload.
+    pub fn next_deadline(&self) -> Option<BootInstant> {
+        self.requeue_deadlines.first().map(|(at, _)| *at)
+    }
+
+    /// Returns a counter that increases with every event and every engine operation sent. It tells
+    /// whether a container list predates a workload's latest activity.
+    pub fn activity_seq(&self) -> u64 {
+        self.activity_seq
+    }
+
+    /// Increments the activity counter and returns its new value.
+    pub fn advance_activity_seq(&mut self) -> u64 {
+        self.activity_seq += 1;
+        self.activity_seq
+    }
+}
