@@ -74,7 +74,7 @@ impl Code {
             Self::HeadTooLarge => (431, "TOO_LARGE"),
             Self::Internal => (500, "INTERNAL"),
             Self::Unavailable | Self::Recovering => (503, "UNAVAILABLE"),
-            Self::DeadlineExceeded => (504, "LATE"),
+            Self::DeadlineExceeded => (504, "DEADLINE_EXCEEDED"),
             Self::ExecStartTimeout => (504, "EXEC_START_TIMEOUT"),
         }
     }

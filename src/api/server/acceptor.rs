@@ -61,7 +61,7 @@ pub fn start(
     let (connections, last_number) = (BTreeMap::new(), TCP_LISTENER_KEY);
     let mut acceptor =
         Acceptor { local, network, connections, last_number, spare_fd: open_spare_fd(), guard };
-    thread::spawn("guard", move || while acceptor.poll_once() {}).map(drop)
+    thread::spawn("api-acceptor", move || while acceptor.poll_once() {}).map(drop)
 }
 
 /// Sets the socket options that accepted TCP connections inherit: no Nagle delay, so keystrokes are

@@ -193,7 +193,9 @@ fn debug_commands_need_opt_in_and_resolve_symbol_names() {
     device.start();
     device.deploy(&service("web"));
     let threads = device.cli(&["debug", "threads"]).out;
-    for fragment in ["\nmonitor: ", "    bargee::agent::monitor::Monitor::run\n", "\nguard: "] {
+    for fragment in
+        ["\nmonitor: ", "    bargee::agent::monitor::Monitor::run\n", "\napi-acceptor: "]
+    {
         assert!(threads.contains(fragment), "{fragment}: {threads}");
     }
     // Keep the agent busy parsing manifests, so that the parser shows up in the profile.

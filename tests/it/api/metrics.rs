@@ -11,12 +11,14 @@ use crate::support::fake_backend::{FakeBackend, WEB, serve, view};
 
 const NAMES: &str = "workload_state workload_restarts_total workload_last_exit_code \
     workload_cpu_seconds_total workload_memory_bytes workload_health deploys_total \
-    deploys_in_flight node_up node_capacity node_used journal_entries journal_replayed_total \
-    journal_oldest_seconds task_queue engine_up engine_call_seconds_count step_seconds_count \
+    deploys_in_flight node_up node_memory_capacity_bytes node_memory_reserved_bytes \
+    node_cpu_capacity_cores node_cpu_reserved_cores journal_entries journal_replayed_total \
+    journal_oldest_entry_age_seconds task_queue_length engine_up \
+    engine_call_duration_seconds_count reconcile_step_duration_seconds_count \
     process_cpu_seconds_total process_resident_memory_bytes process_threads process_open_fds";
 
 fn scrape(workloads: usize) -> String {
-    let one = |number| {
+    let workload = |number| {
         let plain = view("shop", &format!("w{number}"), WEB);
         WorkloadStatus {
             exit_code: Some(137),
@@ -25,7 +27,7 @@ fn scrape(workloads: usize) -> String {
             ..plain
         }
     };
-    get(&serve(FakeBackend::new().with((0..workloads).map(one))).socket, "/metrics").body
+    get(&serve(FakeBackend::new().with((0..workloads).map(workload))).socket, "/metrics").body
 }
 
 #[test]
@@ -61,8 +63,8 @@ fn metrics_have_documented_names_labels_and_values() {
         format!("workload_cpu_seconds_total{workload_labels} 1.5"),
         format!("workload_memory_bytes{workload_labels} 3145728"),
         format!("workload_health{workload_labels} 1"),
-        r#"step_seconds_bucket{node="gate-1",le="0.00001"} 0"#.to_owned(),
-        r#"step_seconds_bucket{node="gate-1",le="0.0001"} 1"#.to_owned(),
+        r#"reconcile_step_duration_seconds_bucket{node="gate-1",le="0.00001"} 0"#.to_owned(),
+        r#"reconcile_step_duration_seconds_bucket{node="gate-1",le="0.0001"} 1"#.to_owned(),
     ] {
         assert!(text.contains(&format!("\nbargee_{line}\n")), "{line}: {text}");
     }

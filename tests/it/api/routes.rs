@@ -64,7 +64,7 @@ fn running_workload_has_expected_json_fields() {
 }
 
 #[test]
-fn b76_start_time_is_corrected_after_clock_jump_from_1970() {
+fn start_time_is_corrected_after_clock_jump_from_1970() {
     let seen = Now { instant: BootInstant(NOW.instant.0 - 61_000), wall_ms: 6_000 };
     let old = WorkloadStatus {
         started_at_ms: 5_000,
@@ -254,7 +254,7 @@ fn backend_errors_map_to_http_errors() {
         (BackendError::Rejected(Rejection::Busy(text.clone())), 429, "BUSY"),
         (BackendError::Rejected(Rejection::Store(text.clone())), 503, "UNAVAILABLE"),
         (BackendError::Rejected(Rejection::NotFound(text.clone())), 404, "NOT_FOUND"),
-        (BackendError::Timeout, 504, "LATE"),
+        (BackendError::Timeout, 504, "DEADLINE_EXCEEDED"),
         (BackendError::Unavailable(text), 503, "UNAVAILABLE"),
     ];
     for (error, status, code) in cases {
