@@ -13,16 +13,26 @@ security:
 paths:
   /health/live:
     get:
-      description: The API is served.
+      description: >-
+        Liveness check. Fails if a message or deadline has been waiting for the agent's monitor
+        thread for more than 30 seconds; the agent should then be restarted. An unreachable engine
+        or a slow disk does not fail this check.
       responses:
         "200":
-          description: As it is now.
+          description: The agent is alive.
           content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
         "431": {$ref: "#/components/responses/431"}
-        "503": {$ref: "#/components/responses/503"}
+        "503":
+          description: The monitor thread is stuck, or the API has too many requests.
+          content:
+            application/json:
+              schema:
+                oneOf:
+                  - {$ref: "#/components/schemas/Health"}
+                  - {$ref: "#/components/schemas/ErrorBody"}
         "504": {$ref: "#/components/responses/504"}
   /health/ready:
     get:

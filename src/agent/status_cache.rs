@@ -9,6 +9,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use parking_lot::{Condvar, Mutex, RwLock};
 
+use super::monitor::heartbeat::Heartbeat;
 use crate::api::backend::counters::Counters;
 use crate::domain::ids::{EngineKind, TaskId, Uid};
 use crate::domain::protocol::effect::Effect;
@@ -38,6 +39,8 @@ pub struct StatusCache {
     /// Notifies the store writer of new state transitions. The writer needs a channel instead of
     /// the condition variable because it also waits for other inputs.
     transition_signal: (Sender<()>, Receiver<()>),
+    /// Shows whether the monitor thread still keeps this cache up to date.
+    pub heartbeat: Heartbeat,
     /// Set when the agent shuts down, so that streaming responses end and blocking reads return.
     pub stopping: AtomicBool,
     /// Set when the engine's event stream is being closed deliberately in order to reopen it.
@@ -66,6 +69,7 @@ impl StatusCache {
             transitions: Mutex::new(TransitionBuffer { last, items: kept.into() }),
             transition_signal: bounded(1),
             transition_added: Condvar::new(),
+            heartbeat: Heartbeat::default(),
             stopping: AtomicBool::new(false),
             reopen_requested: AtomicBool::new(false),
             identity_requested: AtomicBool::new(false),

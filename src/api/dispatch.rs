@@ -20,7 +20,7 @@ pub fn unary(state: &ApiState, request: UnaryRequest) -> Result<Reply, ApiError>
     let backend = &*state.backend;
     let files = |body| decode::parse_manifest_files(body, head.is_json);
     Ok(match route? {
-        Live => system::live(),
+        Live => system::live(backend),
         Ready => system::ready(backend),
         Metrics => system::metrics(backend),
         ListWorkloads(filter) => workloads::list(backend, &filter, role),

@@ -38,6 +38,8 @@ pub struct Timing {
     pub old_engine_wait: Millis,
     /// Interval between attempts to remove containers from the old engine after a migration.
     pub old_engine_cleanup: Millis,
+    /// How long a message or deadline may wait for the monitor thread before `/health/live` fails.
+    pub monitor_stall: Millis,
 }
 
 impl Timing {
@@ -55,6 +57,7 @@ impl Timing {
         pull_stall: Millis(limits::PULL_STALL_MS),
         old_engine_wait: Millis(limits::OLD_ENGINE_WAIT_MS),
         old_engine_cleanup: Millis(limits::OLD_ENGINE_POLL_INTERVAL_MS),
+        monitor_stall: Millis(limits::MONITOR_STALL_MS),
     };
 
     /// Returns how long state transitions wait for another commit before they are written alone.

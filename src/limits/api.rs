@@ -55,6 +55,8 @@ pub const API_THREADS: usize = 4;
 pub const RETRY_AFTER_S: u64 = 1;
 /// How long open requests and streams may take to finish when the agent shuts down.
 pub const API_STOP_MS: u64 = 1_000;
+/// How long a message or deadline may wait for the monitor thread before `/health/live` fails.
+pub const MONITOR_STALL_MS: u64 = 30_000;
 
 // --- authentication ---
 

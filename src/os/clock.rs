@@ -25,6 +25,12 @@ pub fn boot_us() -> u64 {
     seconds.saturating_mul(1_000_000).saturating_add(micros)
 }
 
+/// Returns the milliseconds since boot, excluding time spent suspended. Timeouts on channels and
+/// sockets run on this clock.
+pub fn monotonic_ms() -> u64 {
+    read_ms(ClockId::CLOCK_MONOTONIC)
+}
+
 /// Returns the Unix time in milliseconds. The wall clock can jump at any moment, so use it for
 /// display and never to measure durations.
 pub fn wall_ms() -> u64 {

@@ -8,7 +8,7 @@ use crate::domain::timing::Timing;
 pub const VARIABLE: &str = "_BARGEE_TIMING";
 
 /// Returns every period with its name in the encoded form.
-fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 12] {
+fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 13] {
     let Timing {
         stable,
         full_compare,
@@ -22,6 +22,7 @@ fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 12] {
         pull_stall,
         old_engine_wait,
         old_engine_cleanup,
+        monitor_stall,
     } = timing;
     [
         ("stable", stable),
@@ -36,6 +37,7 @@ fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 12] {
         ("pull_stall", pull_stall),
         ("old_engine_wait", old_engine_wait),
         ("old_engine_cleanup", old_engine_cleanup),
+        ("monitor_stall", monitor_stall),
     ]
 }
 

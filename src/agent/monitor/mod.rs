@@ -1,6 +1,7 @@
 //! The monitor thread, which owns the reconciler. It feeds incoming messages to the reconciler and
 //! hands the resulting effects to the other threads, without ever blocking on them.
 
+pub(crate) mod heartbeat;
 pub(crate) mod message;
 pub(crate) mod summary;
 
@@ -8,7 +9,6 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender};
 
@@ -25,6 +25,7 @@ use crate::domain::protocol::operation::{Operation, OperationKind};
 use crate::domain::protocol::response::Response;
 use crate::domain::reconciler::Reconciler;
 use crate::domain::spec::workload::Image;
+use crate::domain::time::Millis;
 use crate::limits;
 use crate::os::cancel::Cancel;
 use crate::os::{clock, thread};
@@ -142,9 +143,11 @@ impl Monitor {
     fn next_message(&mut self) -> Option<Message> {
         let reconciler_deadline = self.reconciler.next_deadline().map(|tick| tick.0);
         let deadline = self.shutdown_deadline_ms.or(reconciler_deadline);
-        let Some(deadline) = deadline else { return self.messages.recv().ok() };
-        let remaining = deadline.saturating_sub(clock::boot_ms());
-        self.messages.recv_timeout(Duration::from_millis(remaining)).ok()
+        let timeout = deadline.map(|deadline| Millis(deadline.saturating_sub(clock::boot_ms())));
+        self.context.status_cache.heartbeat.idle(timeout, || match timeout {
+            Some(timeout) => self.messages.recv_timeout(timeout.into()).ok(),
+            None => self.messages.recv().ok(),
+        })
     }
 
     fn handle_message(&mut self, message: Message) {

@@ -30,7 +30,7 @@ use crate::domain::spec::workload::WorkloadManifest;
 use crate::domain::status::node::NodeStatus;
 use crate::domain::status::task::Task;
 use crate::domain::status::workload::WorkloadStatus;
-use crate::domain::time::Now;
+use crate::domain::time::{Millis, Now};
 use crate::engine::LogOptions;
 use crate::limits;
 use crate::manifest::Documents;
@@ -172,6 +172,11 @@ impl StatusReader for AgentBackend {
 
     fn now(&self) -> Now {
         now()
+    }
+
+    fn monitor_stall(&self) -> Option<Millis> {
+        let lag = self.context.status_cache.heartbeat.lag();
+        (lag > self.context.timing.monitor_stall).then_some(lag)
     }
 }
 

@@ -26,7 +26,7 @@ use crate::domain::status::node::NodeStatus;
 use crate::domain::status::task::Task;
 use crate::domain::status::transition::Transition;
 use crate::domain::status::workload::WorkloadStatus;
-use crate::domain::time::Now;
+use crate::domain::time::{Millis, Now};
 use crate::os::cancel::Cancel;
 
 /// Everything that the API needs from the agent.
@@ -60,6 +60,9 @@ pub trait StatusReader {
     fn config(&self) -> Settings;
     /// Returns the current time on both the boot clock and the wall clock.
     fn now(&self) -> Now;
+    /// Returns how long a message or deadline has been waiting for the monitor thread, if that is
+    /// so long that the thread must be considered stuck.
+    fn monitor_stall(&self) -> Option<Millis>;
 }
 
 /// Sends requests to the agent and waits for its response. A change is persisted before the call

@@ -10,8 +10,10 @@ use crate::api::select::find;
 use crate::api::wire;
 use crate::domain::protocol::request::Request;
 
-pub fn live() -> Reply {
-    health(None)
+/// The liveness check, which fails only if restarting the agent would help.
+pub fn live(backend: &dyn StatusReader) -> Reply {
+    let stalled_s = backend.monitor_stall().map(|time| time.0 / 1_000);
+    health(stalled_s.map(|seconds| format!("the monitor thread has been stuck for {seconds}s")))
 }
 
 /// The readiness check, which fails while the agent cannot reconcile workloads.

@@ -9,6 +9,7 @@ mod engine_unreachable;
 mod event_stream;
 mod events;
 mod invalid_manifests;
+mod liveness;
 mod malformed_requests;
 mod manifests_directory;
 mod many_workloads;

@@ -36,7 +36,7 @@ use bargee::domain::status::node::NodeStatus;
 use bargee::domain::status::task::{Task, TaskState};
 use bargee::domain::status::transition::Transition;
 use bargee::domain::status::workload::WorkloadStatus;
-use bargee::domain::time::{BootInstant, Now};
+use bargee::domain::time::{BootInstant, Millis, Now};
 use bargee::os::cancel::Cancel;
 use crossbeam_channel::Receiver;
 use parking_lot::{Condvar, Mutex};
@@ -263,6 +263,10 @@ impl StatusReader for FakeBackend {
 
     fn now(&self) -> Now {
         NOW
+    }
+
+    fn monitor_stall(&self) -> Option<Millis> {
+        None
     }
 }
 
