@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq;
 
 use super::backend::role::Role;
-use super::error::{ApiError, Code};
+use super::error::{ApiError, ApiResult, Code};
 use super::http::connection::Connection;
 use super::http::head::RequestHead;
 use super::route::{InventoryRoute, Route, StreamingRoute, UnaryRoute};
@@ -117,29 +117,25 @@ impl AccessControl {
         head: &RequestHead,
         listener: Listener,
         route: Option<&Route>,
-    ) -> Result<Principal, ApiError> {
+    ) -> ApiResult<Principal> {
         self.reject_browser_requests(head)?;
         let principal = self.authenticate(head.authorization.as_deref(), listener)?;
         if principal.role >= route.map_or(Role::ReadOnly, |route| self.required_role(route)) {
             return Ok(principal);
         }
-        Err(match principal.role {
-            Role::Anonymous => ApiError::new(
-                Code::Unauthenticated,
-                "authentication required: send `Authorization: Bearer TOKEN` with a token from \
-                 the api.tokenFile or api.readTokenFile file on the device",
-            ),
-            _ => ApiError::new(
-                Code::Forbidden,
-                "this token is read-only; this request requires a token from api.tokenFile",
-            ),
-        })
+        if principal.role == Role::Anonymous {
+            let text = "authentication required: send `Authorization: Bearer TOKEN` with a token \
+                        from the api.tokenFile or api.readTokenFile file on the device";
+            return Err(ApiError::new(Code::Unauthenticated, text));
+        }
+        let text = "this token is read-only; this request requires a token from api.tokenFile";
+        Err(ApiError::new(Code::Forbidden, text))
     }
 
     /// Rejects requests made by web pages. The API serves no pages, so every such request is
     /// cross-site. Also checks the `Host` header, because in a DNS rebinding attack the browser
     /// sends the attacker's domain name there.
-    fn reject_browser_requests(&self, head: &RequestHead) -> Result<(), ApiError> {
+    fn reject_browser_requests(&self, head: &RequestHead) -> ApiResult<()> {
         if head.is_from_web_page {
             let text = "requests from web pages are not allowed";
             return Err(ApiError::new(Code::Forbidden, text));
@@ -166,22 +162,19 @@ impl AccessControl {
         &self,
         authorization: Option<&str>,
         listener: Listener,
-    ) -> Result<Principal, ApiError> {
+    ) -> ApiResult<Principal> {
         let Some(authorization) = authorization else {
             let role = if listener == Listener::Unix { Role::Admin } else { Role::Anonymous };
             return Ok(Principal { listener, role, token: None });
         };
         let (scheme, token) = authorization.split_once(' ').unwrap_or_default();
         let digest = Sha256::digest(token.trim()).into();
-        match self.state.lock().role_of(&digest) {
-            Some(role) if scheme.eq_ignore_ascii_case("bearer") => {
-                Ok(Principal { listener, role, token: Some(digest) })
-            }
-            _ => Err(ApiError::new(
-                Code::Unauthenticated,
-                "unknown bearer token; it may have been rotated",
-            )),
-        }
+        let role = self.state.lock().role_of(&digest);
+        let Some(role) = role.filter(|_| scheme.eq_ignore_ascii_case("bearer")) else {
+            let text = "unknown bearer token; it may have been rotated";
+            return Err(ApiError::new(Code::Unauthenticated, text));
+        };
+        Ok(Principal { listener, role, token: Some(digest) })
     }
 
     /// Returns the lowest role that may use `route`. Unlisted routes require the admin role, so a

@@ -21,7 +21,7 @@ pub const FRAMES_CONTENT_TYPE: &str = "application/vnd.docker.multiplexed-stream
 pub const POLL_INTERVAL: Duration = Duration::from_millis(limits::EXEC_POLL_INTERVAL_MS);
 
 /// The connection, client and shared state of one streaming request.
-pub(crate) struct RequestContext<'a> {
+pub struct RequestContext<'a> {
     pub state: &'a ApiState,
     pub connection: &'a Arc<Connection>,
     pub head: &'a RequestHead,
@@ -39,12 +39,6 @@ impl RequestContext<'_> {
     /// stopping.
     pub fn is_canceled(&self) -> bool {
         self.connection.cancel.is_cancelled() || self.backend().is_stopping()
-    }
-
-    /// Returns an error that aborts the stream if the request has been canceled.
-    pub fn check_not_canceled(&self) -> io::Result<()> {
-        let reason = "the client disconnected, its token was revoked, or the agent is stopping";
-        if self.is_canceled() { Err(io::Error::other(reason)) } else { Ok(()) }
     }
 
     /// Streams a response whose body is written by `write_body`. If that fails, the final chunk is
@@ -65,9 +59,7 @@ impl RequestContext<'_> {
             headers.push(("Connection", "close".into()));
             response::head(200, &headers)
         };
-        let write_timeout_ms =
-            if self.principal.listener == Listener::Unix { u64::MAX } else { limits::WRITE_MS };
-        let body = BodyWriter { connection: self.connection, is_chunked, write_timeout_ms };
+        let body = BodyWriter { context: self, is_chunked };
         // Send the headers immediately, so the client knows that the stream is open even if no data
         // follows for a while.
         let sent = body.write(head.as_bytes()).and_then(|()| write_body(&body));
@@ -79,13 +71,18 @@ impl RequestContext<'_> {
 }
 
 /// Writes the body of a streaming response.
-pub(crate) struct BodyWriter<'a> {
-    connection: &'a Connection,
+pub struct BodyWriter<'a> {
+    pub context: &'a RequestContext<'a>,
     is_chunked: bool,
-    write_timeout_ms: u64,
 }
 
 impl BodyWriter<'_> {
+    /// Returns an error that aborts the stream if the request has been canceled.
+    pub fn check_not_canceled(&self) -> io::Result<()> {
+        let reason = "the client disconnected, its token was revoked, or the agent is stopping";
+        if self.context.is_canceled() { Err(io::Error::other(reason)) } else { Ok(()) }
+    }
+
     /// Sends `bytes` as one chunk of the response. Does nothing if `bytes` is empty.
     pub fn write_chunk(&self, bytes: &[u8]) -> io::Result<()> {
         if !self.is_chunked || bytes.is_empty() {
@@ -105,6 +102,9 @@ impl BodyWriter<'_> {
     }
 
     fn write(&self, bytes: &[u8]) -> io::Result<()> {
-        self.connection.send_with_timeout(bytes, self.write_timeout_ms)
+        // A local reader may be a pager, which can pause for any length of time.
+        let is_local = self.context.principal.listener == Listener::Unix;
+        let timeout_ms = if is_local { u64::MAX } else { limits::WRITE_MS };
+        self.context.connection.send_with_timeout(bytes, timeout_ms)
     }
 }

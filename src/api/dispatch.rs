@@ -1,7 +1,7 @@
 //! Calls the handler for a routed and authorized request.
 
 use super::context::RequestContext;
-use super::error::ApiError;
+use super::error::ApiResult;
 use super::handlers::{
     debug, deploy, events, exec, inventory, journal, logs, node, output, registries, system,
     workloads,
@@ -14,7 +14,7 @@ use super::server::handoff::UnaryRequest;
 use super::state::ApiState;
 
 /// Handles a request that has a single, buffered response.
-pub fn unary(state: &ApiState, request: UnaryRequest) -> Result<Reply, ApiError> {
+pub fn unary(state: &ApiState, request: UnaryRequest) -> ApiResult<Reply> {
     use UnaryRoute::*;
     let UnaryRequest { head, route, role, body, .. } = request;
     let backend = &*state.backend;
@@ -55,7 +55,7 @@ pub fn streaming(
     context: &RequestContext,
     route: StreamingRoute,
     mut body: BodyReader<TimedReader>,
-) -> Result<(), ApiError> {
+) -> ApiResult<()> {
     use StreamingRoute::*;
     // A client may close its side of the connection after it has sent an image archive.
     if !matches!(route, Inventory(_)) {

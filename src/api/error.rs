@@ -11,6 +11,9 @@ use crate::domain::protocol::response::Rejection;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::workload::ValidationError;
 
+/// The result of an operation whose error is sent to the client.
+pub type ApiResult<T> = Result<T, ApiError>;
+
 /// The kind of an API error. Each kind maps to one HTTP status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Code {
@@ -156,8 +159,8 @@ impl ApiError {
 pub(super) fn catch_panic<T>(
     method: &str,
     target: &str,
-    handle: impl FnOnce() -> Result<T, ApiError>,
-) -> Result<T, ApiError> {
+    handle: impl FnOnce() -> ApiResult<T>,
+) -> ApiResult<T> {
     catch_unwind(AssertUnwindSafe(handle)).unwrap_or_else(|_| Err(ApiError::bug(method, target)))
 }
 

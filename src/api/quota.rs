@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::auth::{Listener, Principal};
 use super::backend::role::Role;
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 use super::route::{Route, StreamingRoute};
 use crate::limits::{
     MAX_ADMIN_REQUESTS, MAX_ANONYMOUS_REQUESTS, MAX_LOCAL_REQUESTS, MAX_READ_ONLY_REQUESTS,
@@ -33,7 +33,7 @@ pub struct Permit(Arc<AtomicUsize>);
 pub type Permits = Arc<[Permit]>;
 
 impl Quota {
-    fn acquire(&self) -> Result<Permit, ApiError> {
+    fn acquire(&self) -> ApiResult<Permit> {
         let Self { in_use, limit, description, hint } = self;
         let increment = |count| (count < *limit).then_some(count + 1);
         in_use.fetch_update(Ordering::AcqRel, Ordering::Acquire, increment).map_err(|_| {
@@ -81,7 +81,7 @@ impl Default for Quotas {
 
 impl Quotas {
     /// Acquires the permits that `client` needs for `route`. Fails if a quota is exhausted.
-    pub fn acquire(&self, client: &Principal, route: Option<&Route>) -> Result<Permits, ApiError> {
+    pub fn acquire(&self, client: &Principal, route: Option<&Route>) -> ApiResult<Permits> {
         let quotas: &[&Quota] = match (route, client.role) {
             (Some(Route::Streaming(StreamingRoute::Output { .. })), _) => &[&self.outputs],
             (Some(Route::Streaming(_)), Role::Admin) => &[&self.streams],

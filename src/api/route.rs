@@ -4,7 +4,7 @@ use self::{InventoryRoute::*, Route::*, StreamingRoute::*, UnaryRoute::*};
 use super::backend::ApplyOptions;
 use super::backend::role::Role;
 
-use super::error::{ApiError, Code};
+use super::error::{ApiError, ApiResult, Code};
 use super::http::query::{self, Query};
 use crate::domain::ids::{DnsLabel, TaskId};
 use crate::domain::protocol::request::{Request, WorkloadAction};
@@ -12,6 +12,7 @@ use crate::domain::record::journal_entry::Seq;
 use crate::domain::record::one_off::OneOffRun;
 use crate::domain::time::Millis;
 use crate::limits;
+use crate::util::signal;
 
 /// The operation that an API request asks for. A workload is given by its name, `application/name`,
 /// UID or UID prefix.
@@ -168,7 +169,7 @@ pub const STATE_NAMES: [&str; 6] =
 
 /// Returns the route for an HTTP method and URL. Fails if the route does not exist, does not
 /// support the method, or has invalid parameters.
-pub fn parse_route(method: &str, url: &str) -> Result<Route, ApiError> {
+pub fn parse_route(method: &str, url: &str) -> ApiResult<Route> {
     let (segments, mut query) = query::split(url)?;
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
     let query = &mut query;
@@ -260,57 +261,51 @@ fn wrong_method(method: &str, allow: &'static str) -> ApiError {
 }
 
 /// Parses a numeric path segment. `label` names the value in the error message.
-fn number(label: &str, text: &str) -> Result<u64, ApiError> {
+fn number(label: &str, text: &str) -> ApiResult<u64> {
     text.parse().map_err(|_| ApiError::invalid(format!("{label} '{text}': must be a whole number")))
 }
 
 /// Parses a journal entry's sequence number. Leading zeros, as in the entry's key, are accepted.
-fn seq(text: &str) -> Result<Seq, ApiError> {
+fn seq(text: &str) -> ApiResult<Seq> {
     number("entry", text).map(Seq)
 }
 
-fn image(query: &mut Query) -> Result<String, ApiError> {
+fn image(query: &mut Query) -> ApiResult<String> {
     query.text("image").ok_or_else(|| ApiError::invalid("image=NAME is missing"))
 }
 
-fn filter(query: &mut Query) -> Result<Filter, ApiError> {
-    let source = query.text("source");
-    if let Some(source) = source.as_deref().filter(|source| !SOURCES.contains(source)) {
-        let allowed = SOURCES.join(", ");
-        return Err(ApiError::invalid(format!("source={source}: must be one of {allowed}")));
-    }
+fn filter(query: &mut Query) -> ApiResult<Filter> {
+    let source = query.parse("source", &format!("one of {}", SOURCES.join(", ")), |text| {
+        SOURCES.contains(&text).then(|| text.to_owned())
+    })?;
     let application = query.text("application");
     if let Some(Err(rule)) = application.as_deref().map(DnsLabel::parse) {
         return Err(ApiError::invalid(format!("application: {rule}")));
     }
-    let state = query.text("state").map(|state| state.to_ascii_lowercase());
-    let is_unknown =
-        |name: &&str| !STATE_NAMES.iter().any(|known| known.eq_ignore_ascii_case(name));
-    if let Some(state) = state.as_deref().filter(is_unknown) {
-        let allowed = STATE_NAMES.join(", ");
-        return Err(ApiError::invalid(format!("state={state}: must be one of {allowed}")));
-    }
+    let state = query.parse("state", &format!("one of {}", STATE_NAMES.join(", ")), |text| {
+        STATE_NAMES.iter().any(|name| name.eq_ignore_ascii_case(text)).then(|| text.to_lowercase())
+    })?;
     Ok(Filter { source, application, state })
 }
 
-fn logs(name: &str, query: &mut Query) -> Result<Route, ApiError> {
+fn logs(name: &str, query: &mut Query) -> ApiResult<Route> {
     let (follow, tail) = (query.flag("follow")?, query.number("tail")?);
     let (since_ms, timestamps) = (query.number("since")?, query.flag("timestamps")?);
     Ok(Streaming(Logs(LogsQuery { name: name.into(), follow, tail, since_ms, timestamps })))
 }
 
-fn remove_workload(name: &str, query: &mut Query) -> Result<Route, ApiError> {
+fn remove_workload(name: &str, query: &mut Query) -> ApiResult<Route> {
     let (cascade, force) = (query.flag("cascade")?, query.flag("force")?);
     let action = if force { WorkloadAction::RemoveNow } else { WorkloadAction::Remove };
     Ok(Unary(ChangeWorkload { name: name.into(), action, cascade }))
 }
 
-fn change_workload(name: &str, action: &str, query: &mut Query) -> Result<Route, ApiError> {
+fn change_workload(name: &str, action: &str, query: &mut Query) -> ApiResult<Route> {
     let action = match action {
         "start" => WorkloadAction::Start,
         "stop" => WorkloadAction::Stop,
         "restart" => WorkloadAction::Restart,
-        "kill" => WorkloadAction::Kill(signal(query.text("signal").as_deref())?),
+        "kill" => WorkloadAction::Kill(signal(query)?),
         "rebuild" => WorkloadAction::Rebuild,
         _ => return Err(ApiError::not_found(format!("unknown workload action '{action}'"))),
     };
@@ -318,30 +313,26 @@ fn change_workload(name: &str, action: &str, query: &mut Query) -> Result<Route,
     Ok(Unary(ChangeWorkload { name: name.into(), action, cascade }))
 }
 
-/// Normalizes a signal given as `HUP`, `sighup` or `1` to its full name, such as `SIGHUP`. Defaults
+/// Returns the full name, such as `SIGHUP`, of a signal given as `HUP`, `sighup` or `1`. Defaults
 /// to `SIGKILL`.
-fn signal(text: Option<&str>) -> Result<String, ApiError> {
-    let Some(text) = text else { return Ok("SIGKILL".to_owned()) };
-    crate::util::signal::normalize(text).ok_or_else(|| {
-        ApiError::invalid(format!(
-            "signal={text}: must be a name like SIGHUP or a number from 1 to 64"
-        ))
-    })
+fn signal(query: &mut Query) -> ApiResult<String> {
+    let expected = "a name like SIGHUP or a number from 1 to 64";
+    Ok(query.parse("signal", expected, signal::normalize)?.unwrap_or("SIGKILL".into()))
 }
 
-fn apply(query: &mut Query) -> Result<Route, ApiError> {
+fn apply(query: &mut Query) -> ApiResult<Route> {
     let (dry_run, prune) = (query.flag("dryRun")?, query.flag("prune")?);
     let (start, overcommit) = (query.flag("start")?, query.flag("overcommit")?);
     Ok(Unary(Apply(ApplyOptions { dry_run, prune, start, overcommit })))
 }
 
-fn run(query: &mut Query) -> Result<Route, ApiError> {
+fn run(query: &mut Query) -> ApiResult<Route> {
     let (auto_remove, timeout) = (query.flag("rm")?, query.duration("timeout")?);
     let id = query.parse("id", "up to 32 hex digits", |id| u128::from_str_radix(id, 16).ok())?;
     Ok(Unary(Run { one_off: OneOffRun { auto_remove, timeout, timed_out: false }, id }))
 }
 
-fn quiesce(query: &mut Query) -> Result<Request, ApiError> {
+fn quiesce(query: &mut Query) -> ApiResult<Request> {
     let duration = query.duration("for")?.unwrap_or(Millis(limits::QUIESCE_MS));
     let max = Millis(limits::QUIESCE_MAX_MS);
     if duration > max {
@@ -351,12 +342,12 @@ fn quiesce(query: &mut Query) -> Result<Request, ApiError> {
     Ok(Request::Quiesce(duration))
 }
 
-fn events(query: &mut Query) -> Result<Route, ApiError> {
+fn events(query: &mut Query) -> ApiResult<Route> {
     let since = query.number("since")?.unwrap_or(0);
     Ok(Streaming(Events(EventsQuery { since, follow: query.flag("follow")? })))
 }
 
-fn profile(query: &mut Query) -> Result<Route, ApiError> {
+fn profile(query: &mut Query) -> ApiResult<Route> {
     let seconds = query.number("seconds")?.unwrap_or(limits::PROFILE_S);
     let max = limits::PROFILE_MAX_S;
     if !(1..=max).contains(&seconds) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::backend::StatusReader;
-use super::error::ApiError;
+use super::error::{ApiError, ApiResult};
 use super::wire;
 use crate::domain::record::Desired;
 use crate::domain::status::workload::WorkloadStatus;
@@ -12,7 +12,7 @@ use crate::domain::status::workload::WorkloadStatus;
 const MIN_PREFIX_DIGITS: usize = 4;
 
 /// Looks up `name` among the agent's current workloads, as [`select`] does.
-pub fn find(agent: &dyn StatusReader, name: &str) -> Result<Arc<WorkloadStatus>, ApiError> {
+pub fn find(agent: &dyn StatusReader, name: &str) -> ApiResult<Arc<WorkloadStatus>> {
     select(&agent.workloads(), name).cloned()
 }
 
@@ -25,7 +25,7 @@ pub fn find(agent: &dyn StatusReader, name: &str) -> Result<Arc<WorkloadStatus>,
 pub fn select<'a>(
     workloads: &'a [Arc<WorkloadStatus>],
     name: &str,
-) -> Result<&'a Arc<WorkloadStatus>, ApiError> {
+) -> ApiResult<&'a Arc<WorkloadStatus>> {
     let matching = |matches: Matcher| workloads.iter().filter(|item| matches(item, name)).collect();
     let mut by_matcher = MATCHERS.into_iter().map(matching);
     let found: Vec<_> = by_matcher.find(|found: &Vec<_>| !found.is_empty()).unwrap_or_default();

@@ -15,7 +15,7 @@ use crate::api::backend::counters::Counters;
 use crate::api::backend::role::Role;
 use crate::api::backend::{
     ApplyOptions, BackendError, BackendResult, Changes, Commands, Exec, Identity, LogEntries,
-    LogSelection, ManifestFile, NumberedTransition, StatusReader, Streams, Usage,
+    LogRequest, ManifestFile, NumberedTransition, StatusReader, Streams, Usage,
 };
 use crate::api::wire::{Accepted, Done, Settings};
 use crate::config::Config;
@@ -34,7 +34,6 @@ use crate::domain::time::{Millis, Now};
 use crate::engine::LogOptions;
 use crate::limits;
 use crate::manifest::Documents;
-use crate::os::cancel::Cancel;
 use crate::os::random;
 
 /// The API backend of a running agent. Serves reads from the `StatusCache`, and forwards requests
@@ -244,22 +243,14 @@ impl Commands for AgentBackend {
 }
 
 impl Streams for AgentBackend {
-    fn logs(
-        &self,
-        container: &ContainerId,
-        LogSelection { follow, tail }: LogSelection,
-        cancel: &Cancel,
-    ) -> Result<LogEntries, EngineError> {
+    fn logs(&self, request: LogRequest) -> Result<LogEntries, EngineError> {
+        let LogRequest { container, follow, tail, cancel } = request;
         let engine = self.context.engine.get()?;
         Ok(Box::new(engine.log_entries(container, LogOptions { follow, tail }, cancel)?))
     }
 
-    fn framed_logs(
-        &self,
-        container: &ContainerId,
-        LogSelection { follow, tail }: LogSelection,
-        cancel: &Cancel,
-    ) -> Result<Box<dyn Read + Send>, EngineError> {
+    fn framed_logs(&self, request: LogRequest) -> Result<Box<dyn Read + Send>, EngineError> {
+        let LogRequest { container, follow, tail, cancel } = request;
         self.context.engine.get()?.framed_logs(container, LogOptions { follow, tail }, cancel)
     }
 

@@ -115,21 +115,10 @@ pub trait Inventory {
 
 /// The sources of streaming responses.
 pub trait Streams {
-    /// Opens a container's log. Triggering `cancel` interrupts a read that is waiting for new
-    /// lines.
-    fn logs(
-        &self,
-        container: &ContainerId,
-        selection: LogSelection,
-        cancel: &Cancel,
-    ) -> Result<LogEntries, EngineError>;
+    /// Opens a container's log.
+    fn logs(&self, request: LogRequest) -> Result<LogEntries, EngineError>;
     /// Opens a container's log with stdout and stderr multiplexed in Docker's stdcopy format.
-    fn framed_logs(
-        &self,
-        container: &ContainerId,
-        selection: LogSelection,
-        cancel: &Cancel,
-    ) -> Result<Box<dyn Read + Send>, EngineError>;
+    fn framed_logs(&self, request: LogRequest) -> Result<Box<dyn Read + Send>, EngineError>;
     /// Starts a command in a container.
     fn exec(&self, id: &ContainerId, args: &[String], attach: Attach) -> Result<Exec, EngineError>;
     /// Returns the workload state transitions with a sequence number above `since`, oldest first.
@@ -185,12 +174,16 @@ pub type ExecInput = Box<dyn FnMut(Input) -> io::Result<()> + Send>;
 pub type LogEntries = Box<dyn Iterator<Item = io::Result<LogItem>> + Send>;
 
 /// Selects which lines of a container's log to read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LogSelection {
+#[derive(Clone, Copy, Debug)]
+pub struct LogRequest<'a> {
+    /// The container whose log is read.
+    pub container: &'a ContainerId,
     /// Whether to keep reading new lines until the container exits.
     pub follow: bool,
     /// Number of existing lines to read from the end of the log, or `None` for all of them.
     pub tail: Option<u64>,
+    /// Interrupts a read that is waiting for new lines.
+    pub cancel: &'a Cancel,
 }
 
 /// An image or volume, together with the workloads and containers that use it.

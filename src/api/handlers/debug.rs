@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::api::context::RequestContext;
-use crate::api::error::{ApiError, Code};
+use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::http::response::Reply;
 use crate::api::wire::{Stack, Stacks};
 use crate::limits::{PROFILE_STACKS, PROFILE_STEP_MS};
@@ -14,7 +14,7 @@ use crate::os::{clock, ffi};
 
 /// Returns the current stack of each of the agent's threads. Fails unless `debug` is enabled in the
 /// configuration.
-pub fn threads(context: &RequestContext) -> Result<Reply, ApiError> {
+pub fn threads(context: &RequestContext) -> ApiResult<Reply> {
     require_debug_enabled(context)?;
     let stack = |thread: Thread| Stack {
         frames: frames(&thread).unwrap_or_default(),
@@ -29,7 +29,7 @@ pub fn threads(context: &RequestContext) -> Result<Reply, ApiError> {
 
 /// Samples the stacks of the agent's running threads for `seconds` and returns how often each stack
 /// was seen. Fails unless `debug` is enabled in the configuration.
-pub fn profile(context: &RequestContext, seconds: u64) -> Result<Reply, ApiError> {
+pub fn profile(context: &RequestContext, seconds: u64) -> ApiResult<Reply> {
     require_debug_enabled(context)?;
     let (until_ms, mut rounds) = (clock::boot_ms() + seconds * 1_000, 0);
     let mut counts: BTreeMap<(String, Vec<u64>), u64> = BTreeMap::new();
@@ -51,7 +51,7 @@ pub fn profile(context: &RequestContext, seconds: u64) -> Result<Reply, ApiError
     Ok(Reply::ok(&Stacks { rounds, items: counts.into_iter().map(stack).collect() }))
 }
 
-fn require_debug_enabled(context: &RequestContext) -> Result<(), ApiError> {
+fn require_debug_enabled(context: &RequestContext) -> ApiResult<()> {
     let text =
         "debug endpoints are disabled; set `debug: true` in the config and restart the agent";
     if context.state.debug { Ok(()) } else { Err(ApiError::new(Code::Forbidden, text)) }

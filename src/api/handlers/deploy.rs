@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use crate::api::backend::{ApplyOptions, Backend, ManifestFile};
 use crate::api::convert::deploy::applied;
-use crate::api::error::ApiError;
+use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::api::select::find;
 use crate::domain::record::one_off::OneOffRun;
@@ -13,7 +13,7 @@ pub fn apply(
     backend: &dyn Backend,
     files: &[ManifestFile],
     options: ApplyOptions,
-) -> Result<Reply, ApiError> {
+) -> ApiResult<Reply> {
     Ok(Reply::ok(&applied(backend, &backend.apply(files, options)?)))
 }
 
@@ -22,13 +22,13 @@ pub fn run(
     files: &[ManifestFile],
     one_off: OneOffRun,
     id: Option<u128>,
-) -> Result<Reply, ApiError> {
+) -> ApiResult<Reply> {
     Ok(Reply::ok(&applied(backend, &backend.run_one_off(files, one_off, id)?)))
 }
 
 /// Changes a workload's resource limits (`bargee set`) by merging the fields in `body` into
 /// `spec.resources` of its manifest. A `null` value removes that limit.
-pub fn set_resources(backend: &dyn Backend, name: &str, body: &[u8]) -> Result<Reply, ApiError> {
+pub fn set_resources(backend: &dyn Backend, name: &str, body: &[u8]) -> ApiResult<Reply> {
     let patch = parse_patch(body)?;
     let workload = find(backend, name)?;
     let text = patch_resources(&workload.manifest.json, patch)
@@ -37,7 +37,7 @@ pub fn set_resources(backend: &dyn Backend, name: &str, body: &[u8]) -> Result<R
     Ok(Reply::ok(&applied(backend, &backend.set_resources(&workload, file)?)))
 }
 
-fn parse_patch(body: &[u8]) -> Result<Map<String, Value>, ApiError> {
+fn parse_patch(body: &[u8]) -> ApiResult<Map<String, Value>> {
     match serde_json::from_slice(body) {
         Ok(Value::Object(fields)) if !fields.is_empty() => Ok(fields),
         _ => Err(ApiError::invalid(

@@ -6,13 +6,13 @@ use std::time::Duration;
 use crate::api::backend::NumberedTransition;
 use crate::api::context::{BodyWriter, RequestContext};
 use crate::api::convert::event;
-use crate::api::error::ApiError;
+use crate::api::error::{ApiError, ApiResult};
 use crate::api::route::EventsQuery;
 use crate::limits::{EVENT_HEARTBEAT_MS, EVENT_POLL_INTERVAL_MS};
 
 /// Sends the retained state transitions and, with `follow`, new ones as they happen. Fails if
 /// `since` is higher than any sequence number issued so far.
-pub fn send(context: &RequestContext, events: EventsQuery) -> Result<(), ApiError> {
+pub fn send(context: &RequestContext, events: EventsQuery) -> ApiResult<()> {
     let (since, last) = (events.since, context.backend().last_transition());
     if since > last {
         let text = format!(
@@ -21,24 +21,19 @@ pub fn send(context: &RequestContext, events: EventsQuery) -> Result<(), ApiErro
         );
         return Err(ApiError::conflict(text));
     }
-    context.stream_response("application/x-ndjson", |body| write_events(context, body, events));
+    context.stream_response("application/x-ndjson", |body| write_events(body, events));
     Ok(())
 }
 
-fn write_events(
-    context: &RequestContext,
-    body: &BodyWriter,
-    events: EventsQuery,
-) -> io::Result<()> {
+fn write_events(body: &BodyWriter, events: EventsQuery) -> io::Result<()> {
     let tick = Duration::from_millis(if events.follow { EVENT_POLL_INTERVAL_MS } else { 0 });
-    let (mut since, mut idle_ms) = (events.since, 0);
-    let role = context.principal.role;
+    let (mut since, mut idle_ms, role) = (events.since, 0, body.context.principal.role);
     loop {
-        let transitions = context.backend().transitions(since, tick);
+        let transitions = body.context.backend().transitions(since, tick);
         if !events.follow && transitions.is_empty() {
             return Ok(());
         }
-        context.check_not_canceled()?;
+        body.check_not_canceled()?;
         let mut lines = Vec::new();
         for NumberedTransition { seq, transition } in &transitions {
             since = *seq;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::api::backend::{Exec, ExecInput, ExecOutput};
 use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, POLL_INTERVAL, RequestContext};
-use crate::api::error::{ApiError, Code};
+use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::exec_sessions::OpenSession;
 use crate::api::http::body::{BodyReader, TimedReader};
 use crate::api::http::connection::Connection;
@@ -29,11 +29,11 @@ const DEFAULT_TERMINAL_SIZE: Size = Size { columns: 80, rows: 24 };
 /// The Ctrl-D byte, which signals end of input on a terminal.
 const CONTROL_D: u8 = 4;
 
-pub fn list_sessions(state: &ApiState, name: &str) -> Result<Reply, ApiError> {
+pub fn list_sessions(state: &ApiState, name: &str) -> ApiResult<Reply> {
     Ok(Reply::list(state.sessions.list(&find(&*state.backend, name)?.uid)))
 }
 
-pub fn end_session(state: &ApiState, name: &str, id: u64) -> Result<Reply, ApiError> {
+pub fn end_session(state: &ApiState, name: &str, id: u64) -> ApiResult<Reply> {
     let workload = find(&*state.backend, name)?;
     let key = &workload.manifest.key;
     if !state.sessions.terminate(&workload.uid, id) {
@@ -51,13 +51,12 @@ pub fn end_session(state: &ApiState, name: &str, id: u64) -> Result<Reply, ApiEr
 pub fn run(
     context: &RequestContext,
     name: &str,
-    mut body_reader: BodyReader<TimedReader>,
-) -> Result<(), ApiError> {
-    let request = decode::parse_exec_command(&decode::read(&mut body_reader)?)?;
+    mut body: BodyReader<TimedReader>,
+) -> ApiResult<()> {
+    let request = decode::parse_exec_command(&decode::read(&mut body)?)?;
     if request.stdin && !context.head.wants_upgrade {
-        return Err(ApiError::invalid(
-            "stdin requires a connection upgrade: send `Connection: Upgrade` and `Upgrade: tcp`",
-        ));
+        let hint = "send `Connection: Upgrade` and `Upgrade: tcp`";
+        return Err(ApiError::invalid(format!("stdin requires a connection upgrade: {hint}")));
     }
     let workload = find(context.backend(), name)?;
     let size = terminal_size(request.cols, request.rows).unwrap_or(DEFAULT_TERMINAL_SIZE);
@@ -65,12 +64,11 @@ pub fn run(
     let Exec { output, input } = start_command(context, &workload, &request, attach)?;
     if let Some(input) = input.filter(|_| context.head.wants_upgrade) {
         let (connection, permits) = (Arc::clone(context.connection), Arc::clone(context.permits));
-        let client_input =
-            io::Cursor::new(body_reader.into_source().into_unread()).chain(ClientInput(connection));
+        let unread = io::Cursor::new(body.into_source().into_unread());
         let forward = move || {
             // Forwarding stops when the connection closes or the command exits. The output thread
             // notices both, so the error can be ignored.
-            let _ = forward_input(client_input, input, attach);
+            let _ = forward_input(unread.chain(ClientInput(connection)), input, attach);
             drop(permits);
         };
         thread::spawn("api-input", forward).map_err(thread_spawn_error)?;
@@ -82,7 +80,7 @@ pub fn run(
         description: Session { id: context.number, command, tty, caller, started_at },
         connection: Arc::clone(context.connection),
     });
-    context.stream_response(FRAMES_CONTENT_TYPE, |body| stream_output(context, body, output));
+    context.stream_response(FRAMES_CONTENT_TYPE, |body| stream_output(body, output));
     context.connection.cancel.cancel();
     Ok(())
 }
@@ -103,7 +101,7 @@ fn start_command(
     workload: &WorkloadStatus,
     request: &ExecBody,
     attach: Attach,
-) -> Result<Exec, ApiError> {
+) -> ApiResult<Exec> {
     let key = &workload.manifest.key;
     let not_running = || {
         let is_paused = workload.state == State::FailedUnknown;
@@ -133,15 +131,11 @@ fn start_command(
     }
 }
 
-fn stream_output(
-    context: &RequestContext,
-    body: &BodyWriter,
-    mut command: ExecOutput,
-) -> io::Result<()> {
+fn stream_output(body: &BodyWriter, mut command: ExecOutput) -> io::Result<()> {
     let (exit_code, error) = loop {
-        if context.backend().is_stopping() {
+        if body.context.backend().is_stopping() {
             break (None, "the agent is stopping".to_owned());
-        } else if context.is_canceled() {
+        } else if body.context.is_canceled() {
             break (None, "the session was terminated".to_owned());
         }
         match command(POLL_INTERVAL) {

@@ -4,7 +4,7 @@ use std::io::Read;
 
 use crate::api::backend::{Commands, Inventory, PruneResult};
 use crate::api::convert::inventory::{image, image_without_users, volume};
-use crate::api::error::ApiError;
+use crate::api::error::ApiResult;
 use crate::api::http::response::Reply;
 use crate::api::route::InventoryRoute::{self, *};
 use crate::api::wire;
@@ -16,7 +16,7 @@ pub fn handle(
     backend: &dyn Inventory,
     route: InventoryRoute,
     body: &mut dyn Read,
-) -> Result<Reply, ApiError> {
+) -> ApiResult<Reply> {
     let removed = |kind, name| wire::Done { message: format!("{kind} {name} was removed") };
     Ok(match route {
         ListImages => Reply::list(backend.images()?.into_iter().map(image)),
@@ -39,7 +39,7 @@ pub fn handle(
 }
 
 /// Starts the task that pulls an image.
-pub fn pull(backend: &dyn Commands, name: &str) -> Result<Reply, ApiError> {
+pub fn pull(backend: &dyn Commands, name: &str) -> ApiResult<Reply> {
     let image = Image { name: name.into(), platform: None };
     Ok(Reply::json(202, &backend.start_task(Request::Pull(image))?))
 }

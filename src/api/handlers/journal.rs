@@ -1,7 +1,7 @@
 //! Handlers for reading the journal.
 
 use crate::api::backend::StatusReader;
-use crate::api::error::ApiError;
+use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::api::wire;
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
@@ -12,7 +12,7 @@ pub fn list(backend: &dyn StatusReader) -> Reply {
 }
 
 /// Returns one journal entry, including its raw text if it could not be parsed.
-pub fn show(backend: &dyn StatusReader, seq: Seq) -> Result<Reply, ApiError> {
+pub fn show(backend: &dyn StatusReader, seq: Seq) -> ApiResult<Reply> {
     let Some(entry) = backend.journal().into_iter().find(|entry| entry.seq == seq) else {
         let reason = "it was resolved or never written";
         return Err(ApiError::not_found(format!("journal entry {} not found: {reason}", seq.0)));

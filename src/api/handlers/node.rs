@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::api::backend::Backend;
 use crate::api::convert::node::{total_usage, workload_resources};
-use crate::api::error::ApiError;
+use crate::api::error::ApiResult;
 use crate::api::http::response::Reply;
 use crate::api::wire::NodeResources;
 use crate::domain::ids::{EngineKind, Uid};
@@ -20,13 +20,13 @@ use crate::os::cgroup::limited::{CgroupLimits, read_limits};
 const MAX_PAGE_BYTES: u64 = 65_536;
 
 /// Reports the node's resources, and any drift in limits or stored rows.
-pub fn show_resources(backend: &dyn Backend) -> Result<Reply, ApiError> {
+pub fn show_resources(backend: &dyn Backend) -> ApiResult<Reply> {
     Ok(Reply::ok(&inspect(backend)?.0))
 }
 
 /// Reports as [`show_resources`] does, and also reapplies the limits and rewrites the rows of the
 /// affected workloads.
-pub fn fix_resources(backend: &dyn Backend) -> Result<Reply, ApiError> {
+pub fn fix_resources(backend: &dyn Backend) -> ApiResult<Reply> {
     let (report, drifted) = inspect(backend)?;
     if !drifted.is_empty() {
         backend.submit(Request::ReapplyResources(drifted))?;
@@ -35,7 +35,7 @@ pub fn fix_resources(backend: &dyn Backend) -> Result<Reply, ApiError> {
 }
 
 /// Returns the report, and the workloads whose limits have drifted or whose row is damaged.
-fn inspect(backend: &dyn Backend) -> Result<(NodeResources, Vec<Uid>), ApiError> {
+fn inspect(backend: &dyn Backend) -> ApiResult<(NodeResources, Vec<Uid>)> {
     let capacity = &backend.identity().capacity;
     let mut workloads = backend.workloads();
     workloads.retain(|workload| workload.desired != Desired::Deleted);
@@ -114,8 +114,8 @@ fn compare_limits(expected: &Resources, actual: &CgroupLimits, all_cpus: &[u32])
     if let Some(set) = &actual.cpuset {
         let expected = expected.cpuset.as_deref().map_or_else(|| all_cpus.to_vec(), cpuset::parse);
         if cpuset::parse(set) != expected {
-            found
-                .push(format!("runs on CPUs {set}, expected {}", cpuset::format_cpuset(&expected)));
+            let expected = cpuset::format_cpuset(&expected);
+            found.push(format!("runs on CPUs {set}, expected {expected}"));
         }
     }
     found

@@ -2,14 +2,14 @@
 
 use std::io::{self, ErrorKind};
 
-use crate::api::backend::{LogSelection, StatusReader};
+use crate::api::backend::{LogRequest, StatusReader};
 use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, POLL_INTERVAL, RequestContext};
-use crate::api::error::ApiError;
+use crate::api::error::ApiResult;
 use crate::api::select::find;
 use crate::api::wire::OutputEvent;
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::status::workload::WorkloadStatus;
-use crate::limits;
+use crate::limits::{LOG_CHUNK_BYTES, MAX_LOG_READ_ATTEMPTS, MAX_POLLS_AFTER_LOG_END};
 use crate::os::http::stdcopy::{self, Frames};
 
 /// One run of a container, identified by the container ID and its start time.
@@ -22,26 +22,22 @@ struct Run {
 /// Streams the output of the workload `name` across restarts until it finishes. With
 /// `one_off_only`, the stream also ends if a deploy turns the one-off run into a regular workload.
 /// Fails if the workload does not exist.
-pub fn send(context: &RequestContext, name: &str, one_off_only: bool) -> Result<(), ApiError> {
+pub fn send(context: &RequestContext, name: &str, one_off_only: bool) -> ApiResult<()> {
     let uid = find(context.backend(), name)?.uid.clone();
-    context.stream_response(FRAMES_CONTENT_TYPE, |body| follow(context, body, &uid, one_off_only));
+    context.stream_response(FRAMES_CONTENT_TYPE, |body| follow(body, &uid, one_off_only));
     Ok(())
 }
 
-fn follow(
-    context: &RequestContext,
-    body: &BodyWriter,
-    uid: &Uid,
-    one_off_only: bool,
-) -> io::Result<()> {
-    let backend = context.backend();
-    let fail =
-        |error: &str| body.write_message(&OutputEvent { error: error.into(), ..empty_event() });
+fn follow(body: &BodyWriter, uid: &Uid, one_off_only: bool) -> io::Result<()> {
+    let backend = body.context.backend();
+    let fail = |error: &str| {
+        body.write_message(&OutputEvent { error: error.into(), ..Default::default() })
+    };
     // The container run whose output appears to have been sent completely.
     let mut sent = None;
     let (mut since, mut open_failures, mut quiet_ticks) = (0, 0, 0);
     loop {
-        context.check_not_canceled()?;
+        body.check_not_canceled()?;
         let Some(workload) = backend.workload(uid) else { return fail("the workload was removed") };
         if one_off_only && !workload.is_one_off {
             return fail("a deploy turned it into a regular workload, which is not removed");
@@ -50,7 +46,7 @@ fn follow(
         if let Some(Run { container, .. }) = run.as_ref().filter(|_| run != sent) {
             // Follow the log unless the workload is known to have finished. Just after the agent
             // starts, it may not know yet whether the container is running.
-            if send_log(context, body, container, end.is_none(), &mut open_failures)? {
+            if send_log(body, container, end.is_none(), &mut open_failures)? {
                 (sent, quiet_ticks) = (run, 0);
                 continue;
             }
@@ -58,14 +54,12 @@ fn follow(
             return body.write_message(&end);
         }
         let state_info = waiting_reason(&workload, backend);
-        body.write_message(&OutputEvent { state_info, ..empty_event() })?;
+        body.write_message(&OutputEvent { state_info, ..Default::default() })?;
         let transitions = backend.transitions(since, POLL_INTERVAL);
         match transitions.last() {
             Some(last) => since = last.seq,
             // The container is still running although its log stream ended, so read the log again.
-            None if workload.pid != 0 && quiet_ticks >= limits::MAX_POLLS_AFTER_LOG_END => {
-                sent = None
-            }
+            None if workload.pid != 0 && quiet_ticks >= MAX_POLLS_AFTER_LOG_END => sent = None,
             None => quiet_ticks += 1,
         }
     }
@@ -75,53 +69,47 @@ fn follow(
 /// Returns false if the log was interrupted and should be read again. `open_failures` counts the
 /// engine's consecutive failures to open the log.
 fn send_log(
-    context: &RequestContext,
     body: &BodyWriter,
     container: &ContainerId,
     follow: bool,
     open_failures: &mut u32,
 ) -> io::Result<bool> {
-    let (selection, cancel) = (LogSelection { follow, tail: None }, &context.connection.cancel);
-    let mut log = match context.backend().framed_logs(container, selection, cancel) {
+    let give_up = |error: &str| {
+        body.write_frame(stdcopy::ERR, format!("{error}\n").as_bytes()).map(|()| true)
+    };
+    let cancel = &body.context.connection.cancel;
+    let request = LogRequest { container, follow, tail: None, cancel };
+    let mut log = match body.context.backend().framed_logs(request) {
         Ok(log) => Frames::new(log),
-        Err(engine_error) if engine_error.kind.is_result_unknown() => return Ok(false),
-        Err(_) if *open_failures + 1 < limits::MAX_LOG_READ_ATTEMPTS => {
+        Err(error) if error.kind.is_result_unknown() => return Ok(false),
+        Err(_) if *open_failures + 1 < MAX_LOG_READ_ATTEMPTS => {
             *open_failures += 1;
             return Ok(false);
         }
         // Give up and report the error: the log will not become readable, for example with a log
         // driver that stores nothing.
-        Err(engine_error) => {
-            let message = format!("{engine_error}\n");
-            return body.write_frame(stdcopy::ERR, message.as_bytes()).map(|()| true);
-        }
+        Err(error) => return give_up(&error.to_string()),
     };
     *open_failures = 0;
-    body.write_message(&OutputEvent { container_id: container.to_string(), ..empty_event() })?;
-    let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
+    body.write_message(&OutputEvent { container_id: container.to_string(), ..Default::default() })?;
+    let mut buffer = vec![0; LOG_CHUNK_BYTES];
     loop {
         match log.next(&mut buffer) {
             Ok(None) => return Ok(true),
             Ok(Some((stdcopy::SERVER, _))) if follow => return Ok(false),
             // The engine reported an error partway through the log, and a retry would hit it again.
             Ok(Some((stdcopy::SERVER, length))) => {
-                let message = log.read_text(&buffer[..length], limits::LOG_CHUNK_BYTES);
-                let message = format!("{}\n", message.unwrap_or_default().trim_end());
-                body.write_frame(stdcopy::ERR, message.as_bytes())?;
-                return Ok(true);
+                let message = log.read_text(&buffer[..length], LOG_CHUNK_BYTES);
+                return give_up(message.unwrap_or_default().trim_end());
             }
             Ok(Some((stdcopy::GAP, _))) => {
-                body.write_message(&OutputEvent { gap: true, ..empty_event() })?
+                body.write_message(&OutputEvent { gap: true, ..Default::default() })?
             }
             Ok(Some((stream, length))) => body.write_frame(stream, &buffer[..length])?,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(_) => return Ok(false),
         }
     }
-}
-
-fn empty_event() -> OutputEvent {
-    OutputEvent::default()
 }
 
 fn current_run(workload: &WorkloadStatus) -> Option<Run> {
@@ -136,17 +124,18 @@ fn exit_event(workload: &WorkloadStatus) -> Option<OutputEvent> {
     if exit_code.is_none() && error.is_empty() {
         error = "its container was removed or never started".to_owned();
     }
-    workload.has_ended().then(|| OutputEvent { exit_code, error, ..empty_event() })
+    workload.has_ended().then(|| OutputEvent { exit_code, error, ..Default::default() })
 }
 
 fn waiting_reason(workload: &WorkloadStatus, backend: &dyn StatusReader) -> String {
     let status = backend.status();
-    match status.engine_up {
-        false => format!("container engine is unreachable: {}", status.engine_error),
-        true if workload.awaits_resume => {
-            "reconciliation is paused; run `bargee resume` to continue".to_owned()
-        }
-        true if workload.pid == 0 => workload.reason.to_string(),
-        true => String::new(),
+    if !status.engine_up {
+        format!("container engine is unreachable: {}", status.engine_error)
+    } else if workload.awaits_resume {
+        "reconciliation is paused; run `bargee resume` to continue".to_owned()
+    } else if workload.pid == 0 {
+        workload.reason.to_string()
+    } else {
+        String::new()
     }
 }

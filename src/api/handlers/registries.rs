@@ -2,7 +2,7 @@
 
 use crate::api::backend::{Commands, StatusReader};
 use crate::api::convert::system::registries;
-use crate::api::error::ApiError;
+use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::domain::ids::DnsLabel;
 use crate::domain::protocol::request::Request;
@@ -14,7 +14,7 @@ pub fn list(backend: &dyn StatusReader) -> Reply {
 
 /// Removes a registry's configuration. Fails if the registry does not exist or is managed by
 /// another source, such as the manifests directory.
-pub fn remove(backend: &dyn Commands, name: &str) -> Result<Reply, ApiError> {
+pub fn remove(backend: &dyn Commands, name: &str) -> ApiResult<Reply> {
     let not_found = |_| ApiError::not_found(format!("registry {name} not found"));
     let name = DnsLabel::parse(name).map_err(not_found)?;
     Ok(Reply::ok(&backend.submit(Request::RemoveRegistry(name))?))

@@ -3,7 +3,7 @@
 use crate::api::backend::role::Role;
 use crate::api::backend::{Backend, Commands, StatusReader};
 use crate::api::convert::system;
-use crate::api::error::ApiError;
+use crate::api::error::ApiResult;
 use crate::api::http::response::Reply;
 use crate::api::metrics::{collect, prometheus};
 use crate::api::select::find;
@@ -41,11 +41,11 @@ pub fn version(backend: &dyn StatusReader) -> Reply {
 
 /// Adopts containers that were created under another store, either for the workload `name` or for
 /// all workloads blocked by such containers.
-pub fn adopt(backend: &dyn Backend, name: Option<&str>) -> Result<Reply, ApiError> {
+pub fn adopt(backend: &dyn Backend, name: Option<&str>) -> ApiResult<Reply> {
     let workload = name.map(|name| find(backend, name)).transpose()?;
     Ok(Reply::ok(&backend.submit(Request::Adopt(workload.map(|found| found.uid.clone())))?))
 }
 
-pub fn rotate_token(backend: &dyn Commands, role: Role) -> Result<Reply, ApiError> {
+pub fn rotate_token(backend: &dyn Commands, role: Role) -> ApiResult<Reply> {
     Ok(Reply::ok(&wire::Token { token: backend.rotate_token(role)? }))
 }

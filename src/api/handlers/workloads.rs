@@ -7,7 +7,7 @@ use crate::api::backend::{Backend, StatusReader};
 use crate::api::convert::dependencies::DependencyIndex;
 use crate::api::convert::task;
 use crate::api::convert::workload::{ResponseContext, matches_filter, workload};
-use crate::api::error::ApiError;
+use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::api::route::Filter;
 use crate::api::select::{find, select};
@@ -22,7 +22,7 @@ pub fn list(backend: &dyn StatusReader, filter: &Filter, role: Role) -> Reply {
     Reply::list(to_wire(backend, &all, &shown, role))
 }
 
-pub fn show(backend: &dyn StatusReader, name: &str, role: Role) -> Result<Reply, ApiError> {
+pub fn show(backend: &dyn StatusReader, name: &str, role: Role) -> ApiResult<Reply> {
     let all = backend.workloads();
     Ok(Reply::ok(&to_wire(backend, &all, &[select(&all, name)?], role)[0]))
 }
@@ -50,13 +50,13 @@ pub fn change(
     name: &str,
     action: WorkloadAction,
     cascade: bool,
-) -> Result<Reply, ApiError> {
+) -> ApiResult<Reply> {
     let uid = find(backend, name)?.uid.clone();
     let request = if cascade { Request::Cascade } else { Request::Action };
     Ok(Reply::json(202, &backend.start_task(request(action, uid))?))
 }
 
-pub fn task(backend: &dyn StatusReader, id: TaskId, role: Role) -> Result<Reply, ApiError> {
+pub fn task(backend: &dyn StatusReader, id: TaskId, role: Role) -> ApiResult<Reply> {
     let Some(task) = backend.task(id) else {
         let reason = "it finished long ago or before the agent restarted";
         return Err(ApiError::not_found(format!("task {} not found: {reason}", id.0)));

@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, Read};
 
 use crate::api::backend::ManifestFile;
-use crate::api::error::{ApiError, Code};
+use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::wire;
 use crate::domain::spec::workload::ValidationError;
 use crate::limits::{BODY_BYTES, MAX_EXEC_ARGS};
@@ -17,7 +17,7 @@ pub fn too_large() -> ApiError {
 }
 
 /// Reads an entire request body. Fails if the body is too large, too slow, malformed or truncated.
-pub fn read(reader: &mut dyn Read) -> Result<Vec<u8>, ApiError> {
+pub fn read(reader: &mut dyn Read) -> ApiResult<Vec<u8>> {
     let mut body = Vec::new();
     let to_api_error = |error: io::Error| match error.kind() {
         ErrorKind::TimedOut => {
@@ -35,7 +35,7 @@ pub fn read(reader: &mut dyn Read) -> Result<Vec<u8>, ApiError> {
 ///
 /// # Errors
 /// Fails if the `files` list is malformed or empty, or if a single manifest is not UTF-8.
-pub fn parse_manifest_files(body: Vec<u8>, is_json: bool) -> Result<Vec<ManifestFile>, ApiError> {
+pub fn parse_manifest_files(body: Vec<u8>, is_json: bool) -> ApiResult<Vec<ManifestFile>> {
     if is_json
         && let Ok(serde_json::Value::Object(object)) = serde_json::from_slice(&body)
         && object.contains_key("files")
@@ -48,7 +48,7 @@ pub fn parse_manifest_files(body: Vec<u8>, is_json: bool) -> Result<Vec<Manifest
 
 /// Parses the body of an exec request. Fails if the JSON is malformed or the command is empty or
 /// invalid.
-pub fn parse_exec_command(body: &[u8]) -> Result<wire::ExecBody, ApiError> {
+pub fn parse_exec_command(body: &[u8]) -> ApiResult<wire::ExecBody> {
     let invalid = |reason: &str| {
         ApiError::invalid(format!(r#"the body must be {{"command": ["PROGRAM", ...]}}: {reason}"#))
     };
@@ -66,7 +66,7 @@ pub fn parse_exec_command(body: &[u8]) -> Result<wire::ExecBody, ApiError> {
     }
 }
 
-fn parse_file_list(body: &[u8]) -> Result<Vec<ManifestFile>, ApiError> {
+fn parse_file_list(body: &[u8]) -> ApiResult<Vec<ManifestFile>> {
     let body: wire::ApplyBody = serde_json::from_slice(body).map_err(|error| {
         let shape = r#"{"files": [{"name": "...", "text": "..."}]}"#;
         ApiError::invalid(format!("the body must be {shape}: {error}"))

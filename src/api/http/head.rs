@@ -4,7 +4,7 @@
 
 use httparse::{EMPTY_HEADER, Header, Status};
 
-use crate::api::error::{ApiError, Code};
+use crate::api::error::{ApiError, ApiResult, Code};
 use crate::limits::{HEAD_BYTES, MAX_HEADERS};
 
 /// The parts of an HTTP request line and headers that the API uses.
@@ -42,7 +42,7 @@ pub enum BodyLength {
 
 /// Parses the request head at the start of `bytes` and returns it with its length in bytes, or
 /// `None` if it is still incomplete. Fails if the head is too large, malformed or ambiguous.
-pub fn parse(bytes: &[u8]) -> Result<Option<(RequestHead, usize)>, ApiError> {
+pub fn parse(bytes: &[u8]) -> ApiResult<Option<(RequestHead, usize)>> {
     let too_large = || {
         let text = format!(
             "request head exceeds the limit of {MAX_HEADERS} headers or {HEAD_BYTES} bytes"
@@ -75,7 +75,7 @@ fn build_head(
     target: &str,
     is_http_1_0: bool,
     headers: &[Header],
-) -> Result<RequestHead, ApiError> {
+) -> ApiResult<RequestHead> {
     let header = |name| unique_header(headers, name);
     let host = header("Host")?;
     if host.is_none() && !is_http_1_0 {
@@ -110,7 +110,7 @@ fn build_head(
 
 /// Returns the value of the header `name`, if present. Fails if the header is repeated or not
 /// ASCII.
-fn unique_header<'a>(headers: &[Header<'a>], name: &str) -> Result<Option<&'a str>, ApiError> {
+fn unique_header<'a>(headers: &[Header<'a>], name: &str) -> ApiResult<Option<&'a str>> {
     let mut found = headers.iter().filter(|header| header.name.eq_ignore_ascii_case(name));
     let Some(first) = found.next() else { return Ok(None) };
     if found.next().is_some() {
@@ -122,11 +122,7 @@ fn unique_header<'a>(headers: &[Header<'a>], name: &str) -> Result<Option<&'a st
     }
 }
 
-fn length(
-    length: Option<&str>,
-    coding: Option<&str>,
-    is_http_1_0: bool,
-) -> Result<BodyLength, ApiError> {
+fn length(length: Option<&str>, coding: Option<&str>, is_http_1_0: bool) -> ApiResult<BodyLength> {
     let message = match (length, coding) {
         (None, None) => return Ok(BodyLength::Fixed(0)),
         (None, Some(coding)) if coding.eq_ignore_ascii_case("chunked") && !is_http_1_0 => {

@@ -2,12 +2,12 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-use crate::api::error::ApiError;
+use crate::api::error::{ApiError, ApiResult};
 use crate::domain::time::Millis;
 
 /// Splits a URL into decoded path segments and query parameters. Fails on invalid percent-encoding
 /// or a repeated parameter.
-pub fn split(url: &str) -> Result<(Vec<String>, Query), ApiError> {
+pub fn split(url: &str) -> ApiResult<(Vec<String>, Query)> {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let path = path.strip_prefix('/').unwrap_or(path);
     let segments = path.split('/').map(decode).collect::<Result<_, _>>()?;
@@ -15,7 +15,7 @@ pub fn split(url: &str) -> Result<(Vec<String>, Query), ApiError> {
 }
 
 /// Percent-decodes `text`. Unlike the percent-encoding crate, rejects a malformed escape.
-fn decode(text: &str) -> Result<String, ApiError> {
+fn decode(text: &str) -> ApiResult<String> {
     let starts_with_hex_pair =
         |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     match percent_decode_str(text).decode_utf8() {
@@ -40,7 +40,7 @@ pub struct Query {
 }
 
 impl Query {
-    fn new(text: &str) -> Result<Self, ApiError> {
+    fn new(text: &str) -> ApiResult<Self> {
         let mut remaining: Vec<(String, String)> = Vec::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -62,7 +62,7 @@ impl Query {
 
     /// Consumes the query parameter `name` as a boolean: `true`, `1` or no value mean true;
     /// `false`, `0` or absence mean false. Fails on any other value.
-    pub fn flag(&mut self, name: &'static str) -> Result<bool, ApiError> {
+    pub fn flag(&mut self, name: &'static str) -> ApiResult<bool> {
         let bare = self.remaining.iter().any(|(known, value)| known == name && value.is_empty());
         match self.text(name).as_deref() {
             None => Ok(bare),
@@ -73,12 +73,12 @@ impl Query {
     }
 
     /// Consumes the query parameter `name` as an unsigned integer. Fails if the value is not one.
-    pub fn number(&mut self, name: &'static str) -> Result<Option<u64>, ApiError> {
+    pub fn number(&mut self, name: &'static str) -> ApiResult<Option<u64>> {
         self.parse(name, "a whole number, 0 or greater", |text| text.parse().ok())
     }
 
     /// Consumes the query parameter `name` as a positive duration. Fails if the value is not one.
-    pub fn duration(&mut self, name: &'static str) -> Result<Option<Millis>, ApiError> {
+    pub fn duration(&mut self, name: &'static str) -> ApiResult<Option<Millis>> {
         self.parse(name, "a duration like 500ms, 60s, 15m or 1h", Millis::parse)
     }
 
@@ -89,14 +89,14 @@ impl Query {
         name: &'static str,
         expected: &str,
         parse: fn(&str) -> Option<T>,
-    ) -> Result<Option<T>, ApiError> {
+    ) -> ApiResult<Option<T>> {
         let Some(text) = self.text(name) else { return Ok(None) };
         let invalid = || ApiError::invalid(format!("{name}={text}: must be {expected}"));
         parse(&text).map(Some).ok_or_else(invalid)
     }
 
     /// Fails if the query contains a parameter that the route did not consume.
-    pub fn finish(&self) -> Result<(), ApiError> {
+    pub fn finish(&self) -> ApiResult<()> {
         let Some((name, _)) = self.remaining.first() else { return Ok(()) };
         let allowed = match self.allowed_names.as_slice() {
             [] => "this route takes no parameters".to_owned(),

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::api::auth::Listener;
 use crate::api::backend::role::Role;
-use crate::api::error::ApiError;
+use crate::api::error::ApiResult;
 use crate::api::http::connection::Connection;
 use crate::api::http::head::RequestHead;
 use crate::api::route::UnaryRoute;
@@ -26,7 +26,7 @@ pub struct UnaryRequest {
     pub role: Role,
     pub head: RequestHead,
     /// The route, or the error to respond with if the request matches none.
-    pub route: Result<UnaryRoute, ApiError>,
+    pub route: ApiResult<UnaryRoute>,
     pub body: Vec<u8>,
 }
 

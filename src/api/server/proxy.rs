@@ -7,7 +7,7 @@ use httparse::{EMPTY_HEADER, Status};
 use super::handoff::{Phase, UnaryRequest};
 use super::tiny_http::TinyHttpServer;
 use crate::api::backend::BackendError;
-use crate::api::error::ApiError;
+use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::connection::Connection;
 use crate::api::http::response;
 use crate::limits::MAX_HEADERS;
@@ -24,7 +24,7 @@ pub(super) fn proxy(
     server: &TinyHttpServer,
     request: UnaryRequest,
     client: &Connection,
-) -> Result<Phase, ApiError> {
+) -> ApiResult<Phase> {
     let next = if request.head.closes_connection { Phase::CLOSING } else { Phase::Idle };
     let response = server.call(request).and_then(|response| replace_head(response, next));
     let response = response.map_err(|error| match error.kind() {

@@ -7,7 +7,7 @@ use super::proxy::proxy;
 use crate::api::auth::{Listener, Principal};
 use crate::api::context::RequestContext;
 use crate::api::dispatch;
-use crate::api::error::{ApiError, catch_panic};
+use crate::api::error::{ApiError, ApiResult, catch_panic};
 use crate::api::http::body::{BodyReader, TimedReader};
 use crate::api::http::decode;
 use crate::api::http::head::{BodyLength, RequestHead};
@@ -25,7 +25,7 @@ pub struct AdmittedRequest {
     head: RequestHead,
     principal: Principal,
     /// The route, or the error to respond with if the request matches none.
-    route: Result<Route, ApiError>,
+    route: ApiResult<Route>,
     permits: Permits,
 }
 
@@ -36,7 +36,7 @@ impl AdmittedRequest {
         number: u64,
         head: RequestHead,
         listener: Listener,
-    ) -> Result<Self, ApiError> {
+    ) -> ApiResult<Self> {
         let route = parse_route(&head.method, &head.target);
         let principal = state.access.authorize(&head, listener, route.as_ref().ok())?;
         let is_too_large =
@@ -74,7 +74,7 @@ impl AdmittedRequest {
 
     /// Sends the response and returns the next phase of the connection. On error, nothing has been
     /// sent.
-    fn respond(&self, state: &ApiState, client: &mut PendingConnection) -> Result<Phase, ApiError> {
+    fn respond(&self, state: &ApiState, client: &mut PendingConnection) -> ApiResult<Phase> {
         let &Self { number, ref head, principal, ref route, ref permits } = self;
         let connection = &client.connection;
         let reader = TimedReader::new(connection, &mut client.unread, head, route.as_ref().ok());
@@ -98,7 +98,7 @@ impl AdmittedRequest {
 }
 
 /// Fails if the journal is still being replayed and `route` cannot be served until that finishes.
-fn require_recovered(state: &ApiState, route: &Route) -> Result<(), ApiError> {
+fn require_recovered(state: &ApiState, route: &Route) -> ApiResult<()> {
     match state.backend.status().recovering {
         Some((done, total)) if !route.is_allowed_during_recovery() => {
             Err(ApiError::recovering(done, total))

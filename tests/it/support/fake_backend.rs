@@ -16,8 +16,8 @@ use bargee::api::backend::counters::Counters;
 use bargee::api::backend::role::Role;
 use bargee::api::backend::{
     ApplyOptions, Backend, BackendError, BackendResult, Changes, Commands, Exec, Identity,
-    Inventory, LogEntries, LogSelection, ManifestFile, NumberedTransition, PruneResult,
-    StatusReader, Streams, Usage, WithUsers,
+    Inventory, LogEntries, LogRequest, ManifestFile, NumberedTransition, PruneResult, StatusReader,
+    Streams, Usage, WithUsers,
 };
 use bargee::api::wire::{Accepted, Done, Settings};
 use bargee::api::{self, Server, ServerOptions};
@@ -37,7 +37,6 @@ use bargee::domain::status::task::{Task, TaskState};
 use bargee::domain::status::transition::Transition;
 use bargee::domain::status::workload::WorkloadStatus;
 use bargee::domain::time::{BootInstant, Millis, Now};
-use bargee::os::cancel::Cancel;
 use crossbeam_channel::Receiver;
 use parking_lot::{Condvar, Mutex};
 
@@ -381,14 +380,10 @@ impl Inventory for FakeBackend {
 }
 
 impl Streams for FakeBackend {
-    fn logs(
-        &self,
-        container: &ContainerId,
-        selection: LogSelection,
-        cancel: &Cancel,
-    ) -> Result<LogEntries, EngineError> {
+    fn logs(&self, request: LogRequest) -> Result<LogEntries, EngineError> {
+        let LogRequest { container, follow, tail, cancel } = request;
         let mut state = self.state.lock();
-        state.logs.push((container.to_string(), selection.follow, selection.tail));
+        state.logs.push((container.to_string(), follow, tail));
         if let Some(pieces) = state.log.clone() {
             let (end, ended) = crossbeam_channel::bounded::<()>(0);
             cancel.begin(move || drop(end));
@@ -413,19 +408,14 @@ impl Streams for FakeBackend {
             )
         };
         let lines = state.stored_logs.get(container.as_str()).ok_or_else(gone)?.clone();
-        let skip = selection.tail.map_or(0, |tail| lines.len().saturating_sub(tail as usize));
+        let skip = tail.map_or(0, |tail| lines.len().saturating_sub(tail as usize));
         let lines =
             lines.into_iter().skip(skip).map(|(at, text)| Ok(LogItem::Text(at, text.into())));
-        let breaks = state.logs_break && selection.follow;
+        let breaks = state.logs_break && follow;
         Ok(Box::new(lines.chain(breaks.then(|| Err(io::Error::other("the engine went away"))))))
     }
 
-    fn framed_logs(
-        &self,
-        _: &ContainerId,
-        _: LogSelection,
-        _: &Cancel,
-    ) -> Result<Box<dyn Read + Send>, EngineError> {
+    fn framed_logs(&self, _: LogRequest) -> Result<Box<dyn Read + Send>, EngineError> {
         let mut state = self.state.lock();
         if let Some(left) = state.output_failures.checked_sub(1) {
             state.output_failures = left;

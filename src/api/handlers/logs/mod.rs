@@ -3,14 +3,16 @@
 //! wherever lines may be missing.
 
 mod cursor;
+mod printer;
 
 use std::io;
 use std::time::Duration;
 
 use self::cursor::{CursorGenerator, LogCursor};
-use crate::api::backend::{LogEntries, LogSelection, NumberedTransition};
-use crate::api::context::{BodyWriter, POLL_INTERVAL, RequestContext};
-use crate::api::error::ApiError;
+use self::printer::Printer;
+use crate::api::backend::{LogEntries, LogRequest};
+use crate::api::context::{POLL_INTERVAL, RequestContext};
+use crate::api::error::{ApiError, ApiResult};
 use crate::api::route::LogsQuery;
 use crate::api::select::find;
 use crate::domain::ids::{ContainerId, Uid};
@@ -18,17 +20,15 @@ use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::runtime::streams::LogItem;
 use crate::domain::status::state::State;
 use crate::domain::status::workload::WorkloadStatus;
-use crate::domain::time::rfc3339;
-use crate::limits::{LOG_CHUNK_BYTES, MAX_LOG_CURSORS, MAX_LOG_READ_ATTEMPTS};
+use crate::limits::{MAX_LOG_CURSORS, MAX_LOG_READ_ATTEMPTS};
 
 const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
-const ROTATED_NOTE: &str = "lines may be missing here: the log was rotated before they were read";
 const REMOVED_NOTE: &str =
     "lines may be missing here: the container was removed before they were read";
 
 /// Streams the requested log of a workload. Fails if the workload does not exist or has no
 /// container, or if the engine fails.
-pub fn send(context: &RequestContext, query: &LogsQuery) -> Result<(), ApiError> {
+pub fn send(context: &RequestContext, query: &LogsQuery) -> ApiResult<()> {
     // Read the latest event number before the workload's status, so that a container started in
     // between is not missed.
     let since = context.backend().last_transition();
@@ -47,13 +47,13 @@ pub fn send(context: &RequestContext, query: &LogsQuery) -> Result<(), ApiError>
         let message = format!("{} has no container, so it has no log yet", workload.manifest.key);
         return Err(ApiError::conflict(message));
     };
-    let selection = LogSelection { follow: false, tail: query.tail };
-    let mut entries = context.backend().logs(container, selection, &context.connection.cancel)?;
+    let (tail, cancel) = (query.tail, &context.connection.cancel);
+    let mut entries =
+        context.backend().logs(LogRequest { container, follow: false, tail, cancel })?;
     context.stream_response(TEXT_CONTENT_TYPE, |body| {
         let mut printer = Printer::new(body, query);
-        let printed = entries.try_for_each(|entry| {
-            context.check_not_canceled().and_then(|()| printer.print(&entry?))
-        });
+        let printed = entries
+            .try_for_each(|entry| body.check_not_canceled().and_then(|()| printer.print(&entry?)));
         printer.flush().and(printed)
     });
     Ok(())
@@ -65,53 +65,6 @@ fn has_finished(workload: &WorkloadStatus) -> bool {
         State::SucceededOk | State::StoppedOk | State::FailedLost => true,
         State::FailedExecFailed => workload.next_attempt.is_none() && workload.pid == 0,
         _ => false,
-    }
-}
-
-/// Formats log entries as text and writes them to the response.
-struct Printer<'a> {
-    body: &'a BodyWriter<'a>,
-    query: &'a LogsQuery,
-    buffer: Vec<u8>,
-    /// Whether the last text written did not end in a newline.
-    is_mid_line: bool,
-}
-
-impl<'a> Printer<'a> {
-    fn new(body: &'a BodyWriter<'a>, query: &'a LogsQuery) -> Self {
-        Self { body, query, buffer: Vec::new(), is_mid_line: false }
-    }
-
-    fn print(&mut self, entry: &LogItem) -> io::Result<()> {
-        let (at_ns, text) = match entry {
-            LogItem::Text(at_ns, text) => (at_ns, text),
-            LogItem::Gap => return self.note(ROTATED_NOTE),
-            LogItem::PossibleDuplicates => return Ok(()),
-        };
-        if self.query.since_ms.is_some_and(|since| *at_ns != 0 && at_ns / 1_000_000 < since) {
-            return Ok(());
-        }
-        if self.query.timestamps && !self.is_mid_line {
-            self.buffer.extend(rfc3339::exact(*at_ns).bytes().chain([b' ']));
-        }
-        self.buffer.extend_from_slice(text);
-        self.is_mid_line = text.last().map_or(self.is_mid_line, |last| *last != b'\n');
-        if self.query.follow || self.buffer.len() >= LOG_CHUNK_BYTES {
-            self.flush()
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Inserts a `[bargee: ...]` line into the log stream.
-    fn note(&mut self, text: &str) -> io::Result<()> {
-        let end = if std::mem::take(&mut self.is_mid_line) { "\n" } else { "" };
-        self.buffer.extend(format!("{end}[bargee: {text}]\n").bytes());
-        self.flush()
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.body.write_chunk(&std::mem::take(&mut self.buffer))
     }
 }
 
@@ -159,7 +112,7 @@ impl Follower<'_> {
         let (mut empty_reads, mut failed_reads, mut ticks_to_skip) = (0_u32, 0, 0_u32);
         let mut wait = Duration::ZERO;
         loop {
-            self.context.check_not_canceled()?;
+            self.printer.body.check_not_canceled()?;
             self.catch_up(uid, std::mem::replace(&mut wait, POLL_INTERVAL))?;
             let Some(workload) = self.context.backend().workload(uid) else { return self.finish() };
             if let Some(container) = &workload.container {
@@ -199,14 +152,14 @@ impl Follower<'_> {
                 Ok(()) => (position.completed_run, failed_reads) = (run, 0),
                 // The container was removed. Its replacement will appear in the workload's status
                 // shortly.
-                Err(engine_error) if engine_error.kind == EngineErrorKind::ContainerNotFound => {
+                Err(error) if error.kind == EngineErrorKind::ContainerNotFound => {
                     if std::mem::replace(&mut position.completed_run, run).is_none() {
                         self.printer.note(REMOVED_NOTE)?;
                     }
                 }
-                Err(engine_error) if failed_reads + 1 >= MAX_LOG_READ_ATTEMPTS => {
-                    self.printer.note(&format!("failed to read the log: {engine_error}"))?;
-                    return Err(io::Error::other(engine_error));
+                Err(error) if failed_reads + 1 >= MAX_LOG_READ_ATTEMPTS => {
+                    self.printer.note(&format!("failed to read the log: {error}"))?;
+                    return Err(io::Error::other(error));
                 }
                 Err(_) => (position.completed_run, failed_reads) = (None, failed_reads + 1),
             }
@@ -216,10 +169,9 @@ impl Follower<'_> {
     /// Waits for state transitions, then reads the logs of containers that started since the last
     /// poll, so that short-lived containers are not missed.
     fn catch_up(&mut self, uid: &Uid, wait: Duration) -> io::Result<()> {
-        for NumberedTransition { seq, transition } in
-            self.context.backend().transitions(self.since, wait)
-        {
-            self.since = seq;
+        for event in self.context.backend().transitions(self.since, wait) {
+            self.since = event.seq;
+            let transition = event.transition;
             let ran = transition.uid == *uid && transition.to == State::RunningOk;
             let is_new = |id: &&ContainerId| {
                 self.positions.iter().all(|position| position.container != **id)
@@ -275,8 +227,8 @@ impl Follower<'_> {
         let was_read =
             self.positions.last().is_some_and(|position| position.completed_run.is_some());
         match self.read(false)? {
-            Err(engine_error) if engine_error.kind != EngineErrorKind::ContainerNotFound => {
-                self.printer.note(&format!("lines may be missing here: {}", engine_error.message))
+            Err(error) if error.kind != EngineErrorKind::ContainerNotFound => {
+                self.printer.note(&format!("lines may be missing here: {}", error.message))
             }
             Err(_) if !was_read => self.printer.note(REMOVED_NOTE),
             _ => Ok(()),
@@ -291,7 +243,7 @@ impl Follower<'_> {
             let before = position.last;
             let opened = match self.open(&mut position, follow) {
                 Ok(opened) => opened,
-                Err(engine_error) => break Err(engine_error),
+                Err(error) => break Err(error),
             };
             if let Some(read_result) = self.print(&mut position, opened)? {
                 break read_result;
@@ -315,11 +267,11 @@ impl Follower<'_> {
     ) -> io::Result<Option<ReadResult>> {
         let OpenedLog { entries, mut already_sent, has_gap } = opened;
         if has_gap {
-            self.printer.note(ROTATED_NOTE)?;
+            self.printer.print(&LogItem::Gap)?;
         }
         let (mut cursors, mut is_first, begin) = (CursorGenerator::default(), true, position.last);
         for entry in entries {
-            self.context.check_not_canceled()?;
+            self.printer.body.check_not_canceled()?;
             let entry = match entry {
                 Ok(entry) => entry,
                 Err(error) => return Ok(Some(Err(log_read_error(&position.container, &error)))),
@@ -353,11 +305,12 @@ impl Follower<'_> {
     /// last of them; if that line has been rotated away, everything in the log is new.
     fn open(&mut self, position: &mut LogPosition, follow: bool) -> Result<OpenedLog, EngineError> {
         let (backend, cancel) = (self.context.backend(), &self.context.connection.cancel);
-        let open = |selection| backend.logs(&position.container, selection, cancel);
+        let request =
+            LogRequest { container: &position.container, follow: false, tail: None, cancel };
         let open_cursors = |tail| {
             let mut cursors = CursorGenerator::default();
             let to_cursor = move |entry: io::Result<LogItem>| entry.map(|item| cursors.next(&item));
-            open(LogSelection { follow: false, tail }).map(|entries| entries.map(to_cursor))
+            backend.logs(LogRequest { tail, ..request }).map(|entries| entries.map(to_cursor))
         };
         let to_engine_error = |error| log_read_error(&position.container, &error);
         let (mut already_sent, mut has_gap) = (None, false);
@@ -378,7 +331,7 @@ impl Follower<'_> {
             }
             has_gap = already_sent.is_none();
         }
-        let entries = open(LogSelection { follow, tail: self.tail })?;
+        let entries = backend.logs(LogRequest { follow, tail: self.tail, ..request })?;
         self.tail = None;
         position.last = position.last.filter(|_| !has_gap);
         Ok(OpenedLog { entries, already_sent, has_gap })
