@@ -11,7 +11,6 @@ use crate::domain::ids::Uid;
 use crate::domain::protocol::commit::Write;
 use crate::domain::record::WorkloadRecord;
 use crate::domain::record::journal_entry::Seq;
-use crate::domain::record::quiesce::Quiesce;
 use crate::limits::{
     DAMAGED_ROWS_KEPT, STORE_BUSY_MS, STORE_CACHE_KIB, STORE_CHECKPOINT_PAGES, STORE_LOG_BYTES,
 };
@@ -19,58 +18,9 @@ use crate::limits::{
 use super::checksum::Checksum;
 use super::error::EntryProblem;
 use super::journal::Journal;
-use super::rows::registry;
+use super::rows::meta::{self, Meta};
 use super::rows::workload::{self, EncodedRow};
 use super::uncertain::UncertainWrites;
-
-/// A key in the store's `meta` table.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Meta {
-    /// The random ID of the store.
-    Id,
-    /// `1` once the store is complete, meaning that it knows every container it created.
-    Complete,
-    /// Counts changes to the desired state, to tell whether the database or `workloads.json` is
-    /// newer.
-    Revision,
-    /// A checksummed copy of the schema version in the SQLite header.
-    Schema,
-    /// The highest sequence number ever given to a journal entry.
-    LastSeq,
-    /// The current reconciliation pause, or empty if reconciliation is not paused.
-    Quiesce,
-    /// ID of the engine that holds the containers.
-    EngineId,
-    /// The kind of engine (Docker, Podman or containerd) that responded last.
-    EngineKind,
-    /// The configured image registries.
-    Registries,
-    /// The images that bargee pulled and may therefore prune.
-    ManagedImages,
-    /// The state of a migration to another container engine.
-    EngineMigration,
-    /// An upper bound on the sequence numbers given to state transitions.
-    LastEvent,
-}
-
-impl Meta {
-    fn key(self) -> &'static str {
-        match self {
-            Self::Id => "id",
-            Self::Complete => "whole",
-            Self::Revision => "revision",
-            Self::Schema => "schema",
-            Self::LastSeq => "lastSeq",
-            Self::Quiesce => "quiesce",
-            Self::EngineId => "engine",
-            Self::EngineKind => "engineName",
-            Self::Registries => "registries",
-            Self::ManagedImages => "pulled",
-            Self::EngineMigration => "changeover",
-            Self::LastEvent => "lastEvent",
-        }
-    }
-}
 
 /// Opens and configures the database. A missing file is an error, because creating a blank database
 /// would hide the data loss.
@@ -121,7 +71,7 @@ pub fn is_blank(connection: &Connection) -> rusqlite::Result<bool> {
 }
 
 /// Reads a value from the `meta` table. Returns `None` if it is missing or fails its checksum.
-pub fn meta(connection: &Connection, meta: Meta) -> rusqlite::Result<Option<String>> {
+pub fn get_meta(connection: &Connection, meta: Meta) -> rusqlite::Result<Option<String>> {
     let sql = "SELECT value, sum FROM meta WHERE key = ?1";
     let found = connection
         .query_row(sql, [meta.key()], |row| {
@@ -138,11 +88,6 @@ pub fn put_meta(connection: &Connection, meta: Meta, value: &str) -> rusqlite::R
                ON CONFLICT (key) DO UPDATE SET value = ?2, sum = ?3";
     connection.execute(sql, params![meta.key(), value, meta_sum(meta, value)])?;
     Ok(())
-}
-
-/// Encodes a reconciliation pause for the `meta` table. No pause is stored as an empty string.
-pub fn quiesce_text(quiesce: Option<&Quiesce>) -> String {
-    quiesce.map(Quiesce::to_text).unwrap_or_default()
 }
 
 fn meta_sum(meta: Meta, value: &str) -> String {
@@ -285,27 +230,14 @@ impl<'c> Writer<'c> {
             Write::Insert(record) => self.insert(record),
             Write::Update(record) => self.update(record),
             Write::Delete(uid) => self.delete(uid),
-            Write::MarkComplete => Ok(put_meta(self.connection, Meta::Complete, "1")?),
-            Write::Quiesce(quiesce) => {
-                Ok(put_meta(self.connection, Meta::Quiesce, &quiesce_text(quiesce.as_ref()))?)
-            }
-            Write::SetEngineId(id) => Ok(put_meta(self.connection, Meta::EngineId, id.as_str())?),
-            Write::SetEngineKind(name) => {
-                Ok(put_meta(self.connection, Meta::EngineKind, name.as_str())?)
-            }
-            Write::Registries(all) => {
-                Ok(put_meta(self.connection, Meta::Registries, &registry::encode(all))?)
-            }
-            Write::PulledImages(all) => {
-                Ok(put_meta(self.connection, Meta::ManagedImages, &all.to_text())?)
-            }
-            Write::SetEngineMigration(migration) => {
-                Ok(put_meta(self.connection, Meta::EngineMigration, &migration.to_text())?)
-            }
             Write::JournalAppend(entry) => self.journal.append(self.connection, entry),
             Write::JournalClaim(entry) => self.journal.claim(self.connection, entry),
             Write::JournalResolve(seq) => self.journal.resolve(self.connection, *seq),
             Write::JournalDrop(seq) => self.journal.drop_entry(self.connection, *seq),
+            _ => {
+                let (key, value) = meta::encode(write).expect("other writes should be meta values");
+                Ok(put_meta(self.connection, key, &value)?)
+            }
         }
     }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Store;
 use super::checksum::Checksum;
-use super::database::{Meta, meta, put_meta, to_string_lossy};
+use super::database::{get_meta, put_meta, to_string_lossy};
 use crate::domain::ids::{BootId, ContainerId, Uid};
 use crate::domain::message::Message;
 use crate::domain::runtime::health::Health;
@@ -18,6 +18,7 @@ use crate::domain::status::state::State;
 use crate::domain::status::transition::{Transition, TransitionReason};
 use crate::domain::time::BootInstant;
 use crate::limits::{TRANSITION_BLOCK, TRANSITIONS_KEPT, TRANSITIONS_SPARE};
+use crate::store::rows::meta::Meta;
 
 /// A state transition with its sequence number.
 pub type NumberedTransition = (u64, Arc<Transition>);
@@ -42,7 +43,7 @@ impl Store {
     pub fn load_events(&mut self) -> (Vec<NumberedTransition>, u64) {
         let Some(connection) = &self.connection else { return (Vec::new(), 0) };
         let kept = read(connection).unwrap_or_default();
-        let mark = meta(connection, Meta::LastEvent).ok().flatten();
+        let mark = get_meta(connection, Meta::LastEvent).ok().flatten();
         self.events.high_water_mark = mark.and_then(|mark| mark.parse().ok()).unwrap_or(0);
         self.events.last = kept.last().map_or(0, |(seq, _)| *seq).max(self.events.high_water_mark);
         self.flush_events(false);

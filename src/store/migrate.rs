@@ -3,7 +3,8 @@
 
 use rusqlite::Connection;
 
-use super::database::{Meta, put_meta};
+use super::database::put_meta;
+use crate::store::rows::meta::Meta;
 
 /// The SQLite application ID ("brge") that identifies the file as bargee's, both to the agent and
 /// to `file(1)`.

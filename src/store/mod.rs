@@ -21,6 +21,7 @@ use crate::domain::record::migration::EngineMigration;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::spec::registry::Registries;
 use crate::domain::spec::workload::WorkloadManifest;
+use crate::store::rows::meta::Meta;
 
 mod checksum;
 mod database;
@@ -36,7 +37,7 @@ mod snapshot;
 mod uncertain;
 mod verify_commit;
 
-use database::{Meta, WriteError, Writer, put_meta};
+use database::{WriteError, Writer, put_meta};
 use error::StoreError;
 use events::EventBuffer;
 use journal::Journal;
@@ -362,9 +363,9 @@ struct MetaCounters {
 }
 
 impl MetaCounters {
-    fn to_meta_values(self) -> Vec<(Meta, String)> {
+    fn to_meta_values(self) -> impl Iterator<Item = (Meta, String)> {
         let both = [(Meta::Revision, self.revision), (Meta::LastSeq, self.last_seq)];
-        both.into_iter().filter_map(|(key, value)| Some((key, value?.to_string()))).collect()
+        both.into_iter().filter_map(|(key, value)| Some((key, value?.to_string())))
     }
 }
 

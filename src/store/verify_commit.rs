@@ -8,11 +8,12 @@ use crate::domain::ids::Uid;
 use crate::domain::protocol::commit::{Commit, Write};
 use crate::domain::record::WorkloadRecord;
 use crate::domain::record::journal_entry::{Entry, Seq};
+use crate::store::rows::meta::Meta;
 
 use super::MetaCounters;
-use super::database::{Meta, meta, quiesce_text};
+use super::database::get_meta;
 use super::journal::Journal;
-use super::rows::{registry, workload};
+use super::rows::{meta, workload};
 
 /// The database contents to expect if a group of commits took effect.
 #[derive(Debug, Default)]
@@ -20,7 +21,7 @@ pub struct ExpectedState<'a> {
     rows: BTreeMap<&'a Uid, ExpectedRow<'a>>,
     /// The expected journal entries. `None` means that the entry should be absent.
     entries: BTreeMap<Seq, Option<&'a Entry>>,
-    metas: Vec<(Meta, String)>,
+    metas: BTreeMap<Meta, String>,
 }
 
 /// The expected state of a workload's row after all writes in a group of commits.
@@ -38,7 +39,7 @@ enum ExpectedRow<'a> {
 impl<'a> ExpectedState<'a> {
     /// Computes the database contents that result from writing `group` and `counters`.
     pub fn after(group: &'a [Commit], counters: MetaCounters) -> Self {
-        let mut all = Self { metas: counters.to_meta_values(), ..Self::default() };
+        let mut all = Self { metas: counters.to_meta_values().collect(), ..Self::default() };
         for write in group.iter().flat_map(|commit| &commit.writes) {
             all.add(write);
         }
@@ -63,29 +64,7 @@ impl<'a> ExpectedState<'a> {
             Write::JournalResolve(seq) | Write::JournalDrop(seq) => {
                 self.entries.insert(*seq, None);
             }
-            Write::MarkComplete => self.metas.push((Meta::Complete, "1".to_owned())),
-            Write::Quiesce(quiesce) => {
-                // If one group pauses or resumes reconciliation several times, the last write wins.
-                self.metas.retain(|(key, _)| *key != Meta::Quiesce);
-                self.metas.push((Meta::Quiesce, quiesce_text(quiesce.as_ref())));
-            }
-            Write::SetEngineId(id) => self.metas.push((Meta::EngineId, id.to_string())),
-            Write::SetEngineKind(name) => {
-                self.metas.retain(|(key, _)| *key != Meta::EngineKind);
-                self.metas.push((Meta::EngineKind, name.as_str().to_owned()));
-            }
-            Write::Registries(all) => {
-                self.metas.retain(|(key, _)| *key != Meta::Registries);
-                self.metas.push((Meta::Registries, registry::encode(all)));
-            }
-            Write::PulledImages(all) => {
-                self.metas.retain(|(key, _)| *key != Meta::ManagedImages);
-                self.metas.push((Meta::ManagedImages, all.to_text()));
-            }
-            Write::SetEngineMigration(migration) => {
-                self.metas.retain(|(key, _)| *key != Meta::EngineMigration);
-                self.metas.push((Meta::EngineMigration, migration.to_text()));
-            }
+            _ => self.metas.extend(meta::encode(write)),
         }
     }
 
@@ -110,7 +89,7 @@ impl<'a> ExpectedState<'a> {
             }
         }
         for (key, value) in &self.metas {
-            if meta(connection, *key)?.as_ref() != Some(value) {
+            if get_meta(connection, *key)?.as_ref() != Some(value) {
                 return Ok(false);
             }
         }

@@ -12,17 +12,14 @@ const ID_PREFIX_DIGITS: usize = 16;
 pub struct ManagedImages(Vec<String>);
 
 impl ManagedImages {
-    /// Parses the stored list of image ID prefixes, skipping malformed entries.
-    pub fn parse(text: &str) -> Self {
-        let is_hex = |word: &&str| word.bytes().all(|byte| byte.is_ascii_hexdigit());
-        Self(
-            text.split(' ').filter(|word| !word.is_empty()).filter(is_hex).map(id_prefix).collect(),
-        )
+    /// Creates the list from image IDs or their prefixes, oldest first.
+    pub(crate) fn from_ids<'a>(ids: impl Iterator<Item = &'a str>) -> Self {
+        Self(ids.map(id_prefix).collect())
     }
 
-    /// Encodes the image ID prefixes for the store.
-    pub fn to_text(&self) -> String {
-        self.0.join(" ")
+    /// Returns the ID prefixes, oldest first.
+    pub(crate) fn id_prefixes(&self) -> &[String] {
+        &self.0
     }
 
     /// Returns true if the agent pulled the image with this ID.
@@ -85,13 +82,10 @@ mod tests {
         let mut managed = ManagedImages::default();
         assert!(managed.add(&id('a')) && managed.add(&id('b')));
         assert!(!managed.add(&id('a')), "the image is already recorded");
-        assert_eq!(managed.to_text(), "aaaaaaaaaaaaaaaa bbbbbbbbbbbbbbbb");
-        assert_eq!(ManagedImages::parse(&managed.to_text()), managed);
-        assert_eq!(ManagedImages::parse("").to_text(), "");
-        assert_eq!(ManagedImages::parse("what? aaaa").to_text(), "aaaa");
+        assert_eq!(managed.0, ["aaaaaaaaaaaaaaaa", "bbbbbbbbbbbbbbbb"]);
         assert!(managed.contains(&id('b')) && !managed.contains(&id('c')));
         assert!(managed.remove(&id('a')) && !managed.remove(&id('a')));
-        assert_eq!(managed.to_text(), "bbbbbbbbbbbbbbbb");
+        assert_eq!(managed.0, ["bbbbbbbbbbbbbbbb"]);
     }
 
     #[test]

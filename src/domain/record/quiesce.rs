@@ -30,22 +30,6 @@ impl Quiesce {
     pub fn is_expired(&self, context: Context) -> bool {
         self.boot != *context.boot || self.until <= context.now.instant
     }
-
-    /// Encodes the pause as one line of text for the store.
-    pub fn to_text(&self) -> String {
-        format!("{} {} {}", self.since.0, self.until.0, self.boot.as_str())
-    }
-
-    /// Parses the output of [`Quiesce::to_text`].
-    pub fn parse(text: &str) -> Option<Self> {
-        let (since, rest) = text.split_once(' ')?;
-        let (until, boot) = rest.split_once(' ')?;
-        Some(Self {
-            boot: BootId::new(boot),
-            since: BootInstant(since.parse().ok()?),
-            until: BootInstant(until.parse().ok()?),
-        })
-    }
 }
 
 #[cfg(test)]
@@ -64,15 +48,5 @@ mod tests {
         assert!(first.is_expired(at(&other, 1_000)));
         let second = Quiesce::begin(Some(&first), Millis(100), at(&boot, 1_200));
         assert_eq!((second.since, second.until), (BootInstant(1_000), BootInstant(1_300)));
-    }
-
-    #[test]
-    fn text_encoding_round_trips() {
-        let quiesce =
-            Quiesce { boot: BootId::new("b-1 c"), since: BootInstant(7), until: BootInstant(9) };
-        assert_eq!(Quiesce::parse(&quiesce.to_text()), Some(quiesce));
-        for bad in ["", "1", "1 2", "x 2 b", "1 -2 b"] {
-            assert_eq!(Quiesce::parse(bad), None, "{bad}");
-        }
     }
 }

@@ -15,15 +15,16 @@ use crate::domain::record::managed_images::ManagedImages;
 use crate::domain::record::migration::EngineMigration;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::spec::registry::Registries;
+use crate::store::rows::meta::Meta;
 use crate::util::text::join_limited;
 
-use super::database::{self, DamagedRow, Meta, WriteError, Writer, put_meta};
+use super::database::{self, DamagedRow, WriteError, Writer, get_meta, put_meta};
 use super::error::{StoreError, is_corruption};
 use super::events::EventBuffer;
 use super::identity::RandomId;
-use super::journal::Journal;
+use super::journal::{Journal, JournalContents};
 use super::reserve::ReserveFile;
-use super::rows::registry;
+use super::rows::{meta, registry};
 use super::snapshot::{Snapshot, SnapshotFile};
 use super::uncertain::UncertainWrites;
 use super::{OpenedStore, Settings, Store, StoredManifestParser, migrate, to_store_error};
@@ -74,17 +75,12 @@ struct Opener<'a> {
 struct Loaded {
     id: RandomId,
     is_complete: bool,
-    engine: Option<EngineId>,
-    engine_kind: Option<EngineKind>,
-    migration: EngineMigration,
     revision: u64,
     records: Vec<WorkloadRecord>,
     entries: Vec<Entry>,
     /// An upper bound on the journal sequence numbers ever used.
     last_seq: u64,
-    quiesce: Option<Quiesce>,
     registries: Arc<Registries>,
-    managed_images: ManagedImages,
     /// Messages for the operator about stored data that was dropped or ignored.
     notices: Vec<String>,
     /// A message that lists the workloads restored from `workloads.json`. For a rebuilt database,
@@ -156,7 +152,7 @@ impl Opener<'_> {
     fn load(&self, connection: &mut Connection) -> Result<Loaded, WriteError> {
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         migrate::run(&transaction, database::header_number(&transaction, "user_version")?)?;
-        if database::meta(&transaction, Meta::Schema)?.is_none() {
+        if get_meta(&transaction, Meta::Schema)?.is_none() {
             put_meta(&transaction, Meta::Schema, &migrate::latest_version().to_string())?;
         }
         let loaded = self.read_and_repair(&transaction)?;
@@ -175,75 +171,52 @@ impl Opener<'_> {
         if stored_revision != Some(revision) {
             put_meta(connection, Meta::Revision, &revision.to_string())?;
         }
-        let mut is_complete = database::meta(connection, Meta::Complete)?.as_deref() == Some("1");
+        let mut is_complete = get_meta(connection, Meta::Complete)?.as_deref() == Some("1");
         if is_complete && plan.has_data_loss() {
             is_complete = false;
             put_meta(connection, Meta::Complete, "0")?;
         }
         apply_repairs(&plan, connection, &self.journal, self.wall_ms)?;
-        let newer_snapshot = snapshot
-            .filter(|snapshot| stored_revision.is_none_or(|stored| stored < snapshot.revision));
-        let (entries, last_seq, journal_notices) =
-            self.load_journal(connection, snapshot, newer_snapshot.is_some())?;
-        let (mut notices, repair_notice) = (lost_workload_notices(&plan), describe_repairs(&plan));
-        notices.extend(journal_notices);
-        let quiesce = database::meta(connection, Meta::Quiesce)?;
-        let quiesce = quiesce.as_deref().and_then(Quiesce::parse);
-        let registries = load_registries(connection, snapshot, newer_snapshot.is_some())?;
-        let managed_images = ManagedImages::parse(
-            &database::meta(connection, Meta::ManagedImages)?.unwrap_or_default(),
-        );
-        let records = plan.records;
-        let engine = database::meta(connection, Meta::EngineId)?.map(EngineId::new);
-        let engine_kind = database::meta(connection, Meta::EngineKind)?;
-        let engine_kind = engine_kind.as_deref().and_then(EngineKind::parse);
-        let migration = database::meta(connection, Meta::EngineMigration)?;
-        let migration = EngineMigration::parse(&migration.unwrap_or_default());
-        let loaded = Loaded {
+        let is_behind = snapshot.is_some_and(|snapshot| stored_revision < Some(snapshot.revision));
+        let journal = self.journal.read(connection)?;
+        let last_seq = self.load_last_seq(connection, &journal, snapshot, is_behind)?;
+        Ok(Loaded {
             id,
             is_complete,
-            engine,
-            engine_kind,
-            migration,
             revision,
-            records,
-            entries,
             last_seq,
-            quiesce,
-            registries,
-            managed_images,
-            notices,
-            repair_notice,
-        };
-        Ok(loaded)
+            registries: load_registries(connection, snapshot, is_behind)?,
+            notices: [lost_workload_notices(&plan), journal.notices()].concat(),
+            repair_notice: describe_repairs(&plan),
+            records: plan.records,
+            entries: journal.entries,
+        })
     }
 
-    /// Reads the journal. Returns its entries, the highest sequence number that must not be reused,
-    /// and notices for the operator. If the database may have lost commits, numbering continues
-    /// after the block reserved in `workloads.json`.
-    fn load_journal(
+    /// Returns the highest journal sequence number that must not be reused. If the database may
+    /// have lost commits, numbering continues after the block reserved in `workloads.json`.
+    fn load_last_seq(
         &self,
         connection: &Connection,
+        journal: &JournalContents,
         snapshot: Option<&Snapshot>,
         is_behind: bool,
-    ) -> Result<(Vec<Entry>, u64, Vec<String>), WriteError> {
-        let found = self.journal.read(connection)?;
-        let stored = database::meta(connection, Meta::LastSeq)?.and_then(|text| text.parse().ok());
+    ) -> rusqlite::Result<u64> {
+        let stored = get_meta(connection, Meta::LastSeq)?.and_then(|text| text.parse().ok());
         let may_have_lost_commits = is_behind || self.unclean_shutdown || stored.is_none();
         let reserved_seq =
             snapshot.filter(|_| may_have_lost_commits).map_or(0, |snapshot| snapshot.last_seq);
-        let last_seq = stored.unwrap_or(0).max(reserved_seq).max(found.last_seq());
+        let last_seq = stored.unwrap_or(0).max(reserved_seq).max(journal.last_seq());
         if stored.is_none() {
             put_meta(connection, Meta::LastSeq, &last_seq.to_string())?;
         }
-        let notices = found.notices();
-        Ok((found.entries, last_seq, notices))
+        Ok(last_seq)
     }
 
     /// Returns the store ID from the database. If it is missing, saves and returns the ID from the
     /// sidecar files, or else a new one.
     fn load_or_restore_id(&self, connection: &Connection) -> Result<RandomId, WriteError> {
-        let stored = database::meta(connection, Meta::Id)?;
+        let stored = get_meta(connection, Meta::Id)?;
         if let Some(id) = stored.as_deref().and_then(RandomId::parse) {
             return Ok(id);
         }
@@ -262,25 +235,19 @@ impl Opener<'_> {
     /// Rewrites the sidecar files where they disagree with the database, and returns the opened
     /// store.
     fn finish(mut self, connection: Connection, loaded: Loaded) -> Result<OpenedStore, StoreError> {
-        let Loaded {
-            id,
-            is_complete,
-            engine,
-            engine_kind,
-            migration,
-            revision,
-            records,
-            entries,
-            last_seq,
-            quiesce,
-            registries,
-            managed_images,
-            notices,
-            ..
-        } = loaded;
-        self.notices.extend(notices);
+        let Loaded { id, last_seq, records, registries, .. } = loaded;
+        let read = |key| {
+            get_meta(&connection, key)
+                .map_err(|e| StoreError::sqlite("read", &self.files.database, e))
+        };
+        let engine = read(Meta::EngineId)?.map(EngineId::new);
+        let engine_kind = read(Meta::EngineKind)?.as_deref().and_then(EngineKind::parse);
+        let quiesce = read(Meta::Quiesce)?.as_deref().and_then(meta::decode_quiesce);
+        let migration = meta::decode_migration(&read(Meta::EngineMigration)?.unwrap_or_default());
+        let managed_images = meta::decode_images(&read(Meta::ManagedImages)?.unwrap_or_default());
+        self.notices.extend(loaded.notices);
         self.ensure_id_file(&id);
-        let mut snapshot = Snapshot::from_records(id.clone(), revision, &records);
+        let mut snapshot = Snapshot::from_records(id.clone(), loaded.revision, &records);
         snapshot.registries = registries.clone();
         snapshot.last_seq = self.snapshot_for(&id).map_or(0, |found| found.last_seq);
         let is_stale = self.check_snapshot(&snapshot);
@@ -302,24 +269,21 @@ impl Opener<'_> {
         if is_stale {
             store.write_snapshot(last_seq);
         }
-        let (store_id, next_seq) = (id.store_id(), Seq(last_seq.saturating_add(1)));
-        let notices = store.take_notices();
-        let token = store.journal.token().to_owned();
         Ok(OpenedStore {
+            notices: store.take_notices(),
+            token: store.journal.token().to_owned(),
             store,
             records,
-            store_id,
-            is_complete,
+            store_id: id.store_id(),
+            is_complete: loaded.is_complete,
             engine,
             engine_kind,
             migration,
-            entries,
-            next_seq,
-            token,
+            entries: loaded.entries,
+            next_seq: Seq(last_seq.saturating_add(1)),
             quiesce,
             registries,
             managed_images,
-            notices,
         })
     }
 
@@ -394,7 +358,7 @@ fn load_registries(
     snapshot: Option<&Snapshot>,
     is_behind: bool,
 ) -> Result<Arc<Registries>, WriteError> {
-    let stored = database::meta(connection, Meta::Registries)?;
+    let stored = get_meta(connection, Meta::Registries)?;
     let stored = stored.as_deref().and_then(registry::decode);
     match (stored, snapshot) {
         (Some(stored), None) => Ok(stored.into()),

@@ -10,9 +10,10 @@ use rusqlite::config::DbConfig;
 
 use crate::domain::ids::Uid;
 use crate::domain::record::{Desired, WorkloadRecord};
+use crate::store::rows::meta::Meta;
 
 use super::files::{Files, Sidecars, file_size};
-use crate::store::database::{self, DamagedRow, Meta};
+use crate::store::database::{self, DamagedRow};
 use crate::store::error::{StoreError, is_corruption};
 use crate::store::rows::{common, workload};
 use crate::store::snapshot::{Entry, Snapshot};
@@ -116,7 +117,7 @@ fn check_contents(connection: &Connection, store_existed: bool) -> rusqlite::Res
         return Ok(CheckResult::Damaged("is not a bargee database".to_owned()));
     }
     let version = database::header_number(connection, "user_version")?;
-    let stored = match database::meta(connection, Meta::Schema) {
+    let stored = match database::get_meta(connection, Meta::Schema) {
         Ok(stored) => stored.and_then(|text| text.parse::<i64>().ok()),
         // A newer schema might not have the `meta` table, but every older one does.
         Err(_) if version > migrate::latest_version() => None,
@@ -158,7 +159,7 @@ impl Rows {
                 all.damaged.push(DamagedRow { row, uid, body, reason });
             }
         })?;
-        let revision = database::meta(connection, Meta::Revision)?;
+        let revision = database::get_meta(connection, Meta::Revision)?;
         all.revision = revision.and_then(|text| text.parse().ok());
         Ok(all)
     }

@@ -1,6 +1,7 @@
 //! Tests that after a commit error, the store reads the database back before it reports the result.
 
 use super::*;
+use crate::domain::ids::EngineId;
 use crate::store::MetaCounters;
 use crate::store::verify_commit::ExpectedState;
 
@@ -264,4 +265,17 @@ fn verification_combines_writes_of_one_group() {
     assert!(is_found(appended_and_resolved(), appended_and_resolved()));
     // An update that has no effect counts as committed, whatever the row contains.
     assert!(is_found(vec![], vec![update(&minimal_record(9))]));
+}
+
+#[test]
+fn commit_that_sets_the_engine_id_twice_is_found_after_sync_error() {
+    let (test_dir, mut opened) = prepared_store();
+    fault::on_next_commit(|transaction| {
+        transaction.commit()?;
+        Err(fault::sync_failed())
+    });
+    let writes = ["first", "second"].map(|id| Write::SetEngineId(EngineId::new(id)));
+    commit_ok(&mut opened.store, false, writes.into());
+    drop(opened);
+    assert_eq!(test_dir.open().engine, Some(EngineId::new("second")));
 }

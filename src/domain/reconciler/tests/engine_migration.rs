@@ -90,15 +90,22 @@ fn unreachable_engine_is_abandoned_after_timeout_if_nothing_runs() {
     assert_waits(&planned_step(&world, true), "its containers are still running");
 }
 
+/// Returns a migration after which each of `engines` still has the space-separated `containers`.
+fn with_leftovers(engines: &[EngineKind], containers: &str) -> EngineMigration {
+    let names: Vec<String> = containers.split(' ').map(str::to_owned).collect();
+    let old_engines = engines.iter().map(|engine| (*engine, names.clone())).collect();
+    EngineMigration { old_engines, ..EngineMigration::default() }
+}
+
 #[test]
 fn old_engine_leftovers_are_reported_until_removed_or_confirmed() {
-    let with_leftovers = |names: &str| EngineMigration::parse(&format!("left podman {names}\n"));
     let cleanup_condition = |world: &World| {
         world.status.conditions.message(ConditionType::OldEngineCleanupPending).map(str::to_owned)
     };
     for is_confirmed in [false, true] {
         let mut store = Store::new();
-        store.durable.migration = with_leftovers("bargee-web-01234567 bargee-db-01234567");
+        store.durable.migration =
+            with_leftovers(&[EngineKind::Podman], "bargee-web-01234567 bargee-db-01234567");
         let mut world = World::unconnected(store, Engine::default());
         world.feed(Event::Migration(MigrationProgress::CleanupFailed("no socket".to_owned())));
         let text = cleanup_condition(&world).unwrap();
@@ -172,12 +179,10 @@ fn failed_migration_is_retried_after_delay() {
 fn returning_to_old_engine_clears_its_pending_cleanup() {
     let (docker, podman) = (Some(EngineKind::Docker), Some(EngineKind::Podman));
     let plan_and_leftovers = |configured, known, has_workloads| {
-        let mut all = EngineMigration::parse("left docker a\nleft podman b\nleft containerd c\n");
+        let mut all = with_leftovers(&EngineKind::ALL, "a");
         let planned_step = all.select_engines(configured, known, has_workloads);
         (planned_step, all.old_engines.into_keys().map(EngineKind::as_str).collect::<Vec<_>>())
     };
-    let text = "left docker a b\nleft podman\nbrought 0123456789abcdef aa\n";
-    assert_eq!(EngineMigration::parse(text).to_text().replace("podman \n", "podman\n"), text);
     // Without workloads, the agent switches to the configured engine immediately. That engine must
     // not be cleaned up, because it will soon run new workloads.
     assert_eq!(
@@ -265,7 +270,7 @@ fn long_name_lists_are_truncated_in_messages() {
 
     let names: Vec<String> = (0..50).map(|n| format!("bargee-w{n}-01234567")).collect();
     let mut store = Store::new();
-    store.durable.migration = EngineMigration::parse(&format!("left podman {}\n", names.join(" ")));
+    store.durable.migration = with_leftovers(&[EngineKind::Podman], &names.join(" "));
     let mut world = World::unconnected(store, Engine::default());
     world.feed(Event::Migration(MigrationProgress::CleanupFailed("no socket".to_owned())));
     let text = &world.status.conditions.message(ConditionType::OldEngineCleanupPending).unwrap();
@@ -275,7 +280,7 @@ fn long_name_lists_are_truncated_in_messages() {
 #[test]
 fn multiple_conditions_must_be_confirmed_by_name() {
     let mut store = Store::new();
-    store.durable.migration = EngineMigration::parse("left containerd bargee-web-01234567\n");
+    store.durable.migration = with_leftovers(&[EngineKind::Containerd], "bargee-web-01234567");
     let mut world = World::unconnected(store, Engine::default());
     world.connect_engine();
     world.apply(&[&with_named_volume("a", "data")]);

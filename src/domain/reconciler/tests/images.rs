@@ -32,7 +32,7 @@ fn report_pulled(world: &mut World, pull: u64, id: &str) {
 }
 
 fn managed_images(world: &World) -> String {
-    world.store.durable.managed_images.to_text()
+    world.store.durable.managed_images.id_prefixes().join(" ")
 }
 
 #[test]

@@ -1,0 +1,151 @@
+//! The keys of the `meta` table, and the text formats of their values.
+
+use super::registry;
+use crate::domain::ids::{BootId, EngineKind};
+use crate::domain::protocol::commit::Write;
+use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::record::migration::EngineMigration;
+use crate::domain::record::quiesce::Quiesce;
+use crate::domain::time::BootInstant;
+
+/// A key in the store's `meta` table.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Meta {
+    /// The random ID of the store.
+    Id,
+    /// `1` once the store is complete, meaning that it knows every container it created.
+    Complete,
+    /// Counts changes to the desired state, to tell whether the database or `workloads.json` is
+    /// newer.
+    Revision,
+    /// A checksummed copy of the schema version in the SQLite header.
+    Schema,
+    /// The highest sequence number ever given to a journal entry.
+    LastSeq,
+    /// The current reconciliation pause, or empty if reconciliation is not paused.
+    Quiesce,
+    /// ID of the engine that holds the containers.
+    EngineId,
+    /// The kind of engine (Docker, Podman or containerd) that responded last.
+    EngineKind,
+    /// The configured image registries.
+    Registries,
+    /// The images that bargee pulled and may therefore prune.
+    ManagedImages,
+    /// The state of a migration to another container engine.
+    EngineMigration,
+    /// An upper bound on the sequence numbers given to state transitions.
+    LastEvent,
+}
+
+impl Meta {
+    /// Returns the key as stored. These are stored names and must not change.
+    pub fn key(self) -> &'static str {
+        match self {
+            Self::Id => "id",
+            Self::Complete => "whole",
+            Self::Revision => "revision",
+            Self::Schema => "schema",
+            Self::LastSeq => "lastSeq",
+            Self::Quiesce => "quiesce",
+            Self::EngineId => "engine",
+            Self::EngineKind => "engineName",
+            Self::Registries => "registries",
+            Self::ManagedImages => "pulled",
+            Self::EngineMigration => "changeover",
+            Self::LastEvent => "lastEvent",
+        }
+    }
+}
+
+/// Returns the key and value that `write` stores, or `None` if it changes another table.
+pub fn encode(write: &Write) -> Option<(Meta, String)> {
+    Some(match write {
+        Write::MarkComplete => (Meta::Complete, "1".to_owned()),
+        Write::Quiesce(None) => (Meta::Quiesce, String::new()),
+        Write::Quiesce(Some(Quiesce { boot, since, until })) => {
+            (Meta::Quiesce, format!("{} {} {boot}", since.0, until.0))
+        }
+        Write::SetEngineId(id) => (Meta::EngineId, id.to_string()),
+        Write::SetEngineKind(kind) => (Meta::EngineKind, kind.as_str().to_owned()),
+        Write::Registries(registries) => (Meta::Registries, registry::encode(registries)),
+        Write::PulledImages(images) => (Meta::ManagedImages, images.id_prefixes().join(" ")),
+        Write::SetEngineMigration(migration) => {
+            (Meta::EngineMigration, encode_migration(migration))
+        }
+        _ => return None,
+    })
+}
+
+/// Parses `<since> <until> <boot ID>`.
+pub fn decode_quiesce(text: &str) -> Option<Quiesce> {
+    let (since, rest) = text.split_once(' ')?;
+    let (until, boot) = rest.split_once(' ')?;
+    let (since, until) = (BootInstant(since.parse().ok()?), BootInstant(until.parse().ok()?));
+    Some(Quiesce { boot: BootId::new(boot), since, until })
+}
+
+/// Parses a space-separated list of image ID prefixes, skipping malformed ones.
+pub fn decode_images(text: &str) -> ManagedImages {
+    let is_hex = |word: &&str| word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    ManagedImages::from_ids(text.split_whitespace().filter(is_hex))
+}
+
+/// Writes one `left <engine> <containers>` line per old engine, then `brought <images>`.
+fn encode_migration(migration: &EngineMigration) -> String {
+    let mut text = String::new();
+    for (engine, containers) in &migration.old_engines {
+        text += &format!("left {} {}\n", engine.as_str(), containers.join(" "));
+    }
+    match migration.pulled_images.id_prefixes() {
+        [] => text,
+        images => format!("{text}brought {}\n", images.join(" ")),
+    }
+}
+
+/// Parses the output of [`encode_migration`], skipping malformed lines.
+pub fn decode_migration(text: &str) -> EngineMigration {
+    let mut migration = EngineMigration::default();
+    for line in text.lines() {
+        let mut words = line.split_whitespace();
+        if let Some(images) = line.strip_prefix("brought ") {
+            migration.pulled_images = decode_images(images);
+        } else if words.next() == Some("left")
+            && let Some(engine) = words.next().and_then(EngineKind::parse)
+        {
+            migration.old_engines.insert(engine, words.map(str::to_owned).collect());
+        }
+    }
+    migration
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quiesce_round_trips_and_rejects_malformed_text() {
+        let quiesce =
+            Quiesce { boot: BootId::new("b-1 c"), since: BootInstant(7), until: BootInstant(9) };
+        let (_, text) = encode(&Write::Quiesce(Some(quiesce.clone()))).unwrap();
+        assert_eq!(text, "7 9 b-1 c");
+        assert_eq!(decode_quiesce(&text), Some(quiesce));
+        for bad in ["", "1", "1 2", "x 2 b", "1 -2 b"] {
+            assert_eq!(decode_quiesce(bad), None, "{bad}");
+        }
+    }
+
+    #[test]
+    fn malformed_image_ids_are_skipped() {
+        assert_eq!(decode_images("what? aaaa").id_prefixes(), ["aaaa"]);
+        assert_eq!(decode_images(""), ManagedImages::default());
+    }
+
+    #[test]
+    fn migration_round_trips_and_skips_malformed_lines() {
+        let text = "left docker a b\nleft podman \nbrought 0123456789abcdef aa\n";
+        let migration = decode_migration(&format!("left rkt c\nnonsense\n{text}"));
+        assert_eq!(migration.old_engines[&EngineKind::Docker], ["a", "b"]);
+        assert_eq!(encode_migration(&migration), text);
+    }
+}
