@@ -257,15 +257,11 @@ pub fn read(file: &Path) -> io::Result<SnapshotFile> {
 
 /// Returns true if the checksum at the end of `text` matches everything before it.
 fn is_intact(text: &[u8]) -> bool {
-    let Some((text, digits)) = text
-        .strip_suffix(CHECKSUM_SUFFIX.as_bytes())
-        .and_then(|text| text.split_at_checked(text.len().checked_sub(DIGITS)?))
-    else {
-        return false;
-    };
+    let trailer_len = CHECKSUM_PREFIX.len() + DIGITS + CHECKSUM_SUFFIX.len();
+    let (content, trailer) = text.split_at(text.len().saturating_sub(trailer_len));
     let mut sum = Checksum::default();
-    sum.update(text.strip_suffix(CHECKSUM_PREFIX.as_bytes()).unwrap_or_default());
-    sum.finish().as_bytes() == digits
+    sum.update(content);
+    trailer == format!("{CHECKSUM_PREFIX}{}{CHECKSUM_SUFFIX}", sum.finish()).as_bytes()
 }
 
 /// A writer that computes a checksum of the bytes passing through it.

@@ -269,15 +269,12 @@ fn apply_entry(
     if Entry::from_record(record) == *entry || entry.generation < record.generation {
         return Ok(false);
     }
-    if record.manifest.json != entry.manifest {
-        record.manifest = common::parse_manifest(
-            common::as_raw_json(&entry.manifest)?,
-            entry.secret_digests.clone(),
-            parse,
-        )?;
-    }
-    record.generation = entry.generation;
-    record.desired = entry.desired;
-    record.origin.clone_from(&entry.origin);
+    let newer = entry.to_record(&record.uid, parse)?;
+    record.manifest = newer.manifest;
+    record.generation = newer.generation;
+    record.desired = newer.desired;
+    record.source = newer.source;
+    record.origin = newer.origin;
+    record.one_off = newer.one_off;
     Ok(true)
 }

@@ -3,6 +3,8 @@
 use std::fs;
 
 use super::*;
+use crate::store::checksum::Checksum;
+use crate::store::snapshot::Snapshot;
 
 #[test]
 fn corrupt_row_is_quarantined_and_restored_from_snapshot() {
@@ -196,4 +198,31 @@ fn meta_values_with_bad_checksum_are_ignored() {
     test_dir.sql("UPDATE meta SET value = '999' WHERE key = 'revision'");
     test_dir.sql("DELETE FROM workloads");
     assert_eq!(test_dir.open().records, [rebuilt(&full_record(1))]);
+}
+
+#[test]
+fn snapshot_without_checksum_key_is_rejected() {
+    let (id, empty_sum) = ("a".repeat(32), Checksum::default().finish());
+    let text = format!(r#"{{"store":"{id}","revision":1,"workloads":[],"other":"{empty_sum}"}}"#);
+    let parsed = Snapshot::parse(format!("{text}\n").as_bytes());
+    assert_eq!(parsed.unwrap_err(), "has a checksum mismatch");
+}
+
+#[test]
+fn catching_up_restores_secret_digests_source_and_one_off_options() {
+    let test_dir = store_with(&[full_record(1)]);
+    let old = fs::read(test_dir.file("bargee.db")).unwrap();
+    // Only the secret file changed, so the manifest's text is the same.
+    let mut manifest = WorkloadManifest::clone(&full_record(1).manifest);
+    manifest.spec.env_files.get_mut("PW").unwrap().secret_digest = Some("d1ff".to_owned());
+    let newer = WorkloadRecord {
+        generation: 4,
+        manifest: Arc::new(manifest),
+        source: Source::Local,
+        one_off: Some(OneOffRun { auto_remove: false, timeout: None, timed_out: false }),
+        ..full_record(1)
+    };
+    commit_ok(&mut test_dir.open().store, true, vec![update(&newer)]);
+    overwrite(&test_dir.file("bargee.db"), &old);
+    assert_eq!(test_dir.open().records, [newer]);
 }
