@@ -57,10 +57,10 @@ impl Store {
 
     /// Queues transitions to be written with the next commit.
     pub fn queue_events(&mut self, events: Vec<NumberedTransition>) {
-        let EventBuffer { pending: waiting, last, .. } = &mut self.events;
+        let EventBuffer { pending, last, .. } = &mut self.events;
         *last = events.last().map_or(*last, |(seq, _)| *seq);
-        waiting.extend(events);
-        waiting.drain(..waiting.len().saturating_sub(TRANSITIONS_KEPT));
+        pending.extend(events);
+        pending.drain(..pending.len().saturating_sub(TRANSITIONS_KEPT));
     }
 
     /// Returns true if a queued transition justifies a disk sync of its own. Transitions that only

@@ -50,10 +50,10 @@ mod tests {
 
     #[test]
     fn store_id_is_derived_from_random_id() {
-        let transition = RandomId::generate(&mut |bytes| bytes.fill(1));
-        let two = RandomId::generate(&mut |bytes| bytes.fill(2));
-        assert_eq!(transition.store_id(), transition.clone().store_id());
-        assert_ne!(transition.store_id(), two.store_id());
-        assert_ne!(transition.store_id().as_str(), transition.as_str());
+        let first = RandomId::generate(&mut |bytes| bytes.fill(1));
+        let second = RandomId::generate(&mut |bytes| bytes.fill(2));
+        assert_eq!(first.store_id(), first.clone().store_id());
+        assert_ne!(first.store_id(), second.store_id());
+        assert_ne!(first.store_id().as_str(), first.as_str());
     }
 }

@@ -4,8 +4,6 @@
 //! An entry that cannot be parsed is reported as stored and never rewritten, because a newer bargee
 //! or an operator may understand it.
 
-use std::borrow::Cow;
-
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OptionalExtension, Row, params};
 use serde::{Deserialize, Serialize};
@@ -67,8 +65,8 @@ impl Journal {
         let sql = "INSERT INTO journal (key, type, token, at_ms, tries, error, body, sum)
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8) ON CONFLICT (key) DO NOTHING";
         let sum = row.expected_sum();
-        let RawEntry { key, kind, token, at_ms, attempts: tries, error, body, .. } = row;
-        let values = params![key, kind, token, at_ms, tries, error, body, sum];
+        let RawEntry { key, kind, token, at_ms, attempts, error, body, .. } = row;
+        let values = params![key, kind, token, at_ms, attempts, error, body, sum];
         match connection.execute(sql, values)? {
             0 => Err(WriteError::Entry(entry.seq, EntryProblem::Exists)),
             _ => Ok(()),
@@ -283,8 +281,8 @@ impl RawEntry {
             return Err("checksum mismatch".to_owned());
         }
         match self.kind.as_str() {
-            "create-workload" => parse_body::<CreateBody<'_>>(&self.body)?.into_intent(),
-            "replace-workload" => parse_body::<ReplaceBody<'_>>(&self.body)?.into_intent(),
+            "create-workload" => parse_body::<CreateBody>(&self.body)?.into_intent(),
+            "replace-workload" => parse_body::<ReplaceBody>(&self.body)?.into_intent(),
             _ => Err("unknown entry type".to_owned()),
         }
     }
@@ -292,34 +290,17 @@ impl RawEntry {
     fn into_entry(self, seq: Seq) -> Entry {
         let at_ms = self.at_ms.and_then(|at| u64::try_from(at).ok()).unwrap_or(0);
         let attempts = self.attempts.unwrap_or(0);
-        match self.intent() {
-            Ok(intent) => {
-                Entry { seq, intent, token: self.token, at_ms, attempts, error: self.error }
-            }
+        let shorten = |text: &str| truncate(text, ENTRY_TEXT_BYTES).to_owned();
+        let (intent, token, error) = match self.intent() {
+            Ok(intent) => (intent, self.token, self.error),
             Err(error) => {
-                let intent = Intent::Unreadable {
-                    kind: truncate_for_display(self.kind),
-                    text: truncate_for_display(self.body),
-                };
-                Entry {
-                    seq,
-                    intent,
-                    token: truncate_for_display(self.token),
-                    at_ms,
-                    attempts,
-                    error,
-                }
+                let (kind, text) = (shorten(&self.kind), shorten(&self.body));
+                (Intent::Unreadable { kind, text }, shorten(&self.token), error)
             }
-        }
+        };
+        Entry { seq, intent, token, at_ms, attempts, error }
     }
 }
-
-/// Truncates text from an unreadable journal entry to a length suitable for display.
-fn truncate_for_display(text: String) -> String {
-    truncate(&text, ENTRY_TEXT_BYTES).to_owned()
-}
-
-type Text<'a> = Cow<'a, str>;
 
 fn parse_body<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, String> {
     serde_json::from_str(body).map_err(|error| format!("invalid JSON: {error}"))
@@ -329,12 +310,12 @@ fn parse_body<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, String> {
 /// be rewritten.
 fn encode_body(intent: &Intent) -> Option<String> {
     let text = match intent {
-        Intent::Create { uid, container_name: instance } => {
-            serde_json::to_string(&CreateBody::new(uid, "create", instance, None))
+        Intent::Create { uid, container_name } => {
+            serde_json::to_string(&CreateBody::new(uid, "create", container_name, None))
         }
-        Intent::Remove { uid, container_name: instance, container } => {
-            serde_json::to_string(&CreateBody::new(uid, "remove", instance, container.as_ref()))
-        }
+        Intent::Remove { uid, container_name, container } => serde_json::to_string(
+            &CreateBody::new(uid, "remove", container_name, container.as_ref()),
+        ),
         Intent::Replace { uid, old, container, new } => serde_json::to_string(&ReplaceBody {
             uid: uid.as_str().into(),
             old: old.as_str().into(),
@@ -347,23 +328,20 @@ fn encode_body(intent: &Intent) -> Option<String> {
 }
 
 #[derive(Serialize, Deserialize)]
-struct CreateBody<'a> {
-    #[serde(borrow)]
-    uid: Text<'a>,
-    #[serde(borrow)]
-    direction: Text<'a>,
-    #[serde(borrow)]
-    instance: Text<'a>,
-    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
-    container: Option<Text<'a>>,
+struct CreateBody {
+    uid: String,
+    direction: String,
+    instance: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    container: Option<String>,
 }
 
-impl<'a> CreateBody<'a> {
+impl CreateBody {
     fn new(
-        uid: &'a Uid,
-        direction: &'a str,
-        instance: &'a ContainerName,
-        container: Option<&'a ContainerId>,
+        uid: &Uid,
+        direction: &str,
+        instance: &ContainerName,
+        container: Option<&ContainerId>,
     ) -> Self {
         Self {
             uid: uid.as_str().into(),
@@ -375,32 +353,28 @@ impl<'a> CreateBody<'a> {
 
     fn into_intent(self) -> Result<Intent, String> {
         let uid = Uid::new(require_non_empty("uid", self.uid)?);
-        let instance = ContainerName::new(require_non_empty("instance", self.instance)?);
+        let container_name = ContainerName::new(require_non_empty("instance", self.instance)?);
         match &*self.direction {
-            "create" => Ok(Intent::Create { uid, container_name: instance }),
-            "remove" => Ok(Intent::Remove {
-                uid,
-                container_name: instance,
-                container: parse_container_id(self.container)?,
-            }),
+            "create" => Ok(Intent::Create { uid, container_name }),
+            "remove" => {
+                let container = parse_container_id(self.container)?;
+                Ok(Intent::Remove { uid, container_name, container })
+            }
             other => Err(format!("unknown direction {other:?}")),
         }
     }
 }
 
 #[derive(Serialize, Deserialize)]
-struct ReplaceBody<'a> {
-    #[serde(borrow)]
-    uid: Text<'a>,
-    #[serde(borrow)]
-    old: Text<'a>,
-    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
-    container: Option<Text<'a>>,
-    #[serde(borrow)]
-    new: Text<'a>,
+struct ReplaceBody {
+    uid: String,
+    old: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    container: Option<String>,
+    new: String,
 }
 
-impl ReplaceBody<'_> {
+impl ReplaceBody {
     fn into_intent(self) -> Result<Intent, String> {
         Ok(Intent::Replace {
             uid: Uid::new(require_non_empty("uid", self.uid)?),
@@ -413,13 +387,10 @@ impl ReplaceBody<'_> {
 
 /// Rejects an empty name or ID in a journal entry, because an engine may treat an empty name as
 /// matching every container.
-fn require_non_empty(field: &str, text: Text<'_>) -> Result<String, String> {
-    if text.is_empty() {
-        return Err(format!("{field} is empty"));
-    }
-    Ok(text.into_owned())
+fn require_non_empty(field: &str, text: String) -> Result<String, String> {
+    if text.is_empty() { Err(format!("{field} is empty")) } else { Ok(text) }
 }
 
-fn parse_container_id(text: Option<Text<'_>>) -> Result<Option<ContainerId>, String> {
+fn parse_container_id(text: Option<String>) -> Result<Option<ContainerId>, String> {
     text.map(|text| require_non_empty("container", text).map(ContainerId::new)).transpose()
 }

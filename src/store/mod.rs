@@ -37,6 +37,8 @@ mod snapshot;
 mod uncertain;
 mod verify_commit;
 
+pub use open::open;
+
 use database::{WriteError, Writer, put_meta};
 use error::StoreError;
 use events::EventBuffer;
@@ -98,15 +100,6 @@ pub struct OpenedStore {
     pub managed_images: ManagedImages,
     /// Messages for the operator about problems found and repairs made while opening the store.
     pub notices: Vec<String>,
-}
-
-/// Opens the store, creating it if necessary. Damaged files are moved aside and rebuilt.
-///
-/// # Errors
-/// Fails if the disk is full, read-only or failing, or if a newer version of bargee wrote the
-/// database.
-pub fn open(settings: Settings<'_>) -> Result<OpenedStore, StoreError> {
-    open::open(settings)
 }
 
 /// The open store. Dropping it checkpoints SQLite's write-ahead log into the database.
@@ -244,9 +237,7 @@ impl Store {
             None => database::connect(&self.files.database)
                 .map_err(|source| StoreError::sqlite("open", &self.files.database, source))?,
         };
-        let events = self.reserve.exists().then_some(&self.events);
-        let written =
-            write_group(&mut connection, (&self.journal, &self.uncertain), group, counters, events);
+        let written = self.write_group(&mut connection, group, counters);
         if !matches!(written, Ok(None)) {
             self.events.on_write_finished(written.as_ref().ok().copied().flatten());
         }
@@ -264,6 +255,29 @@ impl Store {
                 self.verify_failed_commit(connection, group, counters, error)
             }
         }
+    }
+
+    /// Runs one transaction that undoes earlier uncertain writes, then writes all commits of
+    /// `group` and the changed counters. Returns the new high-water mark of event sequence numbers
+    /// if buffered events were written too.
+    fn write_group(
+        &self,
+        connection: &mut Connection,
+        group: &[Commit],
+        counters: MetaCounters,
+    ) -> Result<Option<u64>, TransactionError> {
+        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let mut writer = Writer::undoing_uncertain(&transaction, &self.journal, &self.uncertain)?;
+        for write in group.iter().flat_map(|commit| &commit.writes) {
+            writer.write(write)?;
+        }
+        drop(writer);
+        for (key, value) in counters.to_meta_values() {
+            put_meta(&transaction, key, &value)?;
+        }
+        let has_space = self.reserve.exists();
+        let mark = if has_space { self.events.write_with_commit(&transaction)? } else { None };
+        end(transaction).map(|()| mark).map_err(TransactionError::Commit)
     }
 
     /// Determines whether a commit that returned `error` took effect anyway, by reading the
@@ -381,29 +395,6 @@ impl<E: Into<WriteError>> From<E> for TransactionError {
     fn from(error: E) -> Self {
         Self::BeforeCommit(error.into())
     }
-}
-
-/// Runs one transaction that undoes earlier uncertain writes, then writes all commits of `group`
-/// and the changed counters. Returns the new high-water mark of event sequence numbers if `events`
-/// were written too.
-fn write_group(
-    connection: &mut Connection,
-    (journal, uncertain): (&Journal, &UncertainWrites),
-    group: &[Commit],
-    counters: MetaCounters,
-    events: Option<&EventBuffer>,
-) -> Result<Option<u64>, TransactionError> {
-    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    let mut writer = Writer::undoing_uncertain(&transaction, journal, uncertain)?;
-    for write in group.iter().flat_map(|commit| &commit.writes) {
-        writer.write(write)?;
-    }
-    drop(writer);
-    for (key, value) in counters.to_meta_values() {
-        put_meta(&transaction, key, &value)?;
-    }
-    let mark = events.map_or(Ok(None), |events| events.write_with_commit(&transaction))?;
-    end(transaction).map(|()| mark).map_err(TransactionError::Commit)
 }
 
 #[cfg(not(test))]

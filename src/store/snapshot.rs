@@ -22,7 +22,7 @@ use crate::os::atomic_file;
 use super::StoredManifestParser;
 use super::checksum::{Checksum, DIGITS};
 use super::identity::RandomId;
-use super::rows::common::{self, OneOffRunRow, OriginRow, SecretDigests};
+use super::rows::common::{self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow};
 use super::rows::registry::{self, RegistryRow};
 
 /// The text in `workloads.json` between the checksummed content and the checksum.
@@ -86,11 +86,8 @@ impl Entry {
         uid: &Uid,
         parse: StoredManifestParser<'_>,
     ) -> Result<WorkloadRecord, String> {
-        let manifest = common::parse_manifest(
-            common::as_raw_json(&self.manifest)?,
-            self.secret_digests.clone(),
-            parse,
-        )?;
+        let json = common::as_raw_json(&self.manifest)?;
+        let manifest = common::parse_manifest(json, self.secret_digests.clone(), parse)?;
         let record = WorkloadRecord::new(uid.clone(), self.source, manifest, self.created_at_ms);
         let (generation, desired, origin) = (self.generation, self.desired, self.origin.clone());
         Ok(WorkloadRecord { generation, desired, origin, one_off: self.one_off, ..record })
@@ -111,25 +108,12 @@ impl Snapshot {
         self.last_seq < last_seq.saturating_add(SEQ_BLOCK / 2)
     }
 
-    /// Reserves a new block of journal sequence numbers after `last_seq` if the current block is
-    /// running low.
-    fn reserve_seqs(&mut self, last_seq: u64) {
-        if self.needs_seq_reservation(last_seq) {
-            self.last_seq = last_seq.saturating_add(SEQ_BLOCK);
-        }
-    }
-
     /// Returns true if `commit` changes the desired state, so that `workloads.json` must be
     /// rewritten.
     pub fn is_changed_by(&self, commit: &Commit) -> bool {
         commit.writes.iter().any(|write| match write {
             Write::Insert(_) => commit.changes_desired_state,
-            Write::Update(record) => {
-                commit.changes_desired_state
-                    && self
-                        .replaceable(record)
-                        .is_some_and(|old| *old != Entry::from_record(record))
-            }
+            Write::Update(record) => commit.changes_desired_state && self.is_updated_by(record),
             // Finishing a removal does not change the desired state, and the snapshot may keep
             // listing the workload as `deleted`. Any other deletion must reach the snapshot, or
             // recovery would resurrect the row.
@@ -138,16 +122,7 @@ impl Snapshot {
                 .get(uid)
                 .is_some_and(|old| commit.changes_desired_state || old.desired != Desired::Deleted),
             Write::Registries(all) => commit.changes_desired_state && **all != *self.registries,
-            Write::MarkComplete
-            | Write::Quiesce(_)
-            | Write::SetEngineId(_)
-            | Write::SetEngineKind(_)
-            | Write::PulledImages(_)
-            | Write::SetEngineMigration(_)
-            | Write::JournalAppend(_)
-            | Write::JournalClaim(_)
-            | Write::JournalResolve(_)
-            | Write::JournalDrop(_) => false,
+            _ => false,
         })
     }
 
@@ -157,37 +132,29 @@ impl Snapshot {
             Write::Insert(record) => {
                 self.entries.insert(record.uid.clone(), Entry::from_record(record));
             }
-            Write::Update(record) => {
-                if self.replaceable(record).is_some_and(|old| *old != Entry::from_record(record)) {
-                    self.entries.insert(record.uid.clone(), Entry::from_record(record));
-                }
+            Write::Update(record) if self.is_updated_by(record) => {
+                self.entries.insert(record.uid.clone(), Entry::from_record(record));
             }
             Write::Delete(uid) => drop(self.entries.remove(uid)),
             Write::Registries(all) => self.registries = all.clone(),
-            Write::MarkComplete
-            | Write::Quiesce(_)
-            | Write::SetEngineId(_)
-            | Write::SetEngineKind(_)
-            | Write::PulledImages(_)
-            | Write::SetEngineMigration(_)
-            | Write::JournalAppend(_)
-            | Write::JournalClaim(_)
-            | Write::JournalResolve(_)
-            | Write::JournalDrop(_) => {}
+            _ => {}
         }
     }
 
-    /// Returns the snapshot entry that updating to `record` would replace. As in the database, an
-    /// entry with a newer generation is never replaced.
-    fn replaceable(&self, record: &WorkloadRecord) -> Option<&Entry> {
-        self.entries.get(&record.uid).filter(|old| old.generation <= record.generation)
+    /// Returns true if updating to `record` changes its entry. As in the database, an update never
+    /// adds an entry or replaces one with a newer generation.
+    fn is_updated_by(&self, record: &WorkloadRecord) -> bool {
+        let old = self.entries.get(&record.uid).filter(|old| old.generation <= record.generation);
+        old.is_some_and(|old| *old != Entry::from_record(record))
     }
 
     /// Atomically replaces `workloads.json`, reserving the journal sequence numbers up to
     /// `last_seq` and a block beyond. On error, the old file remains in place.
     pub fn write(&mut self, file: &Path, last_seq: u64) -> io::Result<()> {
         let before = self.last_seq;
-        self.reserve_seqs(last_seq);
+        if self.needs_seq_reservation(last_seq) {
+            self.last_seq = last_seq.saturating_add(SEQ_BLOCK);
+        }
         atomic_file::replace(file, 0o600, &mut |out| self.write_to(out))
             .inspect_err(|_| self.last_seq = before)
     }
@@ -222,9 +189,8 @@ impl Snapshot {
             serde_json::from_slice(text).map_err(|error| format!("cannot be parsed: {error}"))?;
         let id = RandomId::parse(file.store).ok_or("has no valid store ID")?;
         let entries = file.workloads.into_iter().map(WorkloadJson::into_entry);
-        let entries = entries.collect::<Result<Vec<_>, String>>();
+        let entries = entries.collect::<Result<_, String>>();
         let entries = entries.map_err(|error| format!("contains an invalid workload: {error}"))?;
-        let entries = entries.into_iter().collect();
         let registries = registry::from_rows(file.registries)
             .map_err(|error| format!("contains an invalid registry: {error}"))?;
         let (revision, last_seq, registries) = (file.revision, file.last_seq, registries.into());
@@ -291,8 +257,8 @@ struct SnapshotJson<'a> {
     #[serde(default)]
     last_seq: u64,
     /// Absent if no registries are configured.
-    #[serde(borrow, default)]
-    registries: Vec<RegistryRow<'a>>,
+    #[serde(default)]
+    registries: Vec<RegistryRow>,
     #[serde(borrow)]
     workloads: Vec<WorkloadJson<'a>>,
 }
@@ -303,16 +269,13 @@ struct WorkloadJson<'a> {
     uid: &'a str,
     generation: u64,
     desired_state: &'a str,
-    source: &'a str,
-    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
-    origin: Option<OriginRow<'a>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    errand: Option<OneOffRunRow>,
+    #[serde(flatten)]
+    submission: SubmissionRow,
     created_at: u64,
     #[serde(borrow)]
     manifest: &'a RawValue,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    seals: SecretDigests,
+    #[serde(rename = "seals", default, skip_serializing_if = "BTreeMap::is_empty")]
+    secret_digests: SecretDigests,
 }
 
 impl<'a> WorkloadJson<'a> {
@@ -321,24 +284,22 @@ impl<'a> WorkloadJson<'a> {
             uid: uid.as_str(),
             generation: entry.generation,
             desired_state: entry.desired.as_str(),
-            source: entry.source.as_str(),
-            origin: entry.origin.as_ref().map(OriginRow::from_domain),
-            errand: entry.one_off.as_ref().map(OneOffRunRow::from_domain),
+            submission: SubmissionRow::new(entry.source, entry.origin.as_ref(), entry.one_off),
             created_at: entry.created_at_ms,
             manifest: common::as_raw_json(&entry.manifest).map_err(io::Error::other)?,
-            seals: entry.secret_digests.clone(),
+            secret_digests: entry.secret_digests.clone(),
         })
     }
 
     fn into_entry(self) -> Result<(Uid, Entry), String> {
         let entry = Entry {
             manifest: self.manifest.get().into(),
-            secret_digests: self.seals,
+            secret_digests: self.secret_digests,
             generation: self.generation,
             desired: common::parse_desired(self.desired_state)?,
-            source: common::parse_source(self.source)?,
-            origin: self.origin.map(OriginRow::into_domain),
-            one_off: self.errand.map(OneOffRunRow::into_domain),
+            source: common::parse_source(&self.submission.source)?,
+            origin: self.submission.origin.map(OriginRow::into_domain),
+            one_off: self.submission.one_off.map(OneOffRunRow::into_domain),
             created_at_ms: self.created_at,
         };
         Ok((Uid::new(self.uid), entry))

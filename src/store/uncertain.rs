@@ -35,18 +35,9 @@ impl UncertainWrites {
                 Write::Update(record) => drop(self.updated.insert(record.uid.clone())),
                 Write::JournalAppend(entry) => drop(self.appended_entries.insert(entry.seq)),
                 Write::Registries(_) => self.registries = Some(registries.clone()),
-                // These writes need no undo: they are idempotent, and the agent retries them after
+                // Other writes need no undo: they are idempotent, and the agent retries them after
                 // a failure.
-                Write::Delete(_)
-                | Write::JournalClaim(_)
-                | Write::JournalResolve(_)
-                | Write::JournalDrop(_)
-                | Write::MarkComplete
-                | Write::Quiesce(_)
-                | Write::SetEngineId(_)
-                | Write::SetEngineKind(_)
-                | Write::PulledImages(_)
-                | Write::SetEngineMigration(_) => {}
+                _ => {}
             }
         }
     }

@@ -7,6 +7,8 @@ use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use jiff::Timestamp;
+
 use crate::limits::DAMAGED_FILES_KEPT;
 use crate::os::atomic_file;
 
@@ -102,9 +104,9 @@ impl Files {
         });
         let name = name.ok_or_else(|| io::Error::other("no unused file name is available"))?;
         let aside = self.directory.join(&name);
-        let existed = rename(file, &aside)?;
+        let existed = ignore_not_found(fs::rename(file, &aside))?;
         for suffix in suffixes {
-            rename(&with_suffix(file, suffix), &with_suffix(&aside, suffix))?;
+            ignore_not_found(fs::rename(with_suffix(file, suffix), with_suffix(&aside, suffix)))?;
         }
         self.prune_damaged_files(&prefix, suffixes)?;
         atomic_file::sync_directory(&self.directory)?;
@@ -125,9 +127,9 @@ impl Files {
         let surplus = kept.len().saturating_sub(DAMAGED_FILES_KEPT);
         for name in &kept[..surplus] {
             let file = self.directory.join(name);
-            remove(&file)?;
+            ignore_not_found(fs::remove_file(&file))?;
             for suffix in suffixes {
-                remove(&with_suffix(&file, suffix))?;
+                ignore_not_found(fs::remove_file(with_suffix(&file, suffix)))?;
             }
         }
         Ok(())
@@ -156,14 +158,10 @@ pub enum IdFile {
 impl Sidecars {
     /// Reads `store-id` and `workloads.json`.
     pub fn read(files: &Files) -> Result<Self, StoreError> {
-        let failed = |file: &Path| {
-            let file = file.to_owned();
-            move |source| StoreError::file("read", &file, source)
-        };
-        Ok(Self {
-            id: read_id(&files.id).map_err(failed(&files.id))?,
-            snapshot: snapshot::read(&files.snapshot).map_err(failed(&files.snapshot))?,
-        })
+        let id = read_id(&files.id).map_err(|e| StoreError::file("read", &files.id, e))?;
+        let snapshot = snapshot::read(&files.snapshot)
+            .map_err(|e| StoreError::file("read", &files.snapshot, e))?;
+        Ok(Self { id, snapshot })
     }
 
     /// Returns true if `store-id` or `workloads.json` exists, which shows that the directory held a
@@ -209,14 +207,7 @@ fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-fn rename(from: &Path, to: &Path) -> io::Result<bool> {
-    ignore_not_found(fs::rename(from, to))
-}
-
-fn remove(file: &Path) -> io::Result<bool> {
-    ignore_not_found(fs::remove_file(file))
-}
-
+/// Returns true if the operation succeeded, and false if the file did not exist.
 fn ignore_not_found(result: io::Result<()>) -> io::Result<bool> {
     match result {
         Ok(()) => Ok(true),
@@ -227,32 +218,8 @@ fn ignore_not_found(result: io::Result<()>) -> io::Result<bool> {
 
 /// Formats Unix milliseconds as a UTC timestamp such as `20240229T235959Z`.
 fn format_timestamp(wall_ms: u64) -> String {
-    let seconds = wall_ms / 1_000;
-    let (hour, minute, second) = (seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60);
-    let (year, month, day) = date(seconds / 86_400);
-    format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
-}
-
-/// Converts days since 1970-01-01 to year, month and day.
-fn date(days: u64) -> (u64, u64, u64) {
-    let is_leap = |y: u64| y.is_multiple_of(4) && !y.is_multiple_of(100) || y.is_multiple_of(400);
-    // Skip whole 400-year cycles (146,097 days each), so that even a wildly wrong clock needs few
-    // iterations.
-    let (mut year, mut left) = (1970 + days / 146_097 * 400, days % 146_097);
-    while left >= 365 + u64::from(is_leap(year)) {
-        left -= 365 + u64::from(is_leap(year));
-        year += 1;
-    }
-    let lengths = [31, 28 + u64::from(is_leap(year)), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-    let mut month = 1;
-    for length in lengths {
-        if left < length {
-            break;
-        }
-        left -= length;
-        month += 1;
-    }
-    (year, month, left + 1)
+    let time = i64::try_from(wall_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    time.unwrap_or(Timestamp::MAX).strftime("%Y%m%dT%H%M%SZ").to_string()
 }
 
 #[cfg(test)]

@@ -11,9 +11,6 @@ use rusqlite::{Connection, TransactionBehavior};
 use crate::domain::ids::{EngineId, EngineKind};
 use crate::domain::record::WorkloadRecord;
 use crate::domain::record::journal_entry::{Entry, Seq};
-use crate::domain::record::managed_images::ManagedImages;
-use crate::domain::record::migration::EngineMigration;
-use crate::domain::record::quiesce::Quiesce;
 use crate::domain::spec::registry::Registries;
 use crate::store::rows::meta::Meta;
 use crate::util::text::join_limited;
@@ -34,7 +31,11 @@ use recover::{DatabaseState, RepairPlan, Rows};
 /// Maximum number of workload names listed in a notice; the rest are only counted.
 const MAX_NAMES_LISTED: usize = 8;
 
-/// Opens or creates the store and repairs any damage. See [`super::open`].
+/// Opens the store, creating it if necessary. Damaged files are moved aside and rebuilt.
+///
+/// # Errors
+/// Fails if the disk is full, read-only or failing, or if a newer version of bargee wrote the
+/// database.
 pub fn open(settings: Settings<'_>) -> Result<OpenedStore, StoreError> {
     let Settings { directory, address, token, wall_ms, parse, random } = settings;
     let files = Files::new(directory)?;
@@ -360,17 +361,13 @@ fn load_registries(
 ) -> Result<Arc<Registries>, WriteError> {
     let stored = get_meta(connection, Meta::Registries)?;
     let stored = stored.as_deref().and_then(registry::decode);
-    match (stored, snapshot) {
-        (Some(stored), None) => Ok(stored.into()),
-        (Some(stored), Some(_)) if !is_behind => Ok(stored.into()),
-        (None, None) => Ok(Arc::default()),
-        (_, Some(snapshot)) => {
-            if !snapshot.registries.is_empty() || is_behind {
-                put_meta(connection, Meta::Registries, &registry::encode(&snapshot.registries))?;
-            }
-            Ok(snapshot.registries.clone())
-        }
+    let Some(snapshot) = snapshot.filter(|_| is_behind || stored.is_none()) else {
+        return Ok(stored.unwrap_or_default().into());
+    };
+    if is_behind || !snapshot.registries.is_empty() {
+        put_meta(connection, Meta::Registries, &registry::encode(&snapshot.registries))?;
     }
+    Ok(snapshot.registries.clone())
 }
 
 fn apply_repairs(

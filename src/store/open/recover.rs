@@ -15,7 +15,7 @@ use crate::store::rows::meta::Meta;
 use super::files::{Files, Sidecars, file_size};
 use crate::store::database::{self, DamagedRow};
 use crate::store::error::{StoreError, is_corruption};
-use crate::store::rows::{common, workload};
+use crate::store::rows::workload;
 use crate::store::snapshot::{Entry, Snapshot};
 use crate::store::{StoredManifestParser, migrate};
 
@@ -239,7 +239,6 @@ impl RepairPlan {
 
     /// Updates rows from `workloads.json` when the database has lost its latest changes.
     fn catch_up_to(&mut self, snapshot: &Snapshot, parse: StoredManifestParser<'_>) {
-        let (mut kept, mut rejected) = (Vec::new(), Vec::new());
         for mut record in std::mem::take(&mut self.records) {
             let Some(entry) = snapshot.entries.get(&record.uid) else {
                 self.delete.push(record.uid);
@@ -248,13 +247,9 @@ impl RepairPlan {
             match apply_entry(&mut record, entry, parse) {
                 Ok(false) => {}
                 Ok(true) => self.put.push(record.clone()),
-                Err(reason) => rejected.push((record.uid.clone(), entry, reason)),
+                Err(reason) => self.quarantine_entry(&record.uid, entry, reason),
             }
-            kept.push(record);
-        }
-        self.records = kept;
-        for (uid, entry, reason) in rejected {
-            self.quarantine_entry(&uid, entry, reason);
+            self.records.push(record);
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Encodings shared by database rows and `workloads.json`: manifests, secret digests, one-off run
 //! options and enum values.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -45,19 +44,23 @@ pub fn parse_manifest(
     Ok(Arc::new(parsed))
 }
 
-/// The stored form of a reference to a file in the manifests directory.
-#[derive(Serialize, Deserialize, PartialEq)]
-#[serde(rename_all = "camelCase")]
-pub struct OriginRow<'a> {
-    #[serde(borrow)]
-    file: Cow<'a, str>,
-    #[serde(borrow, default, skip_serializing_if = "str::is_empty")]
-    mount: Cow<'a, str>,
+/// Returns true if a field has its default value and can be omitted, which keeps most rows below
+/// 1.5 KiB.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
-impl<'a> OriginRow<'a> {
-    pub fn from_domain(origin: &'a Origin) -> Self {
-        Self { file: origin.file.as_ref().into(), mount: origin.mount.as_ref().into() }
+/// The stored form of a reference to a file in the manifests directory.
+#[derive(Serialize, Deserialize, PartialEq)]
+pub struct OriginRow {
+    file: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    mount: String,
+}
+
+impl OriginRow {
+    pub fn from_domain(origin: &Origin) -> Self {
+        Self { file: origin.file.to_string(), mount: origin.mount.to_string() }
     }
 
     pub fn into_domain(self) -> Origin {
@@ -65,27 +68,44 @@ impl<'a> OriginRow<'a> {
     }
 }
 
+/// The stored form of how a workload was submitted.
+#[derive(Serialize, Deserialize)]
+pub struct SubmissionRow {
+    pub source: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub origin: Option<OriginRow>,
+    /// The JSON key is a stored name and must not change.
+    #[serde(rename = "errand", skip_serializing_if = "is_default")]
+    pub one_off: Option<OneOffRunRow>,
+}
+
+impl SubmissionRow {
+    pub fn new(source: Source, origin: Option<&Origin>, one_off: Option<OneOffRun>) -> Self {
+        let (origin, one_off) =
+            (origin.map(OriginRow::from_domain), one_off.map(OneOffRunRow::from_domain));
+        Self { source: source.as_str().to_owned(), origin, one_off }
+    }
+}
+
 /// The stored form of a one-off run's options.
 #[derive(Serialize, Deserialize, PartialEq)]
-#[serde(rename_all = "camelCase")]
 pub struct OneOffRunRow {
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    removes: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "removes", default, skip_serializing_if = "is_default")]
+    auto_remove: bool,
+    #[serde(rename = "timeoutMs", skip_serializing_if = "is_default")]
     timeout_ms: Option<u64>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_late: bool,
+    #[serde(rename = "isLate", default, skip_serializing_if = "is_default")]
+    timed_out: bool,
 }
 
 impl OneOffRunRow {
-    pub fn from_domain(one_off: &OneOffRun) -> Self {
-        let OneOffRun { auto_remove: removes, timeout, timed_out: is_late } = *one_off;
-        Self { removes, timeout_ms: timeout.map(|span| span.0), is_late }
+    fn from_domain(OneOffRun { auto_remove, timeout, timed_out }: OneOffRun) -> Self {
+        Self { auto_remove, timeout_ms: timeout.map(|timeout| timeout.0), timed_out }
     }
 
     pub fn into_domain(self) -> OneOffRun {
-        let Self { removes, timeout_ms, is_late } = self;
-        OneOffRun { auto_remove: removes, timeout: timeout_ms.map(Millis), timed_out: is_late }
+        let Self { auto_remove, timeout_ms, timed_out } = self;
+        OneOffRun { auto_remove, timeout: timeout_ms.map(Millis), timed_out }
     }
 }
 

@@ -1,7 +1,6 @@
 //! Converts workload records to and from database rows. Rows have their own serde types, so domain
-//! types can change without affecting the stored format.
-
-use std::borrow::Cow;
+//! types can change without affecting the stored format. The JSON keys, including those given with
+//! `rename`, are stored names and must not change.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -19,7 +18,10 @@ use crate::domain::record::{
 use crate::domain::runtime::health::Health;
 use crate::domain::time::BootInstant;
 
-use super::common::{self, OneOffRunRow, OriginRow, SecretDigests, as_raw_json, secret_digests};
+use super::common::{
+    self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow, as_raw_json, is_default,
+    secret_digests,
+};
 use super::resources::AppliedResourcesRow;
 use crate::store::StoredManifestParser;
 use crate::store::checksum::Checksum;
@@ -66,116 +68,114 @@ fn sum(uid: &str, generation: u64, body: &str) -> String {
     Checksum::of(&[uid.as_bytes(), &generation.to_be_bytes(), body.as_bytes()])
 }
 
-type Text<'a> = Cow<'a, str>;
-
-/// Returns true if a field has its default value and can be omitted, which keeps most rows below
-/// 1.5 KiB.
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
-
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct RecordRow<'a> {
     #[serde(borrow)]
     manifest: &'a RawValue,
-    #[serde(default, skip_serializing_if = "is_default")]
-    seals: SecretDigests,
-    #[serde(borrow)]
-    source: Text<'a>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    origin: Option<OriginRow<'a>>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    errand: Option<OneOffRunRow>,
-    #[serde(borrow)]
-    desired: Text<'a>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    leaves: bool,
+    #[serde(rename = "seals", default, skip_serializing_if = "is_default")]
+    secret_digests: SecretDigests,
+    #[serde(flatten)]
+    submission: SubmissionRow,
+    desired: String,
+    #[serde(rename = "leaves", default, skip_serializing_if = "is_default")]
+    removal_unblocked: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     observed_generation: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     created_at_ms: u64,
-    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
+    #[serde(borrow, skip_serializing_if = "Option::is_none")]
     current: Option<ContainerRow<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
+    #[serde(borrow, skip_serializing_if = "Option::is_none")]
     next: Option<ContainerRow<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
-    undo: Option<&'a RawValue>,
-    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "undo", borrow, skip_serializing_if = "Option::is_none")]
+    pre_resize_manifest: Option<&'a RawValue>,
+    #[serde(borrow, skip_serializing_if = "Option::is_none")]
     previous: Option<RollbackTargetRow<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "Vec::is_empty")]
-    discards: Vec<ContainerRow<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    failed_update: Option<FailedUpdateRow<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    own_stop: Option<StopRequestRow<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    last_exit: Option<ExitRow<'a>>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    owes_restart: bool,
-    #[serde(default, skip_serializing_if = "is_default")]
-    restarts_asked: u64,
-    #[serde(default, skip_serializing_if = "is_default")]
-    restarts_done: u64,
-    #[serde(default, skip_serializing_if = "is_default")]
-    rebuilds_asked: u64,
-    #[serde(default, skip_serializing_if = "is_default")]
-    rebuilds_done: u64,
+    #[serde(rename = "discards", borrow, default, skip_serializing_if = "Vec::is_empty")]
+    retired: Vec<ContainerRow<'a>>,
+    #[serde(skip_serializing_if = "is_default")]
+    failed_update: Option<FailedUpdateRow>,
+    #[serde(rename = "ownStop", skip_serializing_if = "is_default")]
+    stop_request: Option<StopRequestRow>,
+    #[serde(skip_serializing_if = "is_default")]
+    last_exit: Option<ExitRow>,
+    #[serde(rename = "owesRestart", default, skip_serializing_if = "is_default")]
+    restart_due: bool,
+    #[serde(flatten)]
+    requests: RequestCountsRow,
+    #[serde(flatten)]
+    failures: FailuresRow,
+    #[serde(skip_serializing_if = "is_default")]
+    boot: Option<String>,
+    #[serde(rename = "elsewhere", skip_serializing_if = "is_default")]
+    engine_lost_since: Option<InstantRow>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct RequestCountsRow {
+    #[serde(rename = "restartsAsked", default, skip_serializing_if = "is_default")]
+    restarts_requested: u64,
+    #[serde(rename = "restartsDone", default, skip_serializing_if = "is_default")]
+    restarts_completed: u64,
+    #[serde(rename = "rebuildsAsked", default, skip_serializing_if = "is_default")]
+    rebuilds_requested: u64,
+    #[serde(rename = "rebuildsDone", default, skip_serializing_if = "is_default")]
+    rebuilds_completed: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct FailuresRow {
     #[serde(default, skip_serializing_if = "is_default")]
     restart_count: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     failure_count: u32,
+    #[serde(rename = "streak", default, skip_serializing_if = "is_default")]
+    backoff_exponent: u32,
+    #[serde(rename = "refusals", default, skip_serializing_if = "is_default")]
+    rejections: u32,
+    #[serde(rename = "diary", skip_serializing_if = "is_default")]
+    restart_history: Option<RestartHistoryRow>,
+    #[serde(rename = "stuck", default, skip_serializing_if = "is_default")]
+    crash_looping: bool,
+    #[serde(rename = "wait", skip_serializing_if = "is_default")]
+    backoff_until: Option<InstantRow>,
     #[serde(default, skip_serializing_if = "is_default")]
-    streak: u32,
+    error_message: String,
     #[serde(default, skip_serializing_if = "is_default")]
-    refusals: u32,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    diary: Option<RestartHistoryRow<'a>>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    stuck: bool,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    wait: Option<BootScopedInstantRow<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    error_message: Text<'a>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    last_error: Text<'a>,
+    last_error: String,
     #[serde(default, skip_serializing_if = "is_default")]
     last_error_at_ms: u64,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    boot: Option<Text<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    elsewhere: Option<BootScopedInstantRow<'a>>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ContainerRow<'a> {
-    #[serde(borrow)]
-    name: Text<'a>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    container: Option<Text<'a>>,
+    name: String,
+    #[serde(rename = "container", skip_serializing_if = "is_default")]
+    id: Option<String>,
     generation: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     rebuild: u64,
-    #[serde(borrow)]
-    spec_hash: Text<'a>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    run: Option<RunRow<'a>>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    proved: bool,
+    spec_hash: String,
+    #[serde(skip_serializing_if = "is_default")]
+    run: Option<RunRow>,
+    #[serde(rename = "proved", default, skip_serializing_if = "is_default")]
+    stable: bool,
     /// The manifest from which the container was created, if it differs from the workload's current
     /// manifest.
-    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
+    #[serde(borrow, skip_serializing_if = "Option::is_none")]
     manifest: Option<&'a RawValue>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    seals: SecretDigests,
+    #[serde(rename = "seals", default, skip_serializing_if = "is_default")]
+    secret_digests: SecretDigests,
     /// The container's image, if it differs from the one in the workload's current manifest.
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    image: Option<Text<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    image_id: Option<Text<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    given: AppliedResourcesRow<'a>,
+    #[serde(skip_serializing_if = "is_default")]
+    image: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    image_id: Option<String>,
+    #[serde(rename = "given", default, skip_serializing_if = "is_default")]
+    resources: AppliedResourcesRow,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -183,64 +183,58 @@ struct ContainerRow<'a> {
 struct RollbackTargetRow<'a> {
     #[serde(borrow)]
     instance: ContainerRow<'a>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    last_exit: Option<ExitRow<'a>>,
+    #[serde(skip_serializing_if = "is_default")]
+    last_exit: Option<ExitRow>,
     #[serde(default, skip_serializing_if = "is_default")]
     observed_generation: u64,
 }
 
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-struct RunRow<'a> {
+struct RunRow {
     started_at_ns: u64,
-    #[serde(borrow)]
-    since: BootScopedInstantRow<'a>,
+    since: InstantRow,
     #[serde(default, skip_serializing_if = "is_default")]
     since_ms: u64,
     pid: u32,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    ip: Option<Text<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    ports: Vec<Text<'a>>,
-    #[serde(borrow)]
-    image_id: Text<'a>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    stop_signal: Option<Text<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    health: Option<HealthRow<'a>>,
-}
-
-#[derive(Serialize, Deserialize, PartialEq)]
-#[serde(rename_all = "camelCase")]
-struct HealthRow<'a> {
-    #[serde(borrow)]
-    health: Text<'a>,
-    since_ms: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    ip: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
-    proved: bool,
+    ports: Vec<String>,
+    image_id: String,
+    #[serde(skip_serializing_if = "is_default")]
+    stop_signal: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    health: Option<HealthRow>,
 }
 
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-struct BootScopedInstantRow<'a> {
-    #[serde(borrow)]
-    boot: Text<'a>,
+struct HealthRow {
+    health: String,
+    since_ms: u64,
+    #[serde(rename = "proved", default, skip_serializing_if = "is_default")]
+    was_stable: bool,
+}
+
+#[derive(Serialize, Deserialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
+struct InstantRow {
+    boot: String,
     tick_ms: u64,
 }
 
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-struct RestartHistoryRow<'a> {
-    #[serde(borrow)]
-    boot: Text<'a>,
+struct RestartHistoryRow {
+    boot: String,
     ticks_ms: Vec<u64>,
 }
 
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-struct StopRequestRow<'a> {
-    #[serde(borrow)]
-    container: Text<'a>,
+struct StopRequestRow {
+    container: String,
     started_at_ns: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     unhealthy: bool,
@@ -248,89 +242,86 @@ struct StopRequestRow<'a> {
 
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-struct ExitRow<'a> {
-    #[serde(borrow)]
-    container: Text<'a>,
+struct ExitRow {
+    container: String,
     started_at_ns: u64,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     code: Option<i32>,
     #[serde(default, skip_serializing_if = "is_default")]
     oom_killed: bool,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    error: Text<'a>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    error: String,
     #[serde(default, skip_serializing_if = "is_default")]
     interrupted: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     unhealthy: bool,
-    #[serde(default, skip_serializing_if = "is_default")]
-    in_doubt: bool,
+    #[serde(rename = "inDoubt", default, skip_serializing_if = "is_default")]
+    maybe_shutdown: bool,
 }
 
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-struct FailedUpdateRow<'a> {
+struct FailedUpdateRow {
     generation: u64,
-    #[serde(borrow)]
-    cause: Text<'a>,
+    cause: String,
     at_ms: u64,
     /// ID of the failed container whose last output lines have yet to be read.
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    output_of: Option<Text<'a>>,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    output: Text<'a>,
+    #[serde(skip_serializing_if = "is_default")]
+    output_of: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
-    tries: u32,
-    #[serde(borrow, default, skip_serializing_if = "is_default")]
-    retry_at: Option<BootScopedInstantRow<'a>>,
+    output: String,
+    #[serde(rename = "tries", default, skip_serializing_if = "is_default")]
+    attempts: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    retry_at: Option<InstantRow>,
     #[serde(default, skip_serializing_if = "is_default")]
     retries_now: bool,
 }
 
 impl<'a> RecordRow<'a> {
     fn from_domain(record: &'a WorkloadRecord) -> Result<Self, String> {
+        let pre_resize_manifest = record.pre_resize_manifest.as_ref();
+        let WorkloadRecord { requests, runs, backoff, errors, .. } = record;
+        let retired = record.retired.iter().map(ContainerRow::from_domain);
         Ok(Self {
             manifest: as_raw_json(&record.manifest.json)?,
-            seals: secret_digests(&record.manifest),
-            source: record.source.as_str().into(),
-            origin: record.origin.as_ref().map(OriginRow::from_domain),
-            errand: record.one_off.as_ref().map(OneOffRunRow::from_domain),
+            secret_digests: secret_digests(&record.manifest),
+            submission: SubmissionRow::new(record.source, record.origin.as_ref(), record.one_off),
             desired: record.desired.as_str().into(),
-            leaves: record.removal_unblocked,
+            removal_unblocked: record.removal_unblocked,
             observed_generation: record.observed_generation,
             created_at_ms: record.created_at_ms,
             current: record.current.as_ref().map(ContainerRow::from_domain).transpose()?,
             next: record.next.as_ref().map(ContainerRow::from_domain).transpose()?,
-            undo: record
-                .pre_resize_manifest
-                .as_ref()
-                .map(|before| as_raw_json(&before.json))
+            pre_resize_manifest: pre_resize_manifest
+                .map(|old| as_raw_json(&old.json))
                 .transpose()?,
             previous: record.previous.as_ref().map(RollbackTargetRow::from_domain).transpose()?,
-            discards: record
-                .retired
-                .iter()
-                .map(ContainerRow::from_domain)
-                .collect::<Result<_, _>>()?,
-            failed_update: record.errors.failed_update.as_ref().map(FailedUpdateRow::from_domain),
-            own_stop: record.requests.stop.as_ref().map(StopRequestRow::from_domain),
-            last_exit: record.runs.last_exit.as_ref().map(ExitRow::from_domain),
-            owes_restart: record.runs.next_start == NextStart::Restart,
-            restarts_asked: record.requests.restart.requested,
-            restarts_done: record.requests.restart.completed,
-            rebuilds_asked: record.requests.rebuild.requested,
-            rebuilds_done: record.requests.rebuild.completed,
-            restart_count: record.runs.restart_count,
-            failure_count: record.backoff.failures,
-            streak: record.backoff.exponent,
-            refusals: record.backoff.rejections,
-            diary: RestartHistoryRow::from_domain(&record.runs.restart_history),
-            stuck: record.runs.crash_looping,
-            wait: record.backoff.until.as_ref().map(BootScopedInstantRow::from_domain),
-            error_message: record.errors.current.full().into(),
-            last_error: record.errors.last.full().into(),
-            last_error_at_ms: record.errors.last_at_ms,
-            boot: record.runs.boot.as_ref().map(|boot| boot.as_str().into()),
-            elsewhere: record.engine_lost_since.as_ref().map(BootScopedInstantRow::from_domain),
+            retired: retired.collect::<Result<_, _>>()?,
+            failed_update: errors.failed_update.as_ref().map(FailedUpdateRow::from_domain),
+            stop_request: requests.stop.as_ref().map(StopRequestRow::from_domain),
+            last_exit: runs.last_exit.as_ref().map(ExitRow::from_domain),
+            restart_due: runs.next_start == NextStart::Restart,
+            requests: RequestCountsRow {
+                restarts_requested: requests.restart.requested,
+                restarts_completed: requests.restart.completed,
+                rebuilds_requested: requests.rebuild.requested,
+                rebuilds_completed: requests.rebuild.completed,
+            },
+            failures: FailuresRow {
+                restart_count: runs.restart_count,
+                failure_count: backoff.failures,
+                backoff_exponent: backoff.exponent,
+                rejections: backoff.rejections,
+                restart_history: RestartHistoryRow::from_domain(&runs.restart_history),
+                crash_looping: runs.crash_looping,
+                backoff_until: backoff.until.as_ref().map(InstantRow::from_domain),
+                error_message: errors.current.full().into(),
+                last_error: errors.last.full().into(),
+                last_error_at_ms: errors.last_at_ms,
+            },
+            boot: runs.boot.as_ref().map(ToString::to_string),
+            engine_lost_since: record.engine_lost_since.as_ref().map(InstantRow::from_domain),
         })
     }
 
@@ -340,78 +331,75 @@ impl<'a> RecordRow<'a> {
         generation: u64,
         parse: StoredManifestParser<'_>,
     ) -> Result<WorkloadRecord, String> {
+        let Self { submission, requests, failures, .. } = self;
+        let count = |requested, completed| RequestCount { requested, completed };
+        let restart_history = failures.restart_history.map(RestartHistoryRow::into_domain);
         Ok(WorkloadRecord {
             uid,
-            source: common::parse_source(&self.source)?,
-            origin: self.origin.map(OriginRow::into_domain),
+            source: common::parse_source(&submission.source)?,
+            origin: submission.origin.map(OriginRow::into_domain),
             // The manifest from before a resize differs only in its limits, so it shares the
             // current secret digests.
-            pre_resize_manifest: self.undo.and_then(|manifest| {
-                common::parse_manifest(manifest, self.seals.clone(), parse).ok()
+            pre_resize_manifest: self.pre_resize_manifest.and_then(|manifest| {
+                common::parse_manifest(manifest, self.secret_digests.clone(), parse).ok()
             }),
-            manifest: common::parse_manifest(self.manifest, self.seals, parse)?,
-            one_off: self.errand.map(OneOffRunRow::into_domain),
+            manifest: common::parse_manifest(self.manifest, self.secret_digests, parse)?,
+            one_off: submission.one_off.map(OneOffRunRow::into_domain),
             generation,
             observed_generation: self.observed_generation,
             desired: common::parse_desired(&self.desired)?,
-            removal_unblocked: self.leaves,
+            removal_unblocked: self.removal_unblocked,
             created_at_ms: self.created_at_ms,
             current: self.current.map(|row| row.into_domain(parse)),
             next: self.next.map(|row| row.into_domain(parse)),
             previous: self.previous.map(|row| row.into_domain(parse)),
-            retired: self.discards.into_iter().map(|row| row.into_domain(parse)).collect(),
+            retired: self.retired.into_iter().map(|row| row.into_domain(parse)).collect(),
             requests: Requests {
-                stop: self.own_stop.map(StopRequestRow::into_domain),
-                restart: RequestCount {
-                    requested: self.restarts_asked,
-                    completed: self.restarts_done,
-                },
-                rebuild: RequestCount {
-                    requested: self.rebuilds_asked,
-                    completed: self.rebuilds_done,
-                },
+                stop: self.stop_request.map(StopRequestRow::into_domain),
+                restart: count(requests.restarts_requested, requests.restarts_completed),
+                rebuild: count(requests.rebuilds_requested, requests.rebuilds_completed),
             },
             runs: RunHistory {
                 boot: self.boot.map(BootId::new),
                 last_exit: self.last_exit.map(ExitRow::into_domain),
-                next_start: if self.owes_restart { NextStart::Restart } else { NextStart::Fresh },
-                restart_count: self.restart_count,
-                restart_history: self.diary.map(RestartHistoryRow::into_domain).unwrap_or_default(),
-                crash_looping: self.stuck,
+                next_start: if self.restart_due { NextStart::Restart } else { NextStart::Fresh },
+                restart_count: failures.restart_count,
+                restart_history: restart_history.unwrap_or_default(),
+                crash_looping: failures.crash_looping,
             },
             backoff: Backoff {
-                until: self.wait.map(BootScopedInstantRow::into_domain),
-                exponent: self.streak,
-                failures: self.failure_count,
-                rejections: self.refusals,
+                until: failures.backoff_until.map(InstantRow::into_domain),
+                exponent: failures.backoff_exponent,
+                failures: failures.failure_count,
+                rejections: failures.rejections,
             },
             errors: Errors {
-                current: Message::from_stored(self.error_message.into_owned()),
-                last: Message::from_stored(self.last_error.into_owned()),
-                last_at_ms: self.last_error_at_ms,
+                current: Message::from_stored(failures.error_message),
+                last: Message::from_stored(failures.last_error),
+                last_at_ms: failures.last_error_at_ms,
                 failed_update: self.failed_update.map(FailedUpdateRow::into_domain),
             },
-            engine_lost_since: self.elsewhere.map(BootScopedInstantRow::into_domain),
+            engine_lost_since: self.engine_lost_since.map(InstantRow::into_domain),
         })
     }
 }
 
 impl<'a> ContainerRow<'a> {
     fn from_domain(container: &'a ContainerRecord) -> Result<Self, String> {
-        let manifest = container.manifest.as_ref().map(|declared| as_raw_json(&declared.json));
+        let manifest = container.manifest.as_ref().map(|manifest| as_raw_json(&manifest.json));
         Ok(Self {
             name: container.name.as_str().into(),
-            container: container.id.as_ref().map(|id| id.as_str().into()),
+            id: container.id.as_ref().map(|id| id.as_str().into()),
             generation: container.generation,
             rebuild: container.rebuild,
             spec_hash: container.spec_hash.as_str().into(),
             run: container.run.as_ref().map(RunRow::from_domain),
-            proved: container.stable,
+            stable: container.stable,
             manifest: manifest.transpose()?,
-            seals: container.manifest.as_deref().map(secret_digests).unwrap_or_default(),
-            image: container.image.as_deref().map(Into::into),
-            image_id: container.image_id.as_deref().map(Into::into),
-            given: AppliedResourcesRow::from_domain(&container.resources),
+            secret_digests: container.manifest.as_deref().map(secret_digests).unwrap_or_default(),
+            image: container.image.clone(),
+            image_id: container.image_id.clone(),
+            resources: AppliedResourcesRow::from_domain(&container.resources),
         })
     }
 
@@ -420,18 +408,18 @@ impl<'a> ContainerRow<'a> {
     fn into_domain(self, parse: StoredManifestParser<'_>) -> ContainerRecord {
         ContainerRecord {
             name: ContainerName::new(self.name),
-            id: self.container.map(ContainerId::new),
+            id: self.id.map(ContainerId::new),
             generation: self.generation,
             rebuild: self.rebuild,
             spec_hash: SpecHash::new(self.spec_hash),
             run: self.run.map(RunRow::into_domain),
-            stable: self.proved,
-            manifest: self
-                .manifest
-                .and_then(|manifest| common::parse_manifest(manifest, self.seals, parse).ok()),
-            image: self.image.map(Text::into_owned),
-            image_id: self.image_id.map(Text::into_owned),
-            resources: self.given.into_domain(),
+            stable: self.stable,
+            manifest: self.manifest.and_then(|manifest| {
+                common::parse_manifest(manifest, self.secret_digests, parse).ok()
+            }),
+            image: self.image,
+            image_id: self.image_id,
+            resources: self.resources.into_domain(),
         }
     }
 }
@@ -454,17 +442,17 @@ impl<'a> RollbackTargetRow<'a> {
     }
 }
 
-impl<'a> RunRow<'a> {
-    fn from_domain(run: &'a Run) -> Self {
+impl RunRow {
+    fn from_domain(run: &Run) -> Self {
         Self {
             started_at_ns: run.started_at_ns,
-            since: BootScopedInstantRow::from_domain(&run.since),
+            since: InstantRow::from_domain(&run.since),
             since_ms: run.since_ms,
             pid: run.pid,
-            ip: run.ip.as_deref().map(Into::into),
-            ports: run.ports.iter().map(|port| port.as_str().into()).collect(),
-            image_id: run.image_id.as_str().into(),
-            stop_signal: run.stop_signal.as_deref().map(Into::into),
+            ip: run.ip.clone(),
+            ports: run.ports.clone(),
+            image_id: run.image_id.clone(),
+            stop_signal: run.stop_signal.clone(),
             health: run.health.as_ref().map(HealthRow::from_domain),
         }
     }
@@ -475,31 +463,31 @@ impl<'a> RunRow<'a> {
             since: self.since.into_domain(),
             since_ms: self.since_ms,
             pid: self.pid,
-            ip: self.ip.map(Cow::into_owned),
-            ports: self.ports.into_iter().map(Cow::into_owned).collect(),
-            image_id: self.image_id.into_owned(),
-            stop_signal: self.stop_signal.map(Cow::into_owned),
+            ip: self.ip,
+            ports: self.ports,
+            image_id: self.image_id,
+            stop_signal: self.stop_signal,
             health: self.health.and_then(HealthRow::into_domain),
         }
     }
 }
 
-impl<'a> HealthRow<'a> {
-    fn from_domain(run: &'a RunHealth) -> Self {
-        let RunHealth { health, since, was_stable: proved } = run;
-        Self { health: health.as_str().into(), since_ms: since.0, proved: *proved }
+impl HealthRow {
+    fn from_domain(run: &RunHealth) -> Self {
+        let RunHealth { health, since, was_stable } = run;
+        Self { health: health.as_str().into(), since_ms: since.0, was_stable: *was_stable }
     }
 
     /// Returns `None` for a health value written by a newer version, so that the agent asks the
     /// engine instead.
     fn into_domain(self) -> Option<RunHealth> {
         let health = Health::parse(&self.health)?;
-        Some(RunHealth { health, since: BootInstant(self.since_ms), was_stable: self.proved })
+        Some(RunHealth { health, since: BootInstant(self.since_ms), was_stable: self.was_stable })
     }
 }
 
-impl<'a> BootScopedInstantRow<'a> {
-    fn from_domain(at: &'a BootScopedInstant) -> Self {
+impl InstantRow {
+    fn from_domain(at: &BootScopedInstant) -> Self {
         Self { boot: at.boot.as_str().into(), tick_ms: at.instant.0 }
     }
 
@@ -508,8 +496,8 @@ impl<'a> BootScopedInstantRow<'a> {
     }
 }
 
-impl<'a> RestartHistoryRow<'a> {
-    fn from_domain(history: &'a RestartHistory) -> Option<Self> {
+impl RestartHistoryRow {
+    fn from_domain(history: &RestartHistory) -> Option<Self> {
         let (boot, ticks) = history.to_stored()?;
         let ticks_ms = ticks.iter().map(|tick| tick.0).collect();
         Some(Self { boot: boot.as_str().into(), ticks_ms })
@@ -523,8 +511,8 @@ impl<'a> RestartHistoryRow<'a> {
     }
 }
 
-impl<'a> StopRequestRow<'a> {
-    fn from_domain(stop: &'a StopRequest) -> Self {
+impl StopRequestRow {
+    fn from_domain(stop: &StopRequest) -> Self {
         Self {
             container: stop.container.as_str().into(),
             started_at_ns: stop.started_at_ns,
@@ -541,8 +529,8 @@ impl<'a> StopRequestRow<'a> {
     }
 }
 
-impl<'a> ExitRow<'a> {
-    fn from_domain(exit: &'a Exit) -> Self {
+impl ExitRow {
+    fn from_domain(exit: &Exit) -> Self {
         Self {
             container: exit.container.as_ref().map_or("", ContainerId::as_str).into(),
             started_at_ns: exit.started_at_ns.map_or(0, u64::from),
@@ -552,17 +540,15 @@ impl<'a> ExitRow<'a> {
             // The row has one flag for both an interruption and a requested start.
             interrupted: exit.forces_restart(),
             unhealthy: exit.unhealthy,
-            in_doubt: exit.maybe_shutdown,
+            maybe_shutdown: exit.maybe_shutdown,
         }
     }
 
     fn into_domain(self) -> Exit {
         let reason = match self.code {
-            Some(code) => ExitReason::Exited {
-                code,
-                oom_killed: self.oom_killed,
-                error: self.error.into_owned(),
-            },
+            Some(code) => {
+                ExitReason::Exited { code, oom_killed: self.oom_killed, error: self.error }
+            }
             None if self.error.is_empty() => ExitReason::Vanished,
             None => ExitReason::ProcessLost,
         };
@@ -570,14 +556,14 @@ impl<'a> ExitRow<'a> {
         Exit {
             interrupted: self.interrupted,
             unhealthy: self.unhealthy,
-            maybe_shutdown: self.in_doubt,
+            maybe_shutdown: self.maybe_shutdown,
             ..Exit::new(container, self.started_at_ns, reason)
         }
     }
 }
 
-impl<'a> FailedUpdateRow<'a> {
-    fn from_domain(failed: &'a FailedUpdate) -> Self {
+impl FailedUpdateRow {
+    fn from_domain(failed: &FailedUpdate) -> Self {
         Self {
             generation: failed.generation,
             cause: failed.reason.full().into(),
@@ -587,12 +573,12 @@ impl<'a> FailedUpdateRow<'a> {
                 FailureOutput::Captured(_) => None,
             },
             output: match &failed.output {
-                FailureOutput::Pending(_) => Text::default(),
+                FailureOutput::Pending(_) => String::new(),
                 FailureOutput::Captured(text) => (&**text).into(),
             },
-            tries: failed.attempts,
+            attempts: failed.attempts,
             retry_at: match &failed.retry {
-                Retry::At(at) => Some(BootScopedInstantRow::from_domain(at)),
+                Retry::At(at) => Some(InstantRow::from_domain(at)),
                 Retry::Never | Retry::Now => None,
             },
             retries_now: failed.retry == Retry::Now,
@@ -602,9 +588,9 @@ impl<'a> FailedUpdateRow<'a> {
     fn into_domain(self) -> FailedUpdate {
         FailedUpdate {
             generation: self.generation,
-            reason: Message::from_stored(self.cause.into_owned()),
+            reason: Message::from_stored(self.cause),
             at_ms: self.at_ms,
-            attempts: self.tries,
+            attempts: self.attempts,
             retry: match self.retry_at {
                 Some(at) => Retry::At(at.into_domain()),
                 None if self.retries_now => Retry::Now,
@@ -612,7 +598,7 @@ impl<'a> FailedUpdateRow<'a> {
             },
             output: match self.output_of {
                 Some(id) => FailureOutput::Pending(ContainerId::new(id)),
-                None => FailureOutput::Captured(self.output.as_ref().into()),
+                None => FailureOutput::Captured(self.output.into()),
             },
         }
     }

@@ -328,8 +328,8 @@ fn boot_scoped_instant() -> BootScopedInstant {
     BootScopedInstant { boot: BootId::new("boot-1"), instant: BootInstant(123_456) }
 }
 
-fn commit(declares: bool, writes: Vec<Write>) -> Commit {
-    Commit { id: CommitId(1), changes_desired_state: declares, writes }
+fn commit(changes_desired_state: bool, writes: Vec<Write>) -> Commit {
+    Commit { id: CommitId(1), changes_desired_state, writes }
 }
 
 fn insert(record: &WorkloadRecord) -> Write {
@@ -341,8 +341,8 @@ fn update(record: &WorkloadRecord) -> Write {
 }
 
 /// Commits `writes` and asserts that the commit succeeds.
-fn commit_ok(store: &mut Store, declares: bool, writes: Vec<Write>) {
-    let results = store.commit(&[commit(declares, writes)], 0);
+fn commit_ok(store: &mut Store, changes_desired_state: bool, writes: Vec<Write>) {
+    let results = store.commit(&[commit(changes_desired_state, writes)], 0);
     assert_eq!(results.len(), 1);
     results.into_iter().for_each(|result| result.unwrap());
 }
