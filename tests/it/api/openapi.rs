@@ -11,7 +11,9 @@ fn json(node: &Node) -> Value {
     match &node.value {
         Yaml::Scalar(scalar) => scalar.text.clone().into(),
         Yaml::Sequence(items) => items.iter().map(|item| json(item)).collect(),
-        Yaml::Mapping(all) => all.iter().map(|one| (one.key.clone(), json(&one.value))).collect(),
+        Yaml::Mapping(all) => {
+            all.iter().map(|pair| (pair.key.clone(), json(&pair.value))).collect()
+        }
     }
 }
 
@@ -57,8 +59,8 @@ pub fn operations() -> Vec<Operation> {
     for (path, methods) in document()["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
             let parameters = operation["parameters"].as_array().into_iter().flatten();
-            let parameter_fields = |one: &Value| {
-                ["name", "in", "example"].map(|key| one[key].as_str().unwrap().to_owned())
+            let parameter_fields = |parameter: &Value| {
+                ["name", "in", "example"].map(|key| parameter[key].as_str().unwrap().to_owned())
             };
             let statuses = operation["responses"].as_object().unwrap().keys();
             all.push(Operation {
@@ -100,7 +102,7 @@ fn documented_operations_match_route_methods_and_parameters() {
 
 #[test]
 fn each_route_is_documented() {
-    let paths: BTreeSet<_> = operations().into_iter().map(|one| one.path).collect();
+    let paths: BTreeSet<_> = operations().into_iter().map(|operation| operation.path).collect();
     let source = include_str!("../../../src/api/route.rs");
     let routes = source.lines().filter(|line| !line.contains("Err(not_found("));
     let arms = routes.filter_map(|line| line.strip_prefix("        [\"")?.split_once(']'));

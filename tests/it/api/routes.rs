@@ -161,7 +161,7 @@ fn lists_are_filtered() {
     let names = |query: &str| {
         let list = get(&test_server.socket, &format!("/v1/ms{query}")).json();
         let items = list["items"].as_array().unwrap().clone();
-        items.iter().map(|one| one["name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
+        items.iter().map(|item| item["name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(names(""), ["web", "db"]);
     assert_eq!(names("?state=stopped"), ["db"]);
