@@ -326,7 +326,10 @@ fn system_routes_report_status_version_and_config() {
             "stream": "up", "counts": {"Running": 1, "Stopped": 1},
             "queue": {"tasks": 3, "limit": limits::TASK_QUEUE},
             "journal": {"entries": 0, "failing": 0},
-            "conditions": [{"type": "ForeignContainers", "message": "another store"}],
+            "conditions": [{
+                "type": "ForeignContainers", "message": "another store",
+                "since": NOW.wall_ms - NOW.instant.0,
+            }],
         })
     );
     let version = get(&test_server.socket, "/v1/system/version").json();
