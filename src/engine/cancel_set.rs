@@ -51,3 +51,27 @@ impl CancelSet {
         self.0.lock().is_shut_down
     }
 }
+
+/// Holds the connection of the current event stream, so that another thread can close the stream.
+#[derive(Debug, Default)]
+pub enum EventSlot {
+    #[default]
+    Empty,
+    Open(Arc<dyn Cancelable>),
+    /// The client has shut down, and no new event stream may be opened.
+    ShutDown,
+}
+
+impl EventSlot {
+    /// Closes the current event stream and stores `next`. Returns false, and changes nothing, if
+    /// the client has shut down.
+    pub fn replace(&mut self, next: Self) -> bool {
+        if matches!(self, Self::ShutDown) {
+            return false;
+        }
+        if let Self::Open(connection) = std::mem::replace(self, next) {
+            connection.cancel();
+        }
+        true
+    }
+}

@@ -11,7 +11,8 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{Timeout, Transient};
 use crate::domain::runtime::streams::{Input, Output};
 use crate::limits::LOG_CHUNK_BYTES;
 use crate::os::{cgroup, clock, process_tree};
@@ -101,6 +102,12 @@ pub(super) fn start_failure_exit_code(message: &str) -> i32 {
     if not_found_messages.iter().any(|missing| message.contains(missing)) { 127 } else { 126 }
 }
 
+/// Returns the error for a command that the container runtime did not start in time.
+pub(super) fn start_timeout(container: &ContainerId) -> EngineError {
+    let message = "timed out waiting for the container runtime to start the command";
+    EngineError::new(Timeout, CALL, container.as_str(), message)
+}
+
 /// Kills an exec command and all processes that it started. `pid` is the command's host PID, and
 /// the command has its own session in `container`. No engine API can do this; at most they signal
 /// the one process.
@@ -116,6 +123,6 @@ pub(super) fn kill_session(container: &ContainerId, pid: u32) -> Result<(), Engi
             _ => "",
         };
         let message = format!("failed to kill process {pid}: {error}{hint}");
-        EngineError::new(EngineErrorKind::Transient, CALL, container.as_str(), message)
+        EngineError::new(Transient, CALL, container.as_str(), message)
     })
 }

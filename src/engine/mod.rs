@@ -4,6 +4,7 @@
 //! message text. Besides the errors that it documents, any call can fail with `Unreachable`,
 //! `Timeout` or `InvalidResponse`.
 
+use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
@@ -13,14 +14,17 @@ use crate::domain::protocol::operation::NewContainer;
 use crate::domain::record::resources::ResourceUpdate;
 use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::container::{ContainerDetails, ContainerSummary};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, Transient};
 use crate::domain::runtime::inventory::{ResourceUser, StoredImage, StoredVolume};
 use crate::domain::runtime::redact::Environment;
 use crate::domain::runtime::streams::Attach;
 use crate::domain::spec::registry::Secret;
 use crate::domain::spec::workload::Image;
 use crate::domain::status::workload::PullProgress;
+use crate::limits::SOCKET_PATH_BYTES;
 use crate::os::http::stdcopy;
+use crate::os::{sync, unix_socket};
 
 use crate::os::cancel::Cancel;
 use containerd::Containerd;
@@ -32,8 +36,8 @@ use trust::{Trust, TrustFile};
 
 mod archive;
 mod cancel_set;
-pub mod containerd;
-pub mod docker;
+mod containerd;
+mod docker;
 pub mod exec;
 pub mod host;
 mod logs;
@@ -41,7 +45,6 @@ mod pull_errors;
 
 #[cfg(feature = "testkit")]
 pub mod fuzzing;
-mod socket_url;
 mod timeouts;
 pub mod trust;
 
@@ -61,6 +64,7 @@ pub struct PullRequest<'a> {
     /// The reference of the image to pull.
     pub image: &'a str,
     /// The platform to pull, such as `linux/arm64`, or `None` for the device's platform.
+    /// containerd ignores it, because manifests that set one are rejected there.
     pub platform: Option<&'a str>,
     /// The credentials and TLS settings for the image's registry, or `None` for anonymous access.
     pub auth: Option<&'a RegistryAuth>,
@@ -88,6 +92,9 @@ impl<'a> From<&'a Image> for PullRequest<'a> {
     }
 }
 
+/// A stream of log output.
+type LogReader = Box<dyn Read + Send>;
+
 /// Selects which lines of a container's log to read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LogOptions {
@@ -99,7 +106,7 @@ pub struct LogOptions {
 
 /// The parameters for opening a container's log.
 #[derive(Clone, Copy, Debug)]
-struct LogRequest<'a> {
+pub(crate) struct LogRequest<'a> {
     options: LogOptions,
     /// Whether each log frame starts with its timestamp and a space, as in Docker's format.
     with_timestamps: bool,
@@ -116,6 +123,16 @@ pub trait EventStream: Send {
     fn next(&mut self) -> Result<ContainerEvent, EngineError>;
 }
 
+/// Evaluates the same expression for whichever client the engine holds.
+macro_rules! dispatch {
+    ($engine:expr, $client:ident => $call:expr) => {
+        match $engine {
+            Engine::Docker($client) => $call,
+            Engine::Containerd($client) => $call,
+        }
+    };
+}
+
 impl Engine {
     /// Creates a client for the engine on `socket`, without connecting. On containerd, container
     /// logs and named volumes are stored in `data_dir`.
@@ -127,15 +144,15 @@ impl Engine {
         data_dir: &Path,
         timeouts: Timeouts,
     ) -> Result<Self, String> {
-        let url = format!("unix://{}", socket.display());
-        let docker = |flavor| Docker::with_timeouts(flavor, &url, timeouts).map(Self::Docker);
-        match kind {
-            EngineKind::Docker => docker(Flavor::Docker),
-            EngineKind::Podman => docker(Flavor::Podman),
-            EngineKind::Containerd => {
-                Containerd::with_timeouts(&url, data_dir, timeouts).map(Self::Containerd)
-            }
+        if !socket.is_absolute() || !unix_socket::path_fits(socket) {
+            let rule = format!("must be an absolute path of at most {SOCKET_PATH_BYTES} bytes");
+            return Err(format!("invalid engine socket {}: {rule}", socket.display()));
         }
+        Ok(match kind {
+            EngineKind::Docker => Self::Docker(Docker::new(Flavor::Docker, socket, timeouts)),
+            EngineKind::Podman => Self::Docker(Docker::new(Flavor::Podman, socket, timeouts)),
+            EngineKind::Containerd => Self::Containerd(Containerd::new(socket, data_dir, timeouts)),
+        })
     }
 
     /// Returns whether the engine is Docker, Podman or containerd.
@@ -152,38 +169,26 @@ impl Engine {
     /// If the engine is not reachable, fails with `Unreachable` and a message that says how to fix
     /// it.
     pub fn ping(&self) -> Result<EngineInfo, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.ping(),
-            Self::Containerd(containerd) => containerd.ping(),
-        }
+        dispatch!(self, client => client.ping())
     }
 
     /// Returns an ID for this engine installation and its data directory, or `None` if the engine
     /// does not report one. Also clears the cache of known networks, because the engine may have
     /// been replaced.
     pub fn identity(&self) -> Result<Option<EngineId>, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.identity(),
-            Self::Containerd(containerd) => containerd.identity(),
-        }
+        dispatch!(self, client => client.identity())
     }
 
     /// Lists all containers that have bargee's labels, including those of other agents. Never
     /// returns a partial list.
     pub fn list(&self) -> Result<Vec<ContainerSummary>, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.list(),
-            Self::Containerd(containerd) => containerd.list(),
-        }
+        dispatch!(self, client => client.list())
     }
 
     /// Inspects a container by ID or name. Returns `None` if the engine reports that the container
     /// does not exist.
     pub fn inspect(&self, name_or_id: &str) -> Result<Option<ContainerDetails>, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.inspect(name_or_id),
-            Self::Containerd(containerd) => containerd.inspect(name_or_id),
-        }
+        dispatch!(self, client => client.inspect(name_or_id))
     }
 
     /// Returns the environment variables that a container was created with, even if it has exited.
@@ -191,10 +196,7 @@ impl Engine {
     /// # Errors
     /// `ContainerNotFound`, or `InvalidResponse` if the engine does not report the environment.
     pub fn environment(&self, id: &ContainerId) -> Result<Environment, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.environment(id),
-            Self::Containerd(containerd) => containerd.environment(id),
-        }
+        dispatch!(self, client => client.environment(id))
     }
 
     /// Creates a container, after creating its network if that is missing.
@@ -202,10 +204,7 @@ impl Engine {
     /// # Errors
     /// `ImageNotFound`, `NameConflict`, `InvalidSpec` or `Transient`.
     pub fn create(&self, new: &NewContainer) -> Result<ContainerId, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.create(new),
-            Self::Containerd(containerd) => containerd.create(new),
-        }
+        dispatch!(self, client => client.create(new))
     }
 
     /// Starts a container. Succeeds if it is already running. If the container's network is managed
@@ -214,12 +213,9 @@ impl Engine {
     /// # Errors
     /// `ContainerNotFound`, `NetworkNotFound`, `InvalidSpec`, `Transient` or `Conflict`.
     pub fn start(&self, id: &ContainerId) -> Result<(), EngineError> {
-        let started = match self {
-            Self::Docker(docker) => docker.start(id),
-            Self::Containerd(containerd) => containerd.start(id),
-        };
+        let started = dispatch!(self, client => client.start(id));
         started.map_err(|error| match error.kind {
-            EngineErrorKind::InvalidSpec => {
+            InvalidSpec => {
                 EngineError { exit_code: exec::start_failure_exit_code(&error.message), ..error }
             }
             _ => error,
@@ -236,10 +232,7 @@ impl Engine {
         id: &ContainerId,
         limits: &ResourceUpdate,
     ) -> Result<(), EngineError> {
-        match self {
-            Self::Docker(docker) => docker.update_resources(id, limits),
-            Self::Containerd(containerd) => containerd.update_resources(id, limits),
-        }
+        dispatch!(self, client => client.update_resources(id, limits))
     }
 
     /// Sets the resource limits for a container's next start. The start must follow directly, or
@@ -263,10 +256,7 @@ impl Engine {
     /// # Errors
     /// `ContainerNotFound`, or `Conflict` if the container is not running.
     pub fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
-        match self {
-            Self::Docker(docker) => docker.signal(id, signal),
-            Self::Containerd(containerd) => containerd.signal(id, signal),
-        }
+        dispatch!(self, client => client.signal(id, signal))
     }
 
     /// Force-removes a container and its anonymous volumes. Succeeds if the container does not
@@ -276,10 +266,7 @@ impl Engine {
     /// # Errors
     /// `Conflict` if the container is already being removed, or `Transient`.
     pub fn remove(&self, name_or_id: &str) -> Result<(), EngineError> {
-        match self {
-            Self::Docker(docker) => docker.remove(name_or_id),
-            Self::Containerd(containerd) => containerd.remove(name_or_id),
-        }
+        dispatch!(self, client => client.remove(name_or_id))
     }
 
     /// Removes a network. Also succeeds if the network does not exist, or is in use and therefore
@@ -287,7 +274,8 @@ impl Engine {
     pub fn remove_network(&self, name: &str) -> Result<(), EngineError> {
         match self {
             Self::Docker(docker) => docker.remove_network(name),
-            Self::Containerd(containerd) => containerd.remove_network(name),
+            // bargee creates no networks on containerd, where pods use the device's CNI network.
+            Self::Containerd(_) => Ok(()),
         }
     }
 
@@ -305,15 +293,8 @@ impl Engine {
         cancel: &Cancel,
         on_progress: &mut dyn FnMut(PullProgress),
     ) -> Result<bool, EngineError> {
-        let pulled = match self {
-            Self::Docker(docker) => docker.pull(image, cancel, on_progress),
-            Self::Containerd(containerd) => {
-                // The containerd client ignores the platform, because manifests that set one are
-                // rejected for containerd.
-                containerd.pull(image.into(), cancel, on_progress)
-            }
-        };
-        pulled.map_err(pull_errors::classify)
+        dispatch!(self, client => client.pull(image.into(), cancel, on_progress))
+            .map_err(pull_errors::classify)
     }
 
     /// Returns the configuration file that makes the engine trust the registry `host`. Returns
@@ -337,28 +318,19 @@ impl Engine {
 
     /// Returns true if the image is present on the device. `image` is a reference or an image ID.
     pub fn has_image(&self, image: &str) -> Result<bool, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.has_image(image),
-            Self::Containerd(containerd) => containerd.has_image(image),
-        }
+        Ok(self.image_id(image)?.is_some())
     }
 
     /// Returns the engine's ID of an image, or `None` if the image is not present on the device.
     /// `image` is a reference or an ID prefix.
     pub fn image_id(&self, image: &str) -> Result<Option<String>, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.image_id(image),
-            Self::Containerd(containerd) => containerd.image_id(image),
-        }
+        dispatch!(self, client => client.image_id(image))
     }
 
     /// Lists all images on the device, including those that bargee did not pull. Never returns a
     /// partial list.
     pub fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.images(),
-            Self::Containerd(containerd) => containerd.images(),
-        }
+        dispatch!(self, client => client.images())
     }
 
     /// Removes an image and all its tags. Succeeds if the image does not exist. The caller must
@@ -367,10 +339,7 @@ impl Engine {
     /// # Errors
     /// `Conflict` if the engine reports that the image is in use, or `Transient`.
     pub fn remove_image(&self, image: &StoredImage) -> Result<(), EngineError> {
-        match self {
-            Self::Docker(docker) => docker.remove_image(image),
-            Self::Containerd(containerd) => containerd.remove_image(&image.id),
-        }
+        dispatch!(self, client => client.remove_image(image))
     }
 
     /// Loads the images from a `docker save` archive. The archive is streamed to the engine, and
@@ -380,18 +349,12 @@ impl Engine {
     /// # Errors
     /// `InvalidSpec` if the data is truncated or not an archive, or `Transient`.
     pub fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.load_images(archive),
-            Self::Containerd(containerd) => containerd.load_images(archive),
-        }
+        dispatch!(self, client => client.load_images(archive))
     }
 
     /// Lists bargee's named volumes, including those of other agents. Never returns a partial list.
     pub fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.volumes(),
-            Self::Containerd(containerd) => containerd.volumes(),
-        }
+        dispatch!(self, client => client.volumes())
     }
 
     /// Removes a named volume and its contents. Succeeds if the volume does not exist. The caller
@@ -399,39 +362,38 @@ impl Engine {
     ///
     /// Fails like [`Engine::remove_image`].
     pub fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
-        match self {
-            Self::Docker(docker) => docker.remove_volume(name),
-            Self::Containerd(containerd) => containerd.remove_volume(name),
-        }
+        dispatch!(self, client => client.remove_volume(name))
     }
 
     /// Lists every container, including those that are not bargee's, with the image and volumes
     /// that it uses. Also lists images that the engine itself needs. Never returns a partial list.
     pub fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.resource_users(),
-            Self::Containerd(containerd) => containerd.resource_users(),
-        }
+        dispatch!(self, client => client.resource_users())
     }
 
     /// Flushes pulled images to disk and blocks until that is done. Engines report a pull as
-    /// complete before its data is durable.
+    /// complete before its data is durable. Syncs all file systems if it is unknown which one holds
+    /// the images.
     ///
     /// Disk errors are reported as `Transient`.
     pub fn sync_images(&self) -> Result<(), EngineError> {
-        match self {
-            Self::Docker(docker) => docker.sync_images(),
-            Self::Containerd(containerd) => containerd.sync_images(),
-        }
+        // The engine may see different mounts, for example if it runs in a container, so the path
+        // that it reports can mean something else to this process.
+        let is_visible = |root: &String| root.starts_with('/') && File::open(root).is_ok();
+        let Some(root) = dispatch!(self, client => client.image_root()).filter(is_visible) else {
+            sync::sync_all();
+            return Ok(());
+        };
+        sync::sync_file_system(Path::new(&root)).map_err(|error| {
+            let message = format!("failed to flush the file system to disk: {error}");
+            EngineError::new(Transient, "sync", root, message)
+        })
     }
 
     /// Opens the engine's event stream on a dedicated connection, and closes any previously opened
     /// event stream.
     pub fn events(&self) -> Result<Box<dyn EventStream>, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.events(),
-            Self::Containerd(containerd) => containerd.events(),
-        }
+        dispatch!(self, client => client.events())
     }
 
     /// Opens a container's log as raw bytes, with stdout and stderr interleaved in order. A
@@ -439,26 +401,19 @@ impl Engine {
     ///
     /// # Errors
     /// `ContainerNotFound`, or `Transient`, for example if the log driver stores nothing.
-    pub fn logs(
-        &self,
-        id: &ContainerId,
-        options: LogOptions,
-    ) -> Result<Box<dyn Read + Send>, EngineError> {
-        Ok(Box::new(stdcopy::MergedOutput::new(self.framed_logs(
-            id,
-            options,
-            &Cancel::default(),
-        )?)))
+    pub fn logs(&self, id: &ContainerId, options: LogOptions) -> Result<LogReader, EngineError> {
+        let frames = self.framed_logs(id, options, &Cancel::default())?;
+        Ok(Box::new(stdcopy::MergedOutput::new(frames)))
     }
 
-    /// Like [`Engine::logs`], but keeps stdout and stderr apart by encoding them as [`frames`].
+    /// Like [`Engine::logs`], but keeps stdout and stderr apart by encoding them as [`stdcopy`] frames.
     /// `cancel` interrupts a blocked read.
     pub fn framed_logs(
         &self,
         id: &ContainerId,
         options: LogOptions,
         cancel: &Cancel,
-    ) -> Result<Box<dyn Read + Send>, EngineError> {
+    ) -> Result<LogReader, EngineError> {
         self.open_log(id, LogRequest { options, with_timestamps: false, cancel })
     }
 
@@ -474,15 +429,8 @@ impl Engine {
         Ok(LogEntries::new(log, options.follow && self.kind() == EngineKind::Docker))
     }
 
-    fn open_log(
-        &self,
-        id: &ContainerId,
-        request: LogRequest,
-    ) -> Result<Box<dyn Read + Send>, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.open_log(id, request),
-            Self::Containerd(containerd) => containerd.open_log(id, request),
-        }
+    fn open_log(&self, id: &ContainerId, request: LogRequest) -> Result<LogReader, EngineError> {
+        dispatch!(self, client => client.open_log(id, request))
     }
 
     /// Runs a command in a running container, with the same user, environment and privileges as the
@@ -503,26 +451,17 @@ impl Engine {
         command: &[String],
         attach: Attach,
     ) -> Result<Box<dyn Exec>, EngineError> {
-        match self {
-            Self::Docker(docker) => docker.exec(id, command, attach),
-            Self::Containerd(containerd) => containerd.exec(id, command, attach),
-        }
+        dispatch!(self, client => client.exec(id, command, attach))
     }
 
     /// Closes the open event stream, which unblocks its reader. The engine client remains usable.
     pub fn close_events(&self) {
-        match self {
-            Self::Docker(docker) => docker.close_events(),
-            Self::Containerd(containerd) => containerd.close_events(),
-        }
+        dispatch!(self, client => client.close_events())
     }
 
     /// Closes all connections and streams to the engine, which unblocks every thread that waits on
     /// one. Called when the agent stops; the client cannot be used afterward.
     pub fn shutdown(&self) {
-        match self {
-            Self::Docker(docker) => docker.shutdown(),
-            Self::Containerd(containerd) => containerd.shutdown(),
-        }
+        dispatch!(self, client => client.shutdown())
     }
 }

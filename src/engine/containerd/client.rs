@@ -1,234 +1,262 @@
-//! Typed wrappers for the containerd RPCs that several operations share. Each wrapper maps gRPC
-//! status codes to engine errors.
+//! Sends gRPC calls to containerd: pools connections, applies timeouts, and converts transport
+//! failures to engine errors.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use super::convert;
+use http::{HeaderValue, Request};
+use parking_lot::Mutex;
+use prost::Message;
+
+use super::grpc::connection::{BidiStream, Connection, Stream, TransportError};
 use super::grpc::{Code, Status};
-use super::transport::{Rpc, Transport};
-use super::wire::{containerd, cri};
-use crate::domain::ids::ContainerId;
-use crate::domain::runtime::container::{ContainerDetails, label};
+use crate::domain::runtime::error::EngineErrorKind::{
+    InvalidResponse, InvalidSpec, Timeout, Transient, Unreachable,
+};
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::engine::cancel_set::CancelSet;
+use crate::engine::timeouts::Timeouts;
+use crate::limits::ENGINE_IDLE_CONNECTIONS;
+use crate::os::clock;
 
-/// A client for containerd's CRI and native gRPC services. Clones share one connection pool.
-#[derive(Clone, Debug)]
-pub(super) struct Client {
-    pub transport: Arc<Transport>,
+/// Describes one gRPC call to containerd: the method to invoke, and the context for error messages.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rpc<'a> {
+    /// The operation as it appears in error messages, such as `create container`.
+    pub call: &'static str,
+    /// The name or ID of the object that the call acts on, as it appears in error messages.
+    pub object: &'a str,
+    /// The gRPC path, in the form `/service/method`.
+    pub method: &'static str,
+    /// Whether the call changes state, and so gets the longer write timeout.
+    pub is_write: bool,
 }
 
-const CONTAINER_STATUS: &str = "/runtime.v1.RuntimeService/ContainerStatus";
-const STATUS: &str = "/runtime.v1.RuntimeService/Status";
+/// The containerd namespace that holds the CRI's objects. containerd's native services require it
+/// in a header, and the CRI ignores that header.
+const NAMESPACE: &str = "k8s.io";
+
+impl<'a> Rpc<'a> {
+    /// Describes a call that uses the short read timeout.
+    pub fn read(call: &'static str, object: &'a str, method: &'static str) -> Self {
+        Self { call, object, method, is_write: false }
+    }
+
+    /// Describes a call that changes state and uses the longer write timeout.
+    pub fn write(call: &'static str, object: &'a str, method: &'static str) -> Self {
+        Self { call, object, method, is_write: true }
+    }
+
+    /// Builds an engine error that names this call and its object.
+    pub fn error(&self, kind: EngineErrorKind, message: impl Into<String>) -> EngineError {
+        EngineError::new(kind, self.call, self.object, message)
+    }
+
+    /// Converts a gRPC error status to an engine error with containerd's message. Statuses that
+    /// mean a timeout or an unavailable server override `kind`.
+    pub fn status_error(&self, kind: EngineErrorKind, status: Status) -> EngineError {
+        let kind = match status.code {
+            Code::DeadlineExceeded => Timeout,
+            Code::Cancelled | Code::Unavailable => Unreachable,
+            // containerd returns this message while it recovers its state after a restart. The CRI
+            // has no status code for it (pkg/cri/instrument).
+            Code::Unknown if status.message.contains("server is not initialized yet") => {
+                Unreachable
+            }
+            _ => kind,
+        };
+        self.error(kind, status.message)
+    }
+
+    /// Builds the HTTP/2 request headers for this call.
+    fn request_head(&self, timeout: Option<Duration>) -> Result<Request<()>, EngineError> {
+        let mut head = Request::post(format!("http://containerd{}", self.method))
+            .header("content-type", "application/grpc")
+            .header("te", "trailers")
+            .header("user-agent", concat!("bargee/", env!("CARGO_PKG_VERSION")))
+            .header("containerd-namespace", NAMESPACE);
+        if let Some(timeout) = timeout {
+            head = head.header("grpc-timeout", format!("{}m", timeout.as_millis()));
+        }
+        head.body(()).map_err(|error| self.error(InvalidSpec, error.to_string()))
+    }
+}
+
+/// A pool of gRPC connections to containerd's Unix socket.
+#[derive(Debug)]
+pub(super) struct Client {
+    socket: PathBuf,
+    pub timeouts: Timeouts,
+    /// The open connections and followed logs, which are canceled when the agent stops.
+    pub cancel_set: CancelSet,
+    idle: Mutex<Vec<Connection>>,
+}
 
 impl Client {
-    pub fn new(transport: Arc<Transport>) -> Self {
-        Self { transport }
+    /// Creates a client without connecting to the socket.
+    pub fn new(socket: PathBuf, timeouts: Timeouts) -> Self {
+        Self { socket, timeouts, cancel_set: CancelSet::default(), idle: Mutex::new(Vec::new()) }
     }
 
-    /// Returns containerd's version and the version of its CRI API.
+    pub fn socket(&self) -> &Path {
+        &self.socket
+    }
+
+    /// Closes all connections to containerd and prevents new ones.
+    pub fn shutdown(&self) {
+        self.cancel_set.shutdown();
+        self.idle.lock().clear();
+    }
+
+    /// Makes a unary gRPC call to containerd with the default read or write timeout.
     ///
-    /// Fails with `Unreachable` if containerd does not serve CRI v1.
-    pub fn version(&self) -> Result<cri::VersionResponse, EngineError> {
-        let method = "/runtime.v1.RuntimeService/Version";
-        let rpc = Rpc::read("get containerd version", "", method);
-        self.transport.call(&rpc, &cri::VersionRequest {})?.map_err(|status| match status.code {
-            Code::Unimplemented => {
-                rpc.error(EngineErrorKind::Unreachable, self.cri_unavailable_message())
-            }
-            _ => rpc.status_error(EngineErrorKind::Transient, status),
-        })
-    }
-
-    fn cri_unavailable_message(&self) -> String {
-        let socket = self.transport.socket().display();
-        format!(
-            "containerd at {socket} does not serve CRI v1: use containerd 1.6 or later, and \
-             remove `cri` from disabled_plugins in /etc/containerd/config.toml (it is disabled \
-             by default if containerd was installed with Docker)"
-        )
-    }
-
-    /// Returns the random UUID that containerd generated when it created its data directory, or
-    /// `None` if containerd does not report one.
-    pub fn uuid(&self) -> Result<Option<String>, EngineError> {
-        let method = "/containerd.services.introspection.v1.Introspection/Server";
-        let rpc = Rpc::read("get containerd identity", "", method);
-        let response =
-            self.transport.call::<containerd::ServerResponse>(&rpc, &containerd::Empty {})?;
-        Ok(response.ok().map(|server| server.uuid))
-    }
-
-    /// Returns the configuration that containerd reports in the verbose response of the CRI
-    /// `Status` call.
-    pub fn settings(&self) -> Result<convert::Settings, EngineError> {
-        let rpc = Rpc::read("get containerd configuration", "", STATUS);
-        let response = self.transport.call(&rpc, &cri::StatusRequest { verbose: true })?;
-        let response: cri::StatusResponse =
-            response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
-        Ok(convert::settings(&response.info))
-    }
-
-    /// Lists all pod sandboxes, or only those for the container named `instance`. Never returns a
-    /// partial list.
-    pub fn list_sandboxes(
-        &self,
-        instance: Option<&str>,
-    ) -> Result<Vec<cri::PodSandbox>, EngineError> {
-        let method = "/runtime.v1.RuntimeService/ListPodSandbox";
-        let rpc = Rpc::read("list sandboxes", instance.unwrap_or_default(), method);
-        let filter =
-            instance.map(|name| cri::PodSandboxFilter { label_selector: name_selector(name) });
-        let response = self.transport.call(&rpc, &cri::ListPodSandboxRequest { filter })?;
-        let response: Result<cri::ListPodSandboxResponse, Status> = response;
-        let mut all =
-            response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?.items;
-        // Check the name too, because another client may have created a sandbox with a copy of
-        // bargee's labels.
-        let name_of =
-            |sandbox: &cri::PodSandbox| sandbox.metadata.as_ref().map(|data| data.name.clone());
-        all.retain(|sandbox| instance.is_none_or(|name| name_of(sandbox).as_deref() == Some(name)));
-        Ok(all)
-    }
-
-    /// Lists the containers that match `filter`, or all containers if there is no filter. Never
-    /// returns a partial list.
-    pub fn list_containers(
-        &self,
-        filter: Option<cri::ContainerFilter>,
-    ) -> Result<Vec<cri::Container>, EngineError> {
-        let method = "/runtime.v1.RuntimeService/ListContainers";
-        let rpc = Rpc::read("list containers", "", method);
-        let response = self.transport.call(&rpc, &cri::ListContainersRequest { filter })?;
-        let response: Result<cri::ListContainersResponse, Status> = response;
-        response
-            .map(|list| list.containers)
-            .map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))
-    }
-
-    /// Lists the containers that have the given name or full ID.
-    pub fn find_containers(&self, name_or_id: &str) -> Result<Vec<cri::Container>, EngineError> {
-        if is_full_id(name_or_id) {
-            let id = name_or_id.to_owned();
-            let filter = cri::ContainerFilter { id, label_selector: BTreeMap::new() };
-            return self.list_containers(Some(filter));
-        }
-        let label_selector = name_selector(name_or_id);
-        let filter = cri::ContainerFilter { id: String::new(), label_selector };
-        let mut containers = self.list_containers(Some(filter))?;
-        let has_name = |data: &cri::ContainerMetadata| data.name == name_or_id;
-        containers.retain(|container| container.metadata.as_ref().is_some_and(has_name));
-        Ok(containers)
-    }
-
-    /// Returns the CRI status of a container, or `None` if no container has this ID.
-    pub fn container_status(
-        &self,
-        id: &str,
-    ) -> Result<Option<cri::ContainerStatusResponse>, EngineError> {
-        let rpc = Rpc::read("inspect container", id, CONTAINER_STATUS);
-        let request = cri::ContainerStatusRequest { container_id: id.to_owned(), verbose: true };
-        not_found_as_none(&rpc, self.transport.call(&rpc, &request)?)
-    }
-
-    /// Returns the CRI status of a pod sandbox, or `None` if no sandbox has this ID.
-    pub fn sandbox_status(&self, id: &str) -> Result<Option<cri::PodSandboxStatus>, EngineError> {
-        let method = "/runtime.v1.RuntimeService/PodSandboxStatus";
-        let rpc = Rpc::read("inspect sandbox", id, method);
-        let request = cri::SandboxById { pod_sandbox_id: id.to_owned() };
-        let response = not_found_as_none::<cri::PodSandboxStatusResponse>(
-            &rpc,
-            self.transport.call(&rpc, &request)?,
-        );
-        Ok(response?.and_then(|response| response.status))
-    }
-
-    /// Inspects a container by ID or name. If there is only a pod sandbox without a container, the
-    /// sandbox is reported as a dead container. Returns `None` if neither exists.
-    pub fn inspect(&self, name_or_id: &str) -> Result<Option<ContainerDetails>, EngineError> {
-        if is_full_id(name_or_id) {
-            return self.inspect_by_id(name_or_id);
-        }
-        if let Some(container) = self.find_containers(name_or_id)?.first()
-            && let Some(details) = self.inspect_by_id(&container.id)?
-        {
-            return Ok(Some(details));
-        }
-        match self.list_sandboxes(Some(name_or_id))?.first() {
-            Some(sandbox) => {
-                Ok(self.sandbox_status(&sandbox.id)?.map(convert::empty_sandbox_details))
-            }
-            None => Ok(None),
-        }
-    }
-
-    fn inspect_by_id(&self, id: &str) -> Result<Option<ContainerDetails>, EngineError> {
-        let Some(response) = self.container_status(id)? else {
-            return Ok(self.sandbox_status(id)?.map(convert::empty_sandbox_details));
-        };
-        let sandbox = match convert::sandbox_id(&response) {
-            Some(sandbox) => self.sandbox_status(&sandbox)?,
-            None => None,
-        };
-        let invalid_response = |message| {
-            EngineError::new(EngineErrorKind::InvalidResponse, "inspect container", id, message)
-        };
-        convert::container_details(response, sandbox).map(Some).map_err(invalid_response)
-    }
-
-    /// Returns the ID and metadata of an image, or `None` if the image is not present on the
-    /// device.
-    pub fn image_status(&self, image: &str) -> Result<Option<convert::Image>, EngineError> {
-        let method = "/runtime.v1.ImageService/ImageStatus";
-        let rpc = Rpc::read("inspect image", image, method);
-        let spec = cri::ImageSpec { image: image.to_owned() };
-        let request = cri::ImageStatusRequest { image: Some(spec), verbose: true };
-        let response = self.transport.call::<cri::ImageStatusResponse>(&rpc, &request)?;
-        response
-            .map(convert::image)
-            .map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))
-    }
-
-    /// Sends an RPC whose only argument is the ID of a container or sandbox, taken from
-    /// `rpc.object`. A `NotFound` status counts as success, and `kind` classifies any other error
-    /// status.
-    pub fn call_by_id(
+    /// The outer error means that the connection failed or the response could not be decoded. The
+    /// inner error is a gRPC status returned by containerd.
+    pub fn call<R: Message + Default>(
         &self,
         rpc: &Rpc,
-        kind: impl Fn(&Status) -> EngineErrorKind,
-    ) -> Result<(), EngineError> {
-        // Container requests and sandbox requests both have the ID in protobuf field 1.
-        let request = cri::ContainerById { container_id: rpc.object.to_owned() };
-        match self.transport.call::<cri::Empty>(rpc, &request)? {
-            Err(status) if status.code != Code::NotFound => {
-                let kind = kind(&status);
-                Err(rpc.status_error(kind, status))
+        message: &impl Message,
+    ) -> Result<Result<R, Status>, EngineError> {
+        let timeout = if rpc.is_write { self.timeouts.write } else { self.timeouts.read };
+        self.call_with_timeout(rpc, message, timeout)
+    }
+
+    /// Like [`Client::call`], for calls on which every error status is `Transient`.
+    pub fn request<R: Message + Default>(
+        &self,
+        rpc: &Rpc,
+        message: &impl Message,
+    ) -> Result<R, EngineError> {
+        self.call(rpc, message)?.map_err(|status| rpc.status_error(Transient, status))
+    }
+
+    /// Like [`Client::call`], but with an explicit timeout.
+    pub fn call_with_timeout<R: Message + Default>(
+        &self,
+        rpc: &Rpc,
+        message: &impl Message,
+        timeout: Duration,
+    ) -> Result<Result<R, Status>, EngineError> {
+        let head = rpc.request_head(Some(timeout))?;
+        let mut connection = self.acquire(rpc)?;
+        let response = connection.call(head, message, clock::boot_ms_after(timeout));
+        self.release(connection);
+        let response = response.map_err(|failure| self.to_engine_error(rpc, &failure, timeout))?;
+        match response {
+            Ok(bytes) => decode(rpc, bytes).map(Ok),
+            Err(status) => Ok(Err(status)),
+        }
+    }
+
+    /// Opens a new connection outside the pool, for a call that is long-running or must be
+    /// cancelable. Fails with `Unreachable` if containerd cannot be reached.
+    pub fn connect(&self, rpc: &Rpc) -> Result<Connection, EngineError> {
+        Connection::open(&self.socket, self.timeouts.connect, &self.cancel_set)
+            .map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.connect))
+    }
+
+    /// Starts a server-streaming gRPC call on a dedicated connection. The call has no overall
+    /// timeout; the reader sets a deadline for each message.
+    pub fn stream(
+        &self,
+        connection: Connection,
+        rpc: &Rpc,
+        message: &impl Message,
+    ) -> Result<Stream, EngineError> {
+        let head = rpc.request_head(None)?;
+        let stream = connection.stream(head, message, clock::boot_ms_after(self.timeouts.read));
+        stream.map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.read))
+    }
+
+    /// Starts a bidirectional streaming gRPC call on a new connection, with one additional request
+    /// header.
+    pub fn bidi_stream(
+        &self,
+        rpc: &Rpc,
+        (header, value): (&'static str, &str),
+    ) -> Result<BidiStream, EngineError> {
+        let mut head = rpc.request_head(None)?;
+        let value = HeaderValue::from_str(value)
+            .map_err(|error| rpc.error(InvalidSpec, error.to_string()))?;
+        head.headers_mut().insert(header, value);
+        let connection = self.connect(rpc)?;
+        let stream = connection.bidi_stream(head, clock::boot_ms_after(self.timeouts.read));
+        stream.map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.read))
+    }
+
+    /// Returns an idle pooled connection that is still open, or else opens a new one.
+    fn acquire(&self, rpc: &Rpc) -> Result<Connection, EngineError> {
+        loop {
+            let idle = self.idle.lock().pop();
+            let Some(mut connection) = idle else { return self.connect(rpc) };
+            if connection.is_usable() {
+                return Ok(connection);
             }
-            _ => Ok(()),
+        }
+    }
+
+    fn release(&self, mut connection: Connection) {
+        if connection.is_usable() && !self.cancel_set.is_shut_down() {
+            let mut idle = self.idle.lock();
+            if idle.len() < ENGINE_IDLE_CONNECTIONS {
+                idle.push(connection);
+            }
+        }
+    }
+
+    /// Converts a gRPC transport failure to an engine error with a message for the user.
+    pub fn to_engine_error(
+        &self,
+        rpc: &Rpc,
+        failure: &TransportError,
+        timeout: Duration,
+    ) -> EngineError {
+        let (socket, waited) = (self.socket.display(), timeout.as_secs_f32());
+        let (kind, message) = match failure {
+            TransportError::Connect(error) => (Unreachable, self.connect_error_message(error)),
+            TransportError::Closed => (Unreachable, "the agent is stopping".into()),
+            TransportError::Timeout => {
+                (Timeout, format!("containerd did not respond within {waited} s"))
+            }
+            TransportError::ConnectionLost(reason) => {
+                (Unreachable, format!("the connection to containerd was lost: {reason}"))
+            }
+            TransportError::Protocol(reason) => {
+                (InvalidResponse, format!("invalid gRPC response from {socket}: {reason}"))
+            }
+        };
+        rpc.error(kind, message)
+    }
+
+    fn connect_error_message(&self, error: &io::Error) -> String {
+        let socket = self.socket.display();
+        match error.kind() {
+            io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
+                format!("no containerd socket at {socket}: is containerd installed and running?")
+            }
+            io::ErrorKind::ConnectionRefused => {
+                format!(
+                    "connection refused on socket {socket}: containerd is not running; start it"
+                )
+            }
+            io::ErrorKind::PermissionDenied => {
+                format!("permission denied on {socket}: run the agent as root")
+            }
+            io::ErrorKind::WouldBlock => {
+                format!("containerd is not accepting connections on {socket}; it may be hung")
+            }
+            _ => format!("failed to connect to {socket}: {error}"),
         }
     }
 }
 
-/// Converts a `NotFound` status to `None`, and any other error status to a transient error.
-fn not_found_as_none<R>(rpc: &Rpc, response: Result<R, Status>) -> Result<Option<R>, EngineError> {
-    match response {
-        Ok(response) => Ok(Some(response)),
-        Err(status) if status.code == Code::NotFound => Ok(None),
-        Err(status) => Err(rpc.status_error(EngineErrorKind::Transient, status)),
-    }
-}
-
-/// Returns the CRI label selector that matches bargee's container named `instance`.
-fn name_selector(instance: &str) -> BTreeMap<String, String> {
-    BTreeMap::from([(label::INSTANCE.to_owned(), instance.to_owned())])
-}
-
-/// Returns true if `text` is a full container ID of 64 hex digits. The check is strict because the
-/// CRI also accepts an ID prefix in place of the full ID.
-pub(super) fn is_full_id(text: &str) -> bool {
-    text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
-}
-
-pub(super) fn container_id(id: String) -> ContainerId {
-    ContainerId::new(id)
+/// Decodes a protobuf response from containerd. Fails with `InvalidResponse` if it is malformed.
+pub(super) fn decode<R: Message + Default>(
+    rpc: &Rpc,
+    bytes: bytes::Bytes,
+) -> Result<R, EngineError> {
+    R::decode(bytes).map_err(|error| {
+        rpc.error(InvalidResponse, format!("invalid response from containerd: {error}"))
+    })
 }

@@ -10,7 +10,7 @@ use super::wire::cri::{
 };
 use super::{resources, runtime_spec, security};
 use crate::domain::protocol::operation::NewContainer;
-use crate::domain::spec::workload::{MountSource, Network, Port, Protocol, Spec};
+use crate::domain::spec::workload::{self, MountSource, Network, Port, Protocol, Spec};
 
 /// The name of the current log file in a container's log directory.
 pub(super) const LOG_FILE: &str = "log";
@@ -53,13 +53,8 @@ pub(super) fn build_configs(
 /// Returns the hostname for a container that does not share the host's: the one in the manifest, or
 /// else the workload's name.
 fn hostname(request: &NewContainer) -> &str {
-    request
-        .manifest
-        .spec
-        .security_context
-        .hostname
-        .as_deref()
-        .unwrap_or(request.manifest.key.name.as_str())
+    let manifest = &request.manifest;
+    manifest.spec.security_context.hostname.as_deref().unwrap_or(manifest.key.name.as_str())
 }
 
 fn sandbox_config(
@@ -71,12 +66,7 @@ fn sandbox_config(
     let spec = &request.manifest.spec;
     let has_own_hostname = !matches!(spec.network, Network::Host | Network::None);
     PodSandboxConfig {
-        metadata: Some(PodSandboxMetadata {
-            uid: name.clone(),
-            name,
-            namespace: NAMESPACE.into(),
-            attempt: 0,
-        }),
+        metadata: Some(PodSandboxMetadata { uid: name.clone(), name, namespace: NAMESPACE.into() }),
         // A sandbox on the host network uses the host's hostname.
         hostname: if has_own_hostname { hostname(request).to_owned() } else { String::new() },
         log_directory: inputs.log_directory,
@@ -98,7 +88,7 @@ fn container_config(
     let spec = &request.manifest.spec;
     let env = request.env.iter();
     ContainerConfig {
-        metadata: Some(ContainerMetadata { name: request.name.to_string(), attempt: 0 }),
+        metadata: Some(ContainerMetadata { name: request.name.to_string() }),
         // Refer to the image by ID, because the tag could move to another image and the image ID in
         // the annotations must stay correct.
         image: Some(ImageSpec { image: inputs.image.id.clone() }),
@@ -119,7 +109,7 @@ fn container_config(
 }
 
 fn mounts(spec: &Spec, inputs: &CreateInputs<'_>) -> Vec<Mount> {
-    let mount = |mount: &crate::domain::spec::workload::Mount| {
+    let mount = |mount: &workload::Mount| {
         let host_path = match &mount.source {
             MountSource::Host { path, .. } => path.clone(),
             MountSource::Volume(name) => inputs.volumes.get(name).cloned().unwrap_or_default(),
@@ -149,7 +139,7 @@ mod tests {
     use super::*;
     use crate::domain::ids::{ContainerName, DnsLabel, WorkloadKey};
     use crate::domain::protocol::operation::AppNetwork;
-    use crate::domain::spec::workload::{Mount as Declare, WorkloadManifest};
+    use crate::domain::spec::workload::WorkloadManifest;
 
     fn new_container(spec: Spec, network: bool) -> NewContainer {
         let label = |text| DnsLabel::parse(text).unwrap();
@@ -201,8 +191,8 @@ mod tests {
         let volume = MountSource::Volume("data".into());
         let host = MountSource::Host { path: "/etc/x".into(), mounted: false };
         spec.mounts = vec![
-            Declare { source: volume, target: "/data".into(), read_only: false },
-            Declare { source: host, target: "/x".into(), read_only: true },
+            workload::Mount { source: volume, target: "/data".into(), read_only: false },
+            workload::Mount { source: host, target: "/x".into(), read_only: true },
         ];
         let (sandbox, container) = build(spec, true);
         assert_eq!(container.command, ["/entry"]);

@@ -303,7 +303,7 @@ mod tests {
             id: id.into(),
             pod_sandbox_id: sandbox.into(),
             labels: labels(&name),
-            metadata: Some(cri::ContainerMetadata { name, attempt: 0 }),
+            metadata: Some(cri::ContainerMetadata { name }),
             state,
             ..Default::default()
         }
@@ -342,7 +342,7 @@ mod tests {
         assert_eq!(listed[0].labels.key.to_string(), "shop/web");
         assert!(listed.iter().all(|one| !one.misnamed));
         let mut other = container("a", "1", 1);
-        other.metadata = Some(cri::ContainerMetadata { name: "other".into(), attempt: 0 });
+        other.metadata = Some(cri::ContainerMetadata { name: "other".into() });
         assert!(list(vec![], vec![other])[0].misnamed);
     }
 

@@ -5,17 +5,20 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::annotations::Annotations;
-use super::client::{self, Client};
+use super::client::{Client, Rpc};
 use super::config::{self, CreateInputs};
 use super::grpc::{Code, Status};
-use super::ports::{self, PortReservations};
+use super::ports;
 use super::state_dirs::StateDirs;
-use super::transport::Rpc;
-use super::wire::cri;
-use super::{convert, reference, remove, runtime_spec};
-use crate::domain::ids::ContainerId;
+use super::wire::{Id, cri};
+use super::{Containerd, convert, reference, remove, runtime_spec};
+use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::protocol::operation::NewContainer;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::container::label;
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{
+    self, Conflict, ContainerNotFound, ImageNotFound, InvalidSpec, NameConflict, Transient,
+};
 use crate::engine::host::paths;
 use crate::limits::QUIET_PULL_MS;
 
@@ -23,41 +26,74 @@ const RUN_SANDBOX: &str = "/runtime.v1.RuntimeService/RunPodSandbox";
 const CREATE_CONTAINER: &str = "/runtime.v1.RuntimeService/CreateContainer";
 const START_CONTAINER: &str = "/runtime.v1.RuntimeService/StartContainer";
 
-/// Creates a pod sandbox and a container inside it. See
-/// [`Engine::create`](crate::engine::Engine::create) for the errors.
-pub(super) fn create(
-    client: &Client,
-    dirs: &StateDirs,
-    new: &NewContainer,
-) -> Result<ContainerId, EngineError> {
-    let spec = &new.manifest.spec;
-    let rpc = Rpc::write("create container", new.name.as_str(), RUN_SANDBOX);
-    if let Some(problem) = reference::validation_error(&spec.image) {
-        return Err(rpc.error(EngineErrorKind::InvalidSpec, problem));
+impl Containerd {
+    /// Creates a pod sandbox and a container inside it. See
+    /// [`Engine::create`](crate::engine::Engine::create) for the errors.
+    pub(crate) fn create(&self, new: &NewContainer) -> Result<ContainerId, EngineError> {
+        let spec = &new.manifest.spec;
+        let rpc = Rpc::write("create container", new.name.as_str(), RUN_SANDBOX);
+        if let Some(problem) = reference::validation_error(&spec.image) {
+            return Err(rpc.error(InvalidSpec, problem));
+        }
+        paths::check(spec)?;
+        let pinned_image = match &new.image_id {
+            Some(id) => self.client.image_status(id.as_str())?,
+            None => None,
+        };
+        let Some(image) = pinned_image
+            .map_or_else(|| self.client.image_status(&spec.image), |image| Ok(Some(image)))?
+        else {
+            let message = format!("image {} is not present on the device", spec.image);
+            return Err(rpc.error(ImageNotFound, message));
+        };
+        let inputs = prepare_inputs(&self.dirs, new, &image).map_err(|error| {
+            let message = format!("failed to create a log or volume directory: {error}");
+            rpc.error(Transient, message)
+        })?;
+        let (sandbox, container) = config::build_configs(new, inputs);
+        let result = create_sandbox_and_container(&self.client, &rpc, sandbox, container);
+        if result
+            .as_ref()
+            .is_err_and(|error| error.kind != NameConflict && !error.kind.is_result_unknown())
+        {
+            self.dirs.remove_log(new.name.as_str());
+        }
+        let id = result?;
+        if let Some(uid) = new.labels.get(label::UID) {
+            self.owners.insert(&id, &Uid::new(uid.as_str()));
+        }
+        Ok(id)
     }
-    paths::check(spec)?;
-    let pinned_image = match &new.image_id {
-        Some(id) => client.image_status(id.as_str())?,
-        None => None,
-    };
-    let Some(image) =
-        pinned_image.map_or_else(|| client.image_status(&spec.image), |image| Ok(Some(image)))?
-    else {
-        let message = format!("image {} is not present on the device", spec.image);
-        return Err(rpc.error(EngineErrorKind::ImageNotFound, message));
-    };
-    let inputs = prepare_inputs(dirs, new, &image).map_err(|error| {
-        let message = format!("failed to create a log or volume directory: {error}");
-        rpc.error(EngineErrorKind::Transient, message)
-    })?;
-    let (sandbox, container) = config::build_configs(new, inputs);
-    let result = create_sandbox_and_container(client, &rpc, sandbox, container);
-    if result.as_ref().is_err_and(|fault| {
-        fault.kind != EngineErrorKind::NameConflict && !fault.kind.is_result_unknown()
-    }) {
-        dirs.remove_log(new.name.as_str());
+
+    /// Starts a containerd container after checking that its host ports are free. See
+    /// [`Engine::start`](crate::engine::Engine::start) for the errors.
+    pub(crate) fn start(&self, id: &ContainerId) -> Result<(), EngineError> {
+        let rpc = Rpc::write("start container", id.as_str(), START_CONTAINER);
+        let Some(status) =
+            self.client.container_status(id.as_str())?.and_then(|response| response.status)
+        else {
+            return Err(rpc.error(ContainerNotFound, "no such container"));
+        };
+        match status.state {
+            cri::state::RUNNING => return Ok(()),
+            cri::state::EXITED => {
+                let message = "the container has exited, and containerd cannot restart a container";
+                return Err(rpc.error(Conflict, message));
+            }
+            _ => {}
+        }
+        let annotations = Annotations::decode(&status.annotations);
+        if let Some(patch) = &annotations.oci_patch {
+            runtime_spec::apply_patch(&self.client, &rpc, patch)?;
+        }
+        let _reservation =
+            self.port_reservations.reserve(&self.client, &rpc, &annotations.ports)?;
+        let request = Id { id: id.to_string() };
+        match self.client.call::<()>(&rpc, &request)? {
+            Ok(()) => Ok(()),
+            Err(status) => handle_start_error(&self.client, &rpc, status),
+        }
     }
-    result
 }
 
 fn prepare_inputs<'a>(
@@ -66,13 +102,10 @@ fn prepare_inputs<'a>(
     image: &'a convert::Image,
 ) -> io::Result<CreateInputs<'a>> {
     let spec = &new.manifest.spec;
+    let ports = if new.network.is_some() { &spec.ports[..] } else { &[] };
     Ok(CreateInputs {
         image,
-        ports: if new.network.is_some() {
-            ports::assign_host_ports(&spec.ports)?
-        } else {
-            Vec::new()
-        },
+        ports: ports::assign_host_ports(ports)?,
         log_directory: dirs.create_log_dir(new.name.as_str())?,
         volumes: dirs.create_volumes(spec, &new.volume_prefix)?,
         has_seccomp: Path::new("/proc/sys/kernel/seccomp").exists(),
@@ -86,10 +119,10 @@ fn create_sandbox_and_container(
     container: cri::ContainerConfig,
 ) -> Result<ContainerId, EngineError> {
     let request = cri::RunPodSandboxRequest { config: Some(config.clone()) };
-    let response = client.transport.call::<cri::SandboxById>(rpc, &request)?;
+    let response = client.call::<Id>(rpc, &request)?;
     let sandbox =
         response.map_err(|status| rpc.status_error(create_error_kind(&status), status))?;
-    let id = sandbox.pod_sandbox_id;
+    let id = sandbox.id;
     let create = Rpc { method: CREATE_CONTAINER, ..*rpc };
     let request = cri::CreateContainerRequest {
         pod_sandbox_id: id.clone(),
@@ -99,11 +132,8 @@ fn create_sandbox_and_container(
     // Use a long timeout. Creating the first container from a loaded image unpacks the image, and
     // an interrupted unpack starts over.
     let timeout = Duration::from_millis(QUIET_PULL_MS);
-    let error = match client
-        .transport
-        .call_with_timeout::<cri::ContainerById>(&create, &request, timeout)
-    {
-        Ok(Ok(created)) => return Ok(client::container_id(created.container_id)),
+    let error = match client.call_with_timeout::<Id>(&create, &request, timeout) {
+        Ok(Ok(created)) => return Ok(ContainerId::new(created.id)),
         Ok(Err(status)) => create.status_error(create_error_kind(&status), status),
         Err(error) => error,
     };
@@ -117,48 +147,14 @@ fn create_sandbox_and_container(
 
 fn create_error_kind(status: &Status) -> EngineErrorKind {
     match status.code {
-        Code::InvalidArgument | Code::PermissionDenied => EngineErrorKind::InvalidSpec,
-        Code::AlreadyExists => EngineErrorKind::NameConflict,
+        Code::InvalidArgument | Code::PermissionDenied => InvalidSpec,
+        Code::AlreadyExists => NameConflict,
         // The image was removed after the check that preceded this create.
-        Code::NotFound => EngineErrorKind::ImageNotFound,
+        Code::NotFound => ImageNotFound,
         // The CRI has no status code for a name conflict, so match the message
         // (containerd/pkg/registrar).
-        Code::Unknown if status.message.contains("is reserved for") => {
-            EngineErrorKind::NameConflict
-        }
-        _ => EngineErrorKind::Transient,
-    }
-}
-
-/// Starts a containerd container after checking that its host ports are free. See
-/// [`Engine::start`](crate::engine::Engine::start) for the errors.
-pub(super) fn start(
-    client: &Client,
-    reservations: &PortReservations,
-    id: &ContainerId,
-) -> Result<(), EngineError> {
-    let rpc = Rpc::write("start container", id.as_str(), START_CONTAINER);
-    let Some(status) = client.container_status(id.as_str())?.and_then(|response| response.status)
-    else {
-        return Err(rpc.error(EngineErrorKind::ContainerNotFound, "no such container"));
-    };
-    match status.state {
-        cri::state::RUNNING => return Ok(()),
-        cri::state::EXITED => {
-            let message = "the container has exited, and containerd cannot restart a container";
-            return Err(rpc.error(EngineErrorKind::Conflict, message));
-        }
-        _ => {}
-    }
-    let annotations = Annotations::decode(&status.annotations);
-    if let Some(patch) = &annotations.oci_patch {
-        runtime_spec::apply_patch(client, &rpc, patch)?;
-    }
-    let _reservation = reservations.reserve(client, &rpc, &annotations.ports)?;
-    let request = cri::ContainerById { container_id: id.to_string() };
-    match client.transport.call::<cri::Empty>(&rpc, &request)? {
-        Ok(_) => Ok(()),
-        Err(status) => handle_start_error(client, &rpc, status),
+        Code::Unknown if status.message.contains("is reserved for") => NameConflict,
+        _ => Transient,
     }
 }
 
@@ -170,15 +166,13 @@ fn handle_start_error(client: &Client, rpc: &Rpc, status: Status) -> Result<(), 
         return Ok(());
     }
     let kind = match status.code {
-        Code::NotFound if client.container_status(rpc.object)?.is_none() => {
-            EngineErrorKind::ContainerNotFound
-        }
-        Code::InvalidArgument | Code::PermissionDenied => EngineErrorKind::InvalidSpec,
-        _ if is_invalid_command(&status.message) => EngineErrorKind::InvalidSpec,
+        Code::NotFound if client.container_status(rpc.object)?.is_none() => ContainerNotFound,
+        Code::InvalidArgument | Code::PermissionDenied => InvalidSpec,
+        _ if is_invalid_command(&status.message) => InvalidSpec,
         // The cpuset names CPUs that the device does not have. The matched text is the name of the
         // kernel's cgroup file.
-        _ if status.message.contains("cpuset.cpus: ") => EngineErrorKind::InvalidSpec,
-        _ => EngineErrorKind::Transient,
+        _ if status.message.contains("cpuset.cpus: ") => InvalidSpec,
+        _ => Transient,
     };
     Err(rpc.status_error(kind, status))
 }

@@ -4,18 +4,17 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::OwnerCache;
-use super::client::Client;
-use super::grpc::SharedSocket;
+use super::client::{Client, Rpc, decode};
 use super::grpc::connection::{Stream, TransportError};
-use super::transport::{Rpc, decode};
-use super::wire::{containerd, cri};
+use super::wire::{Id, containerd, cri};
+use super::{Containerd, OwnerCache, load};
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
 use crate::domain::runtime::container::label;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{self, Timeout, Transient, Unreachable};
 use crate::engine::EventStream;
-use crate::engine::cancel_set::Cancelable;
+use crate::engine::cancel_set::EventSlot;
 use crate::limits::{
     ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, MAX_EXIT_EVENT_REPEATS,
 };
@@ -33,36 +32,10 @@ const FILTERS: [&str; 3] = [
     r#"namespace=="k8s.io",topic=="/bargee/hello""#,
 ];
 
-/// Holds the socket of the current event stream, so that another thread can close the stream.
-#[derive(Debug, Default)]
-pub(super) enum EventSlot {
-    /// No event stream is open.
-    #[default]
-    Empty,
-    /// The socket of the most recently opened event stream.
-    Open(Arc<SharedSocket>),
-    /// The client has shut down, and no new event stream may be opened.
-    ShutDown,
-}
-
-impl EventSlot {
-    /// Closes the current event stream and stores `next`. Returns false, and changes nothing, if
-    /// the client has shut down.
-    pub fn replace(&mut self, next: Self) -> bool {
-        if matches!(self, Self::ShutDown) {
-            return false;
-        }
-        if let Self::Open(shared_socket) = std::mem::replace(self, next) {
-            Cancelable::cancel(&*shared_socket);
-        }
-        true
-    }
-}
-
 /// An open subscription to containerd's container events.
 #[derive(Debug)]
 pub(super) struct Events {
-    client: Client,
+    client: Arc<Client>,
     owners: Arc<OwnerCache>,
     stream: Stream,
     /// Events that arrived while the reader was waiting for something else, and have not been
@@ -73,45 +46,40 @@ pub(super) struct Events {
     unconfirmed_exits: VecDeque<(ContainerEvent, u32)>,
 }
 
-/// Subscribes to containerd's events and waits until the subscription is active. `register` stores
-/// the stream's socket, and returns false if the client has shut down.
-pub(super) fn open(
-    client: &Client,
-    owners: &Arc<OwnerCache>,
-    register: impl FnOnce(EventSlot) -> bool,
-) -> Result<Events, EngineError> {
-    let rpc = Rpc::read("open the event stream", "", SUBSCRIBE);
-    let connection = client.transport.connect(&rpc)?;
-    // Register the socket before blocking, so that another thread can close a stream that is still
-    // being opened.
-    if !register(EventSlot::Open(connection.shared_socket())) {
-        return Err(rpc.error(EngineErrorKind::Unreachable, "the agent is stopping"));
+impl Containerd {
+    /// Subscribes to containerd's events and waits until the subscription is active.
+    pub(crate) fn events(&self) -> Result<Box<dyn EventStream>, EngineError> {
+        load::delete_stale_lease(&self.client, &self.dirs);
+        let rpc = Rpc::read("open the event stream", "", SUBSCRIBE);
+        let connection = self.client.connect(&rpc)?;
+        // Register the socket before blocking, so that another thread can close a stream that is
+        // still being opened.
+        if !self.events.lock().replace(EventSlot::Open(connection.shared_socket())) {
+            return Err(rpc.error(Unreachable, "the agent is stopping"));
+        }
+        let request = containerd::SubscribeRequest { filters: FILTERS.map(str::to_owned).to_vec() };
+        let mut events = Events {
+            client: Arc::clone(&self.client),
+            owners: Arc::clone(&self.owners),
+            stream: self.client.stream(connection, &rpc, &request)?,
+            buffered: VecDeque::new(),
+            unconfirmed_exits: VecDeque::new(),
+        };
+        events.confirm_subscription(&rpc)?;
+        Ok(Box::new(events))
     }
-    let request = containerd::SubscribeRequest { filters: FILTERS.map(str::to_owned).to_vec() };
-    let stream = client.transport.stream(connection, &rpc, &request)?;
-    let (client, owners) = (client.clone(), Arc::clone(owners));
-    let mut events = Events {
-        client,
-        owners,
-        stream,
-        buffered: VecDeque::new(),
-        unconfirmed_exits: VecDeque::new(),
-    };
-    events.confirm_subscription(&rpc)?;
-    Ok(events)
 }
 
 impl Events {
     /// Waits until the event subscription is active. containerd only responds to a subscription
     /// when the first event occurs, so this publishes a marker event and waits to receive it.
     fn confirm_subscription(&mut self, rpc: &Rpc) -> Result<(), EngineError> {
-        let deadline_ms = clock::boot_ms_after(self.client.transport.timeouts.read);
+        let deadline_ms = clock::boot_ms_after(self.client.timeouts.read);
         let publish = Rpc { call: "publish test event", method: PUBLISH, ..*rpc };
         let event = containerd::Any { type_url: "bargee.Hello".into(), value: bytes::Bytes::new() };
         let request = containerd::PublishRequest { topic: HELLO_TOPIC.into(), event: Some(event) };
         while clock::boot_ms() < deadline_ms {
-            let published = self.client.transport.call::<containerd::Empty>(&publish, &request)?;
-            published.map_err(|status| publish.status_error(EngineErrorKind::Transient, status))?;
+            self.client.request::<()>(&publish, &request)?;
             let step_deadline_ms = clock::boot_ms() + ENGINE_STATE_LAG_POLL_INTERVAL_MS;
             while let Some(envelope) = self.receive(rpc, Some(step_deadline_ms))? {
                 if envelope.topic == HELLO_TOPIC {
@@ -120,10 +88,7 @@ impl Events {
                 self.buffered.push_back(envelope);
             }
         }
-        Err(rpc.error(
-            EngineErrorKind::Timeout,
-            "timed out waiting for containerd to deliver a test event",
-        ))
+        Err(rpc.error(Timeout, "timed out waiting for containerd to deliver a test event"))
     }
 
     /// Reads the next event from containerd's socket. Returns `None` if no event arrives before the
@@ -134,7 +99,7 @@ impl Events {
         deadline_ms: Option<u64>,
     ) -> Result<Option<containerd::Envelope>, EngineError> {
         loop {
-            let timeout = self.client.transport.timeouts.read;
+            let timeout = self.client.timeouts.read;
             match self.stream.next(deadline_ms) {
                 Ok(Ok(Some(message))) => match decode(rpc, message) {
                     Ok(envelope) => return Ok(Some(envelope)),
@@ -142,15 +107,12 @@ impl Events {
                     Err(_) => continue,
                 },
                 Ok(Ok(None)) => {
-                    return Err(rpc.error(
-                        EngineErrorKind::Unreachable,
-                        "containerd closed the event stream",
-                    ));
+                    return Err(rpc.error(Unreachable, "containerd closed the event stream"));
                 }
-                Ok(Err(status)) => return Err(rpc.status_error(EngineErrorKind::Transient, status)),
+                Ok(Err(status)) => return Err(rpc.status_error(Transient, status)),
                 Err(TransportError::Timeout) => return Ok(None),
                 Err(failure) => {
-                    return Err(self.client.transport.to_engine_error(rpc, &failure, timeout));
+                    return Err(self.client.to_engine_error(rpc, &failure, timeout));
                 }
             }
         }
@@ -163,10 +125,8 @@ impl Events {
             return Ok(cached.clone());
         }
         let found = self.client.find_containers(id)?;
-        let uid = found
-            .first()
-            .and_then(|container| container.labels.get(label::UID))
-            .map(|uid| Uid::new(uid.as_str()));
+        let uid = found.first().and_then(|container| container.labels.get(label::UID));
+        let uid = uid.map(|uid| Uid::new(uid.as_str()));
         self.owners.0.lock().insert(id.to_owned(), uid.clone());
         Ok(uid)
     }
@@ -243,7 +203,7 @@ fn parse_event(envelope: &containerd::Envelope) -> Option<(String, ContainerActi
     use prost::Message;
     let value = envelope.event.as_ref()?.value.clone();
     if envelope.topic == "/containers/delete" {
-        let id = containerd::ContainerDelete::decode(value).ok()?.id;
+        let id = Id::decode(value).ok()?.id;
         return Some((id, ContainerAction::Removed));
     }
     let action = match envelope.topic.as_str() {
@@ -258,7 +218,7 @@ fn parse_event(envelope: &containerd::Envelope) -> Option<(String, ContainerActi
         "/tasks/paused" | "/tasks/resumed" => ContainerAction::Changed,
         _ => return None,
     };
-    Some((containerd::TaskEvent::decode(value).ok()?.container_id, action))
+    Some((Id::decode(value).ok()?.id, action))
 }
 
 #[cfg(test)]
@@ -290,19 +250,18 @@ mod tests {
             ("/tasks/paused", ContainerAction::Changed),
             ("/tasks/resumed", ContainerAction::Changed),
         ] {
-            let event = envelope(topic, containerd::TaskEvent { container_id: "c".into() });
+            let event = envelope(topic, Id { id: "c".into() });
             assert_eq!(parse_event(&event), Some(("c".into(), action)));
         }
         assert_eq!(parse_event(&exit("c", "c")), Some(("c".into(), ContainerAction::Died)));
-        let deleted =
-            envelope("/containers/delete", containerd::ContainerDelete { id: "c".into() });
+        let deleted = envelope("/containers/delete", Id { id: "c".into() });
         assert_eq!(parse_event(&deleted), Some(("c".into(), ContainerAction::Removed)));
     }
 
     #[test]
     fn skips_exec_exits_and_malformed_events() {
         assert_eq!(parse_event(&exit("c", "probe-1")), None);
-        assert_eq!(parse_event(&envelope(HELLO_TOPIC, containerd::Empty {})), None);
+        assert_eq!(parse_event(&envelope(HELLO_TOPIC, ())), None);
         let invalid = containerd::Any { type_url: String::new(), value: vec![0xff; 9].into() };
         for topic in ["/tasks/exit", "/tasks/start", "/containers/delete", "/x"] {
             let event = Some(invalid.clone());

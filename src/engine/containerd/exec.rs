@@ -8,18 +8,21 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::stat::Mode;
 use serde_json::{Value, json};
 
-use super::client::Client;
+use super::client::{Client, Rpc};
 use super::grpc::{Code, Status};
 use super::runtime_spec;
-use super::transport::Rpc;
 use super::wire::containerd;
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{
+    self, Conflict, ContainerNotFound, InvalidResponse, InvalidSpec, Timeout, Transient,
+};
 use crate::domain::runtime::streams::{Attach, Input, Output, Size};
 use crate::engine::exec::{self, CALL, ExecInput, OutputPipes};
 use crate::os::{cgroup, clock, random};
@@ -38,7 +41,7 @@ const MIN_WAIT: Duration = Duration::from_millis(100);
 
 /// A command running in a containerd container.
 pub(super) struct Exec {
-    client: Client,
+    client: Arc<Client>,
     container: ContainerId,
     id: String,
     /// The command's PID on the host, or 0 if the command was not started.
@@ -58,7 +61,7 @@ pub(super) struct Exec {
 /// Starts `command` in a running containerd container. See
 /// [`Engine::exec`](crate::engine::Engine::exec) for the errors.
 pub(super) fn start(
-    client: &Client,
+    client: &Arc<Client>,
     container: &ContainerId,
     command: &[String],
     attach: Attach,
@@ -66,10 +69,10 @@ pub(super) fn start(
     let process = process_spec(client, container, command, attach.terminal)?;
     let io_error = |error: io::Error| {
         let message = format!("failed to set up stdin and stdout: {error}");
-        EngineError::new(EngineErrorKind::Transient, CALL, container.as_str(), message)
+        EngineError::new(Transient, CALL, container.as_str(), message)
     };
     let id = format!("bargee-{:016x}", random::number().map_err(io_error)?);
-    let fifo_dir = FifoDir::new(client.transport.socket(), &id).map_err(io_error)?;
+    let fifo_dir = FifoDir::new(client.socket(), &id).map_err(io_error)?;
     let terminal = attach.terminal.is_some();
     let create_fifo =
         |name, is_needed| if is_needed { fifo_dir.create(name) } else { Ok(Default::default()) };
@@ -88,10 +91,8 @@ pub(super) fn start(
         exec_id: id.clone(),
     };
     let rpc = Rpc::write(CALL, container.as_str(), EXEC);
-    let timeout = client.transport.timeouts.read;
-    if let Err(status) =
-        client.transport.call_with_timeout::<containerd::Empty>(&rpc, &request, timeout)?
-    {
+    let timeout = client.timeouts.read;
+    if let Err(status) = client.call_with_timeout::<()>(&rpc, &request, timeout)? {
         return Err(rpc.status_error(error_kind(&status), status));
     }
     // From here on, dropping `exec` deletes the exec process from containerd.
@@ -120,12 +121,12 @@ pub(super) fn start(
 }
 
 fn input_writer(
-    client: &Client,
+    client: &Arc<Client>,
     container: &ContainerId,
     id: &str,
     mut stdin_writer: Option<File>,
 ) -> ExecInput {
-    let (transport, container, id) = (client.transport.clone(), container.clone(), id.to_owned());
+    let (client, container, id) = (client.clone(), container.clone(), id.to_owned());
     Box::new(move |input| {
         let (container_id, exec_id) = (container.to_string(), id.clone());
         let rpc_for = |method| Rpc::read(CALL, container.as_str(), method);
@@ -136,12 +137,12 @@ fn input_writer(
             Input::End => {
                 stdin_writer = None;
                 let request = containerd::CloseIoRequest { container_id, exec_id, stdin: true };
-                transport.call::<containerd::Empty>(&rpc_for(CLOSE), &request)
+                client.call::<()>(&rpc_for(CLOSE), &request)
             }
             Input::Resized(Size { columns, rows }) => {
                 let (width, height) = (columns.into(), rows.into());
                 let request = containerd::ResizePtyRequest { container_id, exec_id, width, height };
-                transport.call::<containerd::Empty>(&rpc_for(RESIZE), &request)
+                client.call::<()>(&rpc_for(RESIZE), &request)
             }
         };
         // Ignore an error status: containerd only rejects these requests if the command has already
@@ -159,12 +160,8 @@ fn process_spec(
     terminal: Option<Size>,
 ) -> Result<containerd::Any, EngineError> {
     let rpc = Rpc::read(CALL, container.as_str(), EXEC);
-    let invalid_response = || {
-        rpc.error(
-            EngineErrorKind::InvalidResponse,
-            "the container's OCI spec has no valid process section",
-        )
-    };
+    let invalid_response =
+        || rpc.error(InvalidResponse, "the container's OCI spec has no valid process section");
     let (_, mut spec) = runtime_spec::read(client, &rpc)?;
     let process =
         spec.get_mut("process").and_then(Value::as_object_mut).ok_or_else(invalid_response)?;
@@ -186,10 +183,10 @@ fn error_kind(status: &Status) -> EngineErrorKind {
     match status.code {
         // containerd returns `NotFound` both for a missing container and for one that is not
         // running.
-        Code::NotFound => EngineErrorKind::ContainerNotFound,
-        Code::FailedPrecondition => EngineErrorKind::Conflict,
-        Code::InvalidArgument => EngineErrorKind::InvalidSpec,
-        _ => EngineErrorKind::Transient,
+        Code::NotFound => ContainerNotFound,
+        Code::FailedPrecondition => Conflict,
+        Code::InvalidArgument => InvalidSpec,
+        _ => Transient,
     }
 }
 
@@ -234,8 +231,7 @@ impl Exec {
         let rpc = Rpc::write(CALL, self.container.as_str(), method);
         let (container_id, exec_id) = (self.container.to_string(), self.id.clone());
         let request = containerd::ExecProcess { container_id, exec_id };
-        let transport = &self.client.transport;
-        transport.call_with_timeout(&rpc, &request, wait.unwrap_or(transport.timeouts.read))
+        self.client.call_with_timeout(&rpc, &request, wait.unwrap_or(self.client.timeouts.read))
     }
 
     fn record_start_error(&mut self, status: Status) {
@@ -258,7 +254,7 @@ impl Exec {
                 let rpc = Rpc::write(CALL, self.container.as_str(), WAIT);
                 Err(rpc.status_error(error_kind(&status), status))
             }
-            Err(error) if error.kind == EngineErrorKind::Timeout => Ok(None),
+            Err(error) if error.kind == Timeout => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -267,7 +263,7 @@ impl Exec {
     fn delete(&mut self) -> Result<(), EngineError> {
         self.is_finished = true;
         // Ignore an error status, because the exec process may have been deleted already.
-        self.call::<containerd::Empty>(DELETE, None).map(drop)
+        self.call::<()>(DELETE, None).map(drop)
     }
 }
 
@@ -282,7 +278,7 @@ impl exec::Exec for Exec {
         let wait = if self.exit_code.is_some() { wait.max(MIN_WAIT) } else { wait };
         let read = self.outputs.read(wait).map_err(|error| {
             let message = format!("failed to read the command's output: {error}");
-            EngineError::new(EngineErrorKind::Transient, CALL, self.container.as_str(), message)
+            EngineError::new(Transient, CALL, self.container.as_str(), message)
         })?;
         if read.is_some() {
             return Ok(read);
@@ -312,7 +308,7 @@ impl exec::Exec for Exec {
         }
         if self.is_running() {
             exec::kill_session(&self.container, self.pid)?;
-            self.wait(self.client.transport.timeouts.read)?;
+            self.wait(self.client.timeouts.read)?;
         }
         self.delete()
     }

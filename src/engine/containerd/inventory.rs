@@ -4,91 +4,80 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
-use super::client::Client;
-use super::convert;
-use super::state_dirs::StateDirs;
-use super::transport::Rpc;
+use super::client::{Client, Rpc};
 use super::wire::{containerd, cri};
+use super::{Containerd, convert};
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::runtime::inventory::{ResourceUser, StoredImage};
 
-/// Lists all images in containerd. Never returns a partial list.
-pub(super) fn images(client: &Client) -> Result<Vec<StoredImage>, EngineError> {
-    let mut stored = Vec::new();
-    for image in list(client)? {
-        // The CRI only reports an image's build time in the status of a single image.
-        let Some(status) = client.image_status(&image.id)? else { continue };
-        let tags = if image.repo_tags.is_empty() { image.repo_digests } else { image.repo_tags };
-        let (id, size_bytes, created_ms) = (image.id, image.size, status.created_ms);
-        stored.push(StoredImage { id, tags, size_bytes, created_ms });
+impl Containerd {
+    /// Lists all images in containerd. Never returns a partial list.
+    pub(crate) fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
+        let mut stored = Vec::new();
+        for image in list(&self.client)? {
+            // The CRI only reports an image's build time in the status of a single image.
+            let Some(status) = self.client.image_status(&image.id)? else { continue };
+            let tags =
+                if image.repo_tags.is_empty() { image.repo_digests } else { image.repo_tags };
+            let (id, size_bytes, created_ms) = (image.id, image.size, status.created_ms);
+            stored.push(StoredImage { id, tags, size_bytes, created_ms });
+        }
+        Ok(stored)
     }
-    Ok(stored)
+
+    /// Removes an image and all its tags from containerd. Succeeds if the image does not exist.
+    pub(crate) fn remove_image(&self, image: &StoredImage) -> Result<(), EngineError> {
+        let rpc = Rpc::write("remove image", &image.id, "/runtime.v1.ImageService/RemoveImage");
+        let image = Some(cri::ImageSpec { image: image.id.clone() });
+        self.client.request(&rpc, &cri::RemoveImageRequest { image })
+    }
+
+    /// Lists everything that uses an image or volume in containerd. This includes all containers and
+    /// sandboxes in the CRI's namespace, and containerd itself, which needs the sandbox image.
+    pub(crate) fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
+        let method = "/containerd.services.containers.v1.Containers/List";
+        let rpc = Rpc::read("list all containers", "", method);
+        let all: containerd::ListContainersResponse = self.client.request(&rpc, &())?;
+        // Prefer the image ID from the CRI. The native container record only has an image name, which
+        // may refer to a newer image by now.
+        let cri_containers = self.client.list_containers(None)?.into_iter();
+        let ids: BTreeMap<_, _> = cri_containers.map(|item| (item.id, item.image_ref)).collect();
+        let images = list(&self.client)?;
+        let by_name = |name: &String| {
+            let has_name = |image: &&cri::Image| {
+                image.id == *name
+                    || image.repo_tags.contains(name)
+                    || image.repo_digests.contains(name)
+            };
+            images.iter().find(has_name).map(|image| image.id.clone()).unwrap_or_default()
+        };
+        let mut users = Vec::new();
+        for container in all.containers {
+            let image = ids.get(&container.id).cloned();
+            let image = image.unwrap_or_else(|| by_name(&container.image));
+            let sources = mount_sources(&container).map_err(|error| {
+                let message =
+                    format!("failed to read the mounts of container {}: {error}", container.id);
+                rpc.error(EngineErrorKind::InvalidResponse, message)
+            })?;
+            let volumes = sources.iter().filter_map(|source| self.dirs.volume_at(source)).collect();
+            users.push(ResourceUser { name: convert::display_name(&container), image, volumes });
+        }
+        let sandbox_image_id = match self.client.settings()?.sandbox_image {
+            unset if unset.is_empty() => None,
+            image => self.client.image_status(&image)?.map(|image| image.id),
+        };
+        users.extend(system_images(&images, sandbox_image_id).into_iter().map(|image| {
+            let name = "containerd itself".to_owned();
+            ResourceUser { name, image, volumes: Vec::new() }
+        }));
+        Ok(users)
+    }
 }
 
 fn list(client: &Client) -> Result<Vec<cri::Image>, EngineError> {
     let rpc = Rpc::read("list images", "", "/runtime.v1.ImageService/ListImages");
-    let response = client.transport.call(&rpc, &cri::ListImagesRequest {})?;
-    let response: cri::ListImagesResponse =
-        response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
-    Ok(response.images)
-}
-
-/// Removes an image and all its tags from containerd. Succeeds if the image does not exist.
-pub(super) fn remove_image(client: &Client, id: &str) -> Result<(), EngineError> {
-    let rpc = Rpc::write("remove image", id, "/runtime.v1.ImageService/RemoveImage");
-    let image = Some(cri::ImageSpec { image: id.to_owned() });
-    let response = client.transport.call(&rpc, &cri::RemoveImageRequest { image })?;
-    response
-        .map(|_: cri::Empty| ())
-        .map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))
-}
-
-/// Lists everything that uses an image or volume in containerd. This includes all containers and
-/// sandboxes in the CRI's namespace, and containerd itself, which needs the sandbox image.
-pub(super) fn resource_users(
-    client: &Client,
-    dirs: &StateDirs,
-) -> Result<Vec<ResourceUser>, EngineError> {
-    let method = "/containerd.services.containers.v1.Containers/List";
-    let rpc = Rpc::read("list all containers", "", method);
-    let response = client.transport.call(&rpc, &containerd::ListContainersRequest {})?;
-    let all: containerd::ListContainersResponse =
-        response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
-    // Prefer the image ID from the CRI. The native container record only has an image name, which
-    // may refer to a newer image by now.
-    let cri_image_ids =
-        client.list_containers(None)?.into_iter().map(|one| (one.id, one.image_ref));
-    let ids: BTreeMap<String, String> = cri_image_ids.collect();
-    let images = list(client)?;
-    let by_name = |name: &str| {
-        let mut images = images.iter();
-        let has_name = |image: &&cri::Image| {
-            let mut names = image.repo_tags.iter().chain(&image.repo_digests).chain([&image.id]);
-            names.any(|candidate| candidate == name)
-        };
-        images.find(has_name).map(|image| image.id.clone()).unwrap_or_default()
-    };
-    let mut users = Vec::new();
-    for container in all.containers {
-        let image = ids.get(&container.id).cloned();
-        let image = image.unwrap_or_else(|| by_name(&container.image));
-        let sources = mount_sources(&container).map_err(|error| {
-            let message =
-                format!("failed to read the mounts of container {}: {error}", container.id);
-            rpc.error(EngineErrorKind::InvalidResponse, message)
-        })?;
-        let volumes = sources.iter().filter_map(|source| dirs.volume_at(source)).collect();
-        users.push(ResourceUser { name: convert::display_name(&container), image, volumes });
-    }
-    let sandbox_image_id = match client.settings()?.sandbox_image {
-        unset if unset.is_empty() => None,
-        image => client.image_status(&image)?.map(|image| image.id),
-    };
-    users.extend(system_images(&images, sandbox_image_id).into_iter().map(|image| {
-        let name = "containerd itself".to_owned();
-        ResourceUser { name, image, volumes: Vec::new() }
-    }));
-    Ok(users)
+    Ok(client.request::<cri::ListImagesResponse>(&rpc, &())?.images)
 }
 
 /// Returns the IDs of the images that containerd itself needs. containerd 2 identifies the sandbox

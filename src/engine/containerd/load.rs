@@ -13,14 +13,15 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::client::Client;
+use super::client::{Client, Rpc, decode};
 use super::grpc::Code;
-use super::grpc::connection::TransportError;
-use super::reference;
 use super::state_dirs::StateDirs;
-use super::transport::{Rpc, decode};
 use super::wire::containerd::{self, WriteContentRequest};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use super::{Containerd, reference};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{
+    self, Conflict, InvalidSpec, Timeout, Transient,
+};
 use crate::engine::archive::{self, Kind};
 use crate::limits::{
     ARCHIVE_FILES, ENGINE_LOADED_MS, ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS,
@@ -54,23 +55,22 @@ struct Blob {
     size: u64,
 }
 
-/// Loads the images in `archive` into containerd and returns their names. See
-/// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
-pub(super) fn load_images(
-    client: &Client,
-    dirs: &StateDirs,
-    archive: &mut dyn Read,
-) -> Result<Vec<String>, EngineError> {
-    let rpc = Rpc::write("load images", "", "/containerd.services.content.v1.Content/Write");
-    // Wait briefly for the lock, because `delete_stale_lease` also takes it for a short time.
-    let Some(_guard) = LOAD_LOCK.try_lock_for(Duration::from_millis(ENGINE_STATE_LAG_MS)) else {
-        return Err(rpc
-            .error(EngineErrorKind::Conflict, "another archive is being loaded; try again later"));
-    };
-    let lease = Lease::create(client, dirs.lease_name())?;
-    let loaded = ArchiveLoader { client, rpc, lease: &lease.0, blob_count: 0 }.load(archive);
-    lease.delete(client);
-    loaded
+impl Containerd {
+    /// Loads the images in `archive` into containerd and returns their names. See
+    /// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
+    pub(crate) fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
+        let rpc = Rpc::write("load images", "", "/containerd.services.content.v1.Content/Write");
+        // Wait briefly for the lock, because `delete_stale_lease` also takes it for a short time.
+        let Some(_guard) = LOAD_LOCK.try_lock_for(Duration::from_millis(ENGINE_STATE_LAG_MS))
+        else {
+            return Err(rpc.error(Conflict, "another archive is being loaded; try again later"));
+        };
+        let lease = Lease::create(&self.client, self.dirs.lease_name())?;
+        let loaded = ArchiveLoader { client: &self.client, rpc, lease: &lease.0, blob_count: 0 }
+            .load(archive);
+        lease.delete(&self.client);
+        loaded
+    }
 }
 
 /// Deletes the lease of an image load that was interrupted by a crash. containerd would otherwise
@@ -91,8 +91,7 @@ impl Lease {
         lease.delete(client);
         let rpc = Rpc::write("load images", "", "/containerd.services.leases.v1.Leases/Create");
         let request = containerd::Lease { id: lease.0.clone(), sync: false };
-        let response = client.transport.call::<containerd::Empty>(&rpc, &request)?;
-        response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
+        client.request::<()>(&rpc, &request)?;
         Ok(lease)
     }
 
@@ -101,7 +100,7 @@ impl Lease {
         // Ignore errors: the lease may not exist, and one that remains is deleted on the next
         // reconnect or image load.
         let request = containerd::Lease { id: self.0.clone(), sync: true };
-        let _ = client.transport.call::<containerd::Empty>(&rpc, &request);
+        let _ = client.call::<()>(&rpc, &request);
     }
 }
 
@@ -132,14 +131,12 @@ impl ArchiveLoader<'_> {
                 Kind::File(_) | Kind::Other => {}
             }
             if files.len() + links.len() > ARCHIVE_FILES {
-                return Err(self.invalid_archive(format!("more than {ARCHIVE_FILES} files")));
+                return Err(self.invalid_archive(&format!("more than {ARCHIVE_FILES} files")));
             }
             Ok(())
         })?;
         let manifests = manifests.ok_or_else(|| {
-            self.invalid_archive(
-                "manifest.json is missing; create the archive with `docker save`".to_owned(),
-            )
+            self.invalid_archive("manifest.json is missing; create the archive with `docker save`")
         })?;
         let find = |name: &str| {
             let name = links.get(name).map_or(name, String::as_str);
@@ -158,12 +155,12 @@ impl ArchiveLoader<'_> {
         file: &mut dyn Read,
     ) -> Result<Vec<ArchiveManifest>, EngineError> {
         if size > MAX_ARCHIVE_METADATA_BYTES {
-            return Err(self.invalid_archive("manifest.json is too large".to_owned()));
+            return Err(self.invalid_archive("manifest.json is too large"));
         }
         let mut text = Vec::new();
         file.read_to_end(&mut text).map_err(|error| read_error(&self.rpc, &error))?;
         serde_json::from_slice(&text).map_err(|error| {
-            self.invalid_archive(format!("failed to parse manifest.json: {error}"))
+            self.invalid_archive(&format!("failed to parse manifest.json: {error}"))
         })
     }
 
@@ -175,7 +172,7 @@ impl ArchiveLoader<'_> {
         find: &dyn Fn(&str) -> Option<Blob>,
     ) -> Result<Vec<String>, EngineError> {
         let blob = |name: &String| {
-            find(name).ok_or_else(|| self.invalid_archive(format!("{name} is missing")))
+            find(name).ok_or_else(|| self.invalid_archive(&format!("{name} is missing")))
         };
         let config = blob(&image.config)?;
         let layers = image.layers.iter().map(blob).collect::<Result<Vec<_>, _>>()?;
@@ -190,8 +187,7 @@ impl ArchiveLoader<'_> {
         let repo_tags = image.repo_tags.iter().flatten();
         let names: Vec<String> = repo_tags.map(|tag| reference::fully_qualified(tag)).collect();
         if names.is_empty() {
-            let text =
-                "an image has no tag, and containerd cannot store untagged images".to_owned();
+            let text = "an image has no tag, and containerd cannot store untagged images";
             return Err(self.invalid_archive(text));
         }
         for name in &names {
@@ -212,21 +208,19 @@ impl ArchiveLoader<'_> {
         let request = containerd::NameImageRequest { image: Some(image) };
         let create = Rpc::write("tag image", name, "/containerd.services.images.v1.Images/Create");
         let update = Rpc::write("tag image", name, "/containerd.services.images.v1.Images/Update");
-        let response = self.client.transport.call::<containerd::Empty>(&create, &request)?;
-        let response = match response {
+        match self.client.call::<()>(&create, &request)? {
+            Ok(()) => {}
             Err(status) if status.code == Code::AlreadyExists => {
-                self.client.transport.call::<containerd::Empty>(&update, &request)?
+                self.client.request(&update, &request)?
             }
-            response => response,
-        };
-        response.map_err(|status| create.status_error(EngineErrorKind::Transient, status))?;
+            Err(status) => return Err(create.status_error(Transient, status)),
+        }
         let deadline_ms = clock::boot_ms() + ENGINE_LOADED_MS;
         while self.client.image_status(name)?.is_none_or(|image| image.id != id) {
             if clock::boot_ms() > deadline_ms {
-                return Err(create.error(
-                    EngineErrorKind::Timeout,
-                    "timed out waiting for the image to appear in the CRI",
-                ));
+                return Err(
+                    create.error(Timeout, "timed out waiting for the image to appear in the CRI")
+                );
             }
             thread::park_timeout(Duration::from_millis(ENGINE_STATE_LAG_POLL_INTERVAL_MS));
         }
@@ -243,17 +237,11 @@ impl ArchiveLoader<'_> {
         self.blob_count += 1;
         let reference = format!("{}-{}", self.lease, self.blob_count);
         let total = i64::try_from(size).unwrap_or(i64::MAX);
-        let mut request = WriteContentRequest {
-            action: containerd::WRITE,
-            reference,
-            total,
-            ..WriteContentRequest::default()
-        };
-        let transport = &self.client.transport;
-        let timeout = transport.timeouts.stall;
-        let failed =
-            |failure: &TransportError| transport.to_engine_error(&self.rpc, failure, timeout);
-        let mut stream = transport.bidi_stream(&self.rpc, ("containerd-lease", self.lease))?;
+        let action = containerd::WRITE;
+        let mut request = WriteContentRequest { action, reference, total, ..Default::default() };
+        let timeout = self.client.timeouts.stall;
+        let failed = |failure| self.client.to_engine_error(&self.rpc, &failure, timeout);
+        let mut stream = self.client.bidi_stream(&self.rpc, ("containerd-lease", self.lease))?;
         let mut blob = Blob { digest: String::new(), size };
         let mut chunk = vec![0; UPLOAD_CHUNK_BYTES];
         loop {
@@ -264,7 +252,7 @@ impl ArchiveLoader<'_> {
                 request.labels = labels.clone();
             }
             let deadline_ms = clock::boot_ms_after(timeout);
-            match stream.round_trip(&request, deadline_ms).map_err(|failure| failed(&failure))? {
+            match stream.round_trip(&request, deadline_ms).map_err(failed)? {
                 Ok(response) => {
                     let response: containerd::WriteContentResponse = decode(&self.rpc, response)?;
                     request.offset = response.offset;
@@ -273,7 +261,7 @@ impl ArchiveLoader<'_> {
                 // The content store already has this blob, from another image or an earlier load.
                 Err(status) if length == 0 && status.code == Code::AlreadyExists => {}
                 Err(status) => {
-                    return Err(self.rpc.status_error(EngineErrorKind::Transient, status));
+                    return Err(self.rpc.status_error(Transient, status));
                 }
             }
             if length == 0 {
@@ -282,8 +270,8 @@ impl ArchiveLoader<'_> {
         }
     }
 
-    fn invalid_archive(&self, reason: String) -> EngineError {
-        self.rpc.error(EngineErrorKind::InvalidSpec, format!("invalid image archive: {reason}"))
+    fn invalid_archive(&self, reason: &str) -> EngineError {
+        self.rpc.error(InvalidSpec, format!("invalid image archive: {reason}"))
     }
 }
 
@@ -292,7 +280,7 @@ fn read_error(rpc: &Rpc, error: &io::Error) -> EngineError {
         io::ErrorKind::InvalidData => "the upload is not a tar archive".to_owned(),
         _ => format!("the upload was interrupted: {error}"),
     };
-    rpc.error(EngineErrorKind::InvalidSpec, text)
+    rpc.error(InvalidSpec, text)
 }
 
 fn manifest(config: &Blob, layers: &[Blob]) -> Value {

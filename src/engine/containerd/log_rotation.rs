@@ -8,10 +8,9 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 
 use super::annotations::Annotations;
-use super::client::Client;
+use super::client::{Client, Rpc};
 use super::config::LOG_FILE;
 use super::state_dirs::StateDirs;
-use super::transport::Rpc;
 use super::wire::cri;
 use crate::domain::runtime::error::EngineErrorKind;
 

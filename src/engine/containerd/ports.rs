@@ -9,9 +9,8 @@ use std::io;
 use parking_lot::Mutex;
 
 use super::annotations::{self, Annotations};
-use super::client::Client;
+use super::client::{Client, Rpc};
 use super::remove;
-use super::transport::Rpc;
 use super::wire::cri::{sandbox_state, state};
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::workload::Port;

@@ -6,8 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::client::Client;
-use super::transport::{Rpc, decode};
+use super::client::{Client, Rpc, decode};
 use super::wire::containerd;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::image_ref::{host_of, path_of};
@@ -57,13 +56,8 @@ impl ProgressTracker {
         let name = name.trim_matches(['[', ']']);
         let label = format!("containerd.io/distribution.source.{name}");
         let origin = Origin { label, repository: path_of(image) };
-        let moved_at = clock::boot_ms();
-        Self {
-            origin,
-            blobs: BTreeMap::new(),
-            unpacking_since_ms: None,
-            last_progress_ms: moved_at,
-        }
+        let last_progress_ms = clock::boot_ms();
+        Self { origin, blobs: BTreeMap::new(), unpacking_since_ms: None, last_progress_ms }
     }
 
     /// Returns the boot-clock time in milliseconds at which the pull last made progress.
@@ -93,9 +87,7 @@ impl ProgressTracker {
 
     fn query(&mut self, client: &Client) -> Result<bool, EngineError> {
         let rpc = Rpc::read("get progress of", "a pull", LIST_INGESTS);
-        let response = client.transport.call(&rpc, &containerd::ListStatusesRequest {})?;
-        let containerd::ListStatusesResponse { statuses } =
-            response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))?;
+        let containerd::ListStatusesResponse { statuses } = client.request(&rpc, &())?;
         let is_new = |ingest: &containerd::Ingest| !self.blobs.contains_key(&ingest.reference);
         let registry_content = match statuses.iter().any(is_new) {
             true => list_content(client, &self.origin.label)?,
@@ -182,7 +174,7 @@ fn is_unpacking(client: &Client) -> Result<bool, EngineError> {
     };
     let filters = vec!["kind==active,name~=/^extract-/".to_owned()];
     let request = containerd::ListSnapshotsRequest { snapshotter, filters };
-    Ok(!collect_stream::<containerd::Empty>(client, &rpc, &request)?.is_empty())
+    Ok(!collect_stream::<()>(client, &rpc, &request)?.is_empty())
 }
 
 /// Makes a server-streaming call to containerd and collects all response messages.
@@ -191,14 +183,14 @@ fn collect_stream<R: prost::Message + Default>(
     rpc: &Rpc,
     request: &impl prost::Message,
 ) -> Result<Vec<R>, EngineError> {
-    let mut stream = client.transport.stream(client.transport.connect(rpc)?, rpc, request)?;
-    let timeout = client.transport.timeouts.read;
+    let mut stream = client.stream(client.connect(rpc)?, rpc, request)?;
+    let timeout = client.timeouts.read;
     let deadline_ms = clock::boot_ms_after(timeout);
     let mut messages = Vec::new();
     loop {
         let response = stream.next(Some(deadline_ms));
         let response =
-            response.map_err(|failure| client.transport.to_engine_error(rpc, &failure, timeout))?;
+            response.map_err(|failure| client.to_engine_error(rpc, &failure, timeout))?;
         match response.map_err(|status| rpc.status_error(EngineErrorKind::Transient, status))? {
             Some(bytes) => messages.push(decode(rpc, bytes)?),
             None => return Ok(messages),

@@ -1,6 +1,6 @@
 //! Validates and normalizes image references for containerd. Performs no I/O.
 //!
-//! containerd returns `AMBIGUOUS_ERRORS` both for an invalid reference and for an unreachable
+//! containerd returns the gRPC code `Unknown` both for an invalid reference and for an unreachable
 //! registry. Only the latter is worth retrying, so references are checked here first.
 
 /// Returns an error message if `image` is not a valid image reference according to the grammar of

@@ -1,12 +1,15 @@
 //! Sends signals to containerd containers, and removes containers and their pod sandboxes.
 
-use super::client::{self, Client};
+use super::Containerd;
+use super::client::{Client, Rpc};
 use super::grpc::{Code, Status};
-use super::state_dirs::StateDirs;
-use super::transport::Rpc;
+use super::queries::is_full_id;
 use super::wire::containerd;
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{
+    self, Conflict, ContainerNotFound, InvalidSpec, Transient,
+};
 use crate::util::signal;
 
 const KILL: &str = "/containerd.services.tasks.v1.Tasks/Kill";
@@ -15,87 +18,89 @@ const STOP_SANDBOX: &str = "/runtime.v1.RuntimeService/StopPodSandbox";
 const REMOVE_SANDBOX: &str = "/runtime.v1.RuntimeService/RemovePodSandbox";
 const REMOVE_CONTAINER: &str = "/runtime.v1.RuntimeService/RemoveContainer";
 
-/// Sends a signal through containerd's native task service. The CRI cannot do this: its
-/// `StopContainer` chooses the signal itself and follows it with SIGKILL after a timeout.
-pub(super) fn signal(client: &Client, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
-    // containerd sends the signal immediately, so the short read timeout is enough.
-    let rpc = Rpc::read("signal container", id.as_str(), KILL);
-    let Some(signal) = signal::number(signal) else {
-        return Err(rpc.error(EngineErrorKind::InvalidSpec, format!("unknown signal {signal}")));
-    };
-    let request = containerd::KillRequest { container_id: id.to_string(), signal };
-    let Err(status) = client.transport.call::<containerd::Empty>(&rpc, &request)? else {
-        return Ok(());
-    };
-    let kind = match status.code {
-        Code::InvalidArgument => EngineErrorKind::InvalidSpec,
-        // containerd returns these codes both for a missing process and for a missing container, so
-        // check whether the container exists.
-        Code::NotFound | Code::FailedPrecondition => match client.container_status(id.as_str())? {
-            Some(_) => EngineErrorKind::Conflict,
-            None => EngineErrorKind::ContainerNotFound,
-        },
-        _ => EngineErrorKind::Transient,
-    };
-    Err(rpc.status_error(kind, status))
-}
-
-/// Removes the container with this ID, or all containers with this name, together with their
-/// sandboxes and logs. See [`Engine::remove`](crate::engine::Engine::remove) for the errors.
-pub(super) fn remove(
-    client: &Client,
-    dirs: &StateDirs,
-    name_or_id: &str,
-) -> Result<(), EngineError> {
-    let containers = client.find_containers(name_or_id)?;
-    let mut sandboxes: Vec<String> =
-        containers.iter().map(|one| one.pod_sandbox_id.clone()).collect();
-    let mut names: Vec<String> =
-        containers.iter().filter_map(|one| Some(one.metadata.as_ref()?.name.clone())).collect();
-    if client::is_full_id(name_or_id) {
-        if containers.is_empty()
-            && let Some(empty_sandbox) = client.sandbox_status(name_or_id)?
-        {
-            names.extend(empty_sandbox.metadata.map(|metadata| metadata.name));
-            sandboxes.push(empty_sandbox.id);
-        }
-    } else {
-        sandboxes.extend(client.list_sandboxes(Some(name_or_id))?.into_iter().map(|one| one.id));
-        names.push(name_or_id.to_owned());
-    }
-    sandboxes.sort_unstable();
-    sandboxes.dedup();
-    for sandbox in &sandboxes {
-        stop_sandbox(client, sandbox)?;
-    }
-    for container in &containers {
-        let rpc = Rpc::write("remove container", &container.id, REMOVE_CONTAINER);
-        match client.call_by_id(&rpc, removal_error_kind) {
-            Err(error) if error.message.contains("cannot delete running task") => {
-                delete_task(client, &container.id)?;
-                client.call_by_id(&rpc, removal_error_kind)?;
+impl Containerd {
+    /// Sends a signal through containerd's native task service. The CRI cannot do this: its
+    /// `StopContainer` chooses the signal itself and follows it with SIGKILL after a timeout.
+    pub(crate) fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
+        // containerd sends the signal immediately, so the short read timeout is enough.
+        let rpc = Rpc::read("signal container", id.as_str(), KILL);
+        let Some(signal) = signal::number(signal) else {
+            return Err(rpc.error(InvalidSpec, format!("unknown signal {signal}")));
+        };
+        let request = containerd::KillRequest { container_id: id.to_string(), signal };
+        let Err(status) = self.client.call::<()>(&rpc, &request)? else {
+            return Ok(());
+        };
+        let kind = match status.code {
+            Code::InvalidArgument => InvalidSpec,
+            // containerd returns these codes both for a missing process and for a missing container, so
+            // check whether the container exists.
+            Code::NotFound | Code::FailedPrecondition => {
+                match self.client.container_status(id.as_str())? {
+                    Some(_) => Conflict,
+                    None => ContainerNotFound,
+                }
             }
-            removed => removed?,
-        }
+            _ => Transient,
+        };
+        Err(rpc.status_error(kind, status))
     }
-    for sandbox in &sandboxes {
-        client.call_by_id(
-            &Rpc::write("remove sandbox", sandbox, REMOVE_SANDBOX),
-            removal_error_kind,
-        )?;
-    }
-    for name in names {
-        dirs.remove_log(&name);
-    }
-    Ok(())
-}
 
-/// Kills and deletes the task of a container that the CRI wrongly considers exited. The CRI loses
-/// track of the task if the client disconnects before `StartContainer` returns (containerd 1.6.20).
-fn delete_task(client: &Client, id: &str) -> Result<(), EngineError> {
-    // Ignore errors: the container's process may have exited already.
-    let _ = signal(client, &ContainerId::new(id), "SIGKILL");
-    client.call_by_id(&Rpc::write("delete task of", id, DELETE_TASK), removal_error_kind)
+    /// Removes the container with this ID, or all containers with this name, together with their
+    /// sandboxes and logs. See [`Engine::remove`](crate::engine::Engine::remove) for the errors.
+    pub(crate) fn remove(&self, name_or_id: &str) -> Result<(), EngineError> {
+        let containers = self.client.find_containers(name_or_id)?;
+        let mut sandboxes: Vec<String> =
+            containers.iter().map(|item| item.pod_sandbox_id.clone()).collect();
+        let mut names: Vec<String> = containers
+            .iter()
+            .filter_map(|item| Some(item.metadata.as_ref()?.name.clone()))
+            .collect();
+        if is_full_id(name_or_id) {
+            if containers.is_empty()
+                && let Some(empty_sandbox) = self.client.sandbox_status(name_or_id)?
+            {
+                names.extend(empty_sandbox.metadata.map(|metadata| metadata.name));
+                sandboxes.push(empty_sandbox.id);
+            }
+        } else {
+            sandboxes.extend(
+                self.client.list_sandboxes(Some(name_or_id))?.into_iter().map(|item| item.id),
+            );
+            names.push(name_or_id.to_owned());
+        }
+        sandboxes.sort_unstable();
+        sandboxes.dedup();
+        for sandbox in &sandboxes {
+            stop_sandbox(&self.client, sandbox)?;
+        }
+        for container in &containers {
+            let rpc = Rpc::write("remove container", &container.id, REMOVE_CONTAINER);
+            match self.client.call_by_id(&rpc, removal_error_kind) {
+                Err(error) if error.message.contains("cannot delete running task") => {
+                    self.delete_task(&container.id)?;
+                    self.client.call_by_id(&rpc, removal_error_kind)?;
+                }
+                removed => removed?,
+            }
+        }
+        for sandbox in &sandboxes {
+            let rpc = Rpc::write("remove sandbox", sandbox, REMOVE_SANDBOX);
+            self.client.call_by_id(&rpc, removal_error_kind)?;
+        }
+        for name in names {
+            self.dirs.remove_log(&name);
+        }
+        Ok(())
+    }
+
+    /// Kills and deletes the task of a container that the CRI wrongly considers exited. The CRI loses
+    /// track of the task if the client disconnects before `StartContainer` returns (containerd 1.6.20).
+    fn delete_task(&self, id: &str) -> Result<(), EngineError> {
+        // Ignore errors: the container's process may have exited already.
+        let _ = self.signal(&ContainerId::new(id), "SIGKILL");
+        self.client.call_by_id(&Rpc::write("delete task of", id, DELETE_TASK), removal_error_kind)
+    }
 }
 
 /// Stops a pod sandbox, which kills its containers and releases its IP address and host ports.
@@ -112,9 +117,5 @@ pub(super) fn remove_sandbox(client: &Client, id: &str) -> Result<(), EngineErro
 fn removal_error_kind(status: &Status) -> EngineErrorKind {
     // The CRI has no status code for a removal that is already in progress, so match the message
     // (containerd/pkg/cri/server/container_remove.go).
-    if status.message.contains("already in removing state") {
-        EngineErrorKind::Conflict
-    } else {
-        EngineErrorKind::Transient
-    }
+    if status.message.contains("already in removing state") { Conflict } else { Transient }
 }

@@ -3,14 +3,16 @@
 
 use serde_json::{Map, json};
 
-use super::client::Client;
-use super::grpc::{Code, Status};
-use super::runtime_spec;
-use super::transport::Rpc;
-use super::wire::cri::{Empty, LinuxContainerResources, UpdateContainerResourcesRequest};
+use super::client::Rpc;
+use super::grpc::Code;
+use super::wire::cri::{LinuxContainerResources, UpdateContainerResourcesRequest};
+use super::{Containerd, runtime_spec};
 use crate::domain::ids::ContainerId;
 use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{
+    self, ContainerNotFound, InvalidSpec, Transient,
+};
 use crate::domain::spec::workload::Resources;
 use crate::os::capacity;
 
@@ -72,29 +74,30 @@ fn oci_spec_patch(limits: &ResourceUpdate) -> Option<String> {
     (!resources.is_empty()).then(|| json!({"linux": {"resources": resources}}).to_string())
 }
 
-/// Updates the resource limits of a running containerd container. See
-/// [`Engine::update_resources`](crate::engine::Engine::update_resources) for the errors.
-pub(super) fn update_resources(
-    client: &Client,
-    id: &ContainerId,
-    limits: &ResourceUpdate,
-) -> Result<(), EngineError> {
-    let method = "/runtime.v1.RuntimeService/UpdateContainerResources";
-    let rpc = Rpc::write("limit container", id.as_str(), method);
-    // Patch the OCI spec first. The CRI update preserves the fields that it does not know, and
-    // passes the whole spec to the runtime.
-    if let Some(patch) = oci_spec_patch(limits) {
-        runtime_spec::apply_patch(client, &rpc, &patch)?;
+impl Containerd {
+    /// Updates the resource limits of a running containerd container. See
+    /// [`Engine::update_resources`](crate::engine::Engine::update_resources) for the errors.
+    pub(crate) fn update_resources(
+        &self,
+        id: &ContainerId,
+        limits: &ResourceUpdate,
+    ) -> Result<(), EngineError> {
+        let method = "/runtime.v1.RuntimeService/UpdateContainerResources";
+        let rpc = Rpc::write("limit container", id.as_str(), method);
+        // Patch the OCI spec first. The CRI update preserves the fields that it does not know, and
+        // passes the whole spec to the runtime.
+        if let Some(patch) = oci_spec_patch(limits) {
+            runtime_spec::apply_patch(&self.client, &rpc, &patch)?;
+        }
+        let linux = Some(for_update(limits));
+        let request = UpdateContainerResourcesRequest { container_id: id.to_string(), linux };
+        self.client.call(&rpc, &request)?.map_err(|status| {
+            let kind = match status.code {
+                Code::InvalidArgument => InvalidSpec,
+                Code::NotFound => ContainerNotFound,
+                _ => Transient,
+            };
+            rpc.status_error(kind, status)
+        })
     }
-    let linux = Some(for_update(limits));
-    let request = UpdateContainerResourcesRequest { container_id: id.to_string(), linux };
-    let response: Result<Empty, Status> = client.transport.call(&rpc, &request)?;
-    response.map(drop).map_err(|status| {
-        let kind = match status.code {
-            Code::InvalidArgument => EngineErrorKind::InvalidSpec,
-            Code::NotFound => EngineErrorKind::ContainerNotFound,
-            _ => EngineErrorKind::Transient,
-        };
-        rpc.status_error(kind, status)
-    })
 }

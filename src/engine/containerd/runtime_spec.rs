@@ -7,13 +7,16 @@
 
 use serde_json::{Map, Value, json};
 
-use super::client::Client;
+use super::Containerd;
+use super::client::{Client, Rpc};
 use super::grpc::{Code, Status};
-use super::transport::Rpc;
-use super::wire::containerd;
+use super::wire::{Id, containerd};
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::container::label;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{
+    self, ContainerNotFound, InvalidResponse, Transient,
+};
 use crate::domain::runtime::redact::Environment;
 use crate::domain::spec::security::Tmpfs;
 use crate::domain::spec::workload::{Network, Spec};
@@ -24,27 +27,27 @@ const UPDATE: &str = "/containerd.services.containers.v1.Containers/Update";
 /// Returns a JSON patch for the OCI spec with the settings that the CRI cannot express, or `None`
 /// if the workload uses none of them.
 pub(super) fn build_patch(spec: &Spec, hostname: &str) -> Option<String> {
-    let isolation = &spec.security_context;
+    let security = &spec.security_context;
     let mut linux = Map::new();
     let mut patch = Map::new();
-    if !isolation.ulimits.is_empty() {
+    if !security.ulimits.is_empty() {
         let limit = |limit: Option<u64>| limit.unwrap_or(u64::MAX);
-        let limits = isolation.ulimits.iter().map(|(name, ulimit)| {
+        let limits = security.ulimits.iter().map(|(name, ulimit)| {
             let kind = format!("RLIMIT_{}", name.to_ascii_uppercase());
             json!({"type": kind, "soft": limit(ulimit.soft), "hard": limit(ulimit.hard)})
         });
         patch.insert("process".into(), json!({"rlimits": limits.collect::<Vec<_>>()}));
     }
-    let shm = isolation.shm_bytes.map(|bytes| {
+    let shm = security.shm_bytes.map(|bytes| {
         let options = ["nosuid", "noexec", "nodev", "mode=1777", &format!("size={bytes}")];
         json!({"destination": "/dev/shm", "type": "tmpfs", "source": "shm", "options": options})
     });
-    let mounts: Vec<Value> = shm.into_iter().chain(isolation.tmpfs.iter().map(tmpfs)).collect();
+    let mounts: Vec<Value> = shm.into_iter().chain(security.tmpfs.iter().map(tmpfs)).collect();
     if !mounts.is_empty() {
         patch.insert("mounts".into(), mounts.into());
     }
-    if !isolation.sysctls.is_empty() {
-        linux.insert("sysctl".into(), json!(isolation.sysctls));
+    if !security.sysctls.is_empty() {
+        linux.insert("sysctl".into(), json!(security.sysctls));
     }
     let mut resources = Map::new();
     if let Some(pids) = spec.resources.pids {
@@ -59,7 +62,7 @@ pub(super) fn build_patch(spec: &Spec, hostname: &str) -> Option<String> {
     // The sandbox uses the host network and therefore the host's hostname, so the container needs
     // namespaces of its own.
     let has_no_network = spec.network == Network::None;
-    if has_no_network || spec.network == Network::Host && isolation.hostname.is_some() {
+    if has_no_network || spec.network == Network::Host && security.hostname.is_some() {
         let network = has_no_network.then(|| json!({"type": "network"}));
         let namespaces: Vec<Value> = network.into_iter().chain([json!({"type": "uts"})]).collect();
         linux.insert("namespaces".into(), namespaces.into());
@@ -88,38 +91,34 @@ pub(super) fn read(
     rpc: &Rpc,
 ) -> Result<(containerd::Container, Value), EngineError> {
     let get = Rpc { method: GET, ..*rpc };
-    let request = containerd::GetContainerRequest { id: rpc.object.to_owned() };
-    let response = client.transport.call::<containerd::GetContainerResponse>(&get, &request)?;
+    let request = Id { id: rpc.object.to_owned() };
+    let response = client.call::<containerd::GetContainerResponse>(&get, &request)?;
     let container =
         response.map_err(|status| to_engine_error(rpc, status))?.container.unwrap_or_default();
     let spec = container.spec.as_ref().and_then(|spec| serde_json::from_slice(&spec.value).ok());
     match spec {
         Some(spec) => Ok((container, spec)),
-        None => Err(rpc.error(
-            EngineErrorKind::InvalidResponse,
-            "the container's OCI spec is missing or invalid",
-        )),
+        None => Err(rpc.error(InvalidResponse, "the container's OCI spec is missing or invalid")),
     }
 }
 
-/// Returns a container's environment variables from its OCI spec.
-pub(super) fn environment(client: &Client, id: &ContainerId) -> Result<Environment, EngineError> {
-    let rpc = Rpc::read("inspect container", id.as_str(), GET);
-    let (mut container, spec) = read(client, &rpc)?;
-    let env = spec.pointer("/process/env").and_then(Value::as_array);
-    let env = env.ok_or_else(|| {
-        rpc.error(EngineErrorKind::InvalidResponse, "the container's OCI spec has no environment")
-    })?;
-    let variables = env.iter().filter_map(Value::as_str).map(str::to_owned).collect();
-    Ok(Environment { variables, secret_names: container.labels.remove(label::SECRETS) })
+impl Containerd {
+    /// Returns a container's environment variables from its OCI spec.
+    pub(crate) fn environment(&self, id: &ContainerId) -> Result<Environment, EngineError> {
+        let rpc = Rpc::read("inspect container", id.as_str(), GET);
+        let (mut container, spec) = read(&self.client, &rpc)?;
+        let env = spec.pointer("/process/env").and_then(Value::as_array);
+        let env = env.ok_or_else(|| {
+            rpc.error(InvalidResponse, "the container's OCI spec has no environment")
+        })?;
+        let variables = env.iter().filter_map(Value::as_str).map(str::to_owned).collect();
+        Ok(Environment { variables, secret_names: container.labels.remove(label::SECRETS) })
+    }
 }
 
 fn to_engine_error(rpc: &Rpc, status: Status) -> EngineError {
     let is_missing = status.code == Code::NotFound;
-    rpc.status_error(
-        if is_missing { EngineErrorKind::ContainerNotFound } else { EngineErrorKind::Transient },
-        status,
-    )
+    rpc.status_error(if is_missing { ContainerNotFound } else { Transient }, status)
 }
 
 /// Merges `patch` into the OCI spec that containerd stores for the container named by `rpc.object`.
@@ -127,17 +126,13 @@ fn to_engine_error(rpc: &Rpc, status: Status) -> EngineError {
 pub(super) fn apply_patch(client: &Client, rpc: &Rpc, patch: &str) -> Result<(), EngineError> {
     let (mut container, full_spec) = read(client, rpc)?;
     let full_spec = patched(full_spec, patch).ok_or_else(|| {
-        rpc.error(
-            EngineErrorKind::InvalidResponse,
-            "the container's OCI spec patch is not valid JSON",
-        )
+        rpc.error(InvalidResponse, "the container's OCI spec patch is not valid JSON")
     })?;
     container.spec.get_or_insert_default().value = full_spec.to_string().into();
     let update = Rpc { method: UPDATE, ..*rpc };
     let update_mask = Some(containerd::FieldMask { paths: vec!["spec".into()] });
     let request = containerd::UpdateContainerRequest { container: Some(container), update_mask };
-    let response = client.transport.call::<containerd::Empty>(&update, &request)?;
-    response.map(drop).map_err(|status| to_engine_error(rpc, status))
+    client.call(&update, &request)?.map_err(|status| to_engine_error(rpc, status))
 }
 
 fn patched(mut full_spec: Value, patch: &str) -> Option<Value> {

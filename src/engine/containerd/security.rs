@@ -46,23 +46,23 @@ pub(super) fn container_security_context(
     spec: &Spec,
     has_seccomp: bool,
 ) -> LinuxContainerSecurityContext {
-    let isolation = &spec.security_context;
-    let has = |option: &SecurityOpt| isolation.security_opts.contains(option);
+    let security = &spec.security_context;
+    let has = |option: &SecurityOpt| security.security_opts.contains(option);
     let to_strings = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect();
     LinuxContainerSecurityContext {
         capabilities: Some(Capability {
-            add_capabilities: isolation.cap_add.clone(),
-            drop_capabilities: isolation.cap_drop.clone(),
+            add_capabilities: security.cap_add.clone(),
+            drop_capabilities: security.cap_drop.clone(),
         }),
-        privileged: isolation.privileged,
+        privileged: security.privileged,
         namespace_options: Some(namespaces(spec)),
         // containerd parses this field as `user:group` and also accepts numeric IDs
         // (containerd/pkg/cri/server/container_create.go, generateUserString).
         run_as_username: spec.user.clone().unwrap_or_default(),
-        readonly_rootfs: isolation.read_only,
+        readonly_rootfs: security.read_only,
         // The CRI only takes numeric group IDs. Manifests with group names are rejected earlier on
         // containerd.
-        supplemental_groups: isolation.groups.iter().filter_map(|id| id.parse().ok()).collect(),
+        supplemental_groups: security.groups.iter().filter_map(|id| id.parse().ok()).collect(),
         no_new_privs: has(&SecurityOpt::NoNewPrivileges),
         masked_paths: to_strings(MASKED_PATHS),
         readonly_paths: to_strings(READ_ONLY_PATHS),
@@ -76,20 +76,20 @@ pub(super) fn container_security_context(
                 profile::RUNTIME_DEFAULT
             })
         }),
-        apparmor: isolation.security_opts.iter().find_map(apparmor),
+        apparmor: security.security_opts.iter().find_map(apparmor),
     }
 }
 
 fn namespaces(spec: &Spec) -> NamespaceOption {
-    let isolation = &spec.security_context;
+    let security = &spec.security_context;
     let mode = |is_hosts, default| if is_hosts { namespace::NODE } else { default };
     NamespaceOption {
         // The host network is the CRI's only alternative to the pod network. A container with
         // networking disabled therefore requests the host network, and gets an empty network
         // namespace when its OCI spec is patched before the start.
         network: mode(matches!(spec.network, Network::Host | Network::None), namespace::POD),
-        pid: mode(isolation.host_pid, namespace::CONTAINER),
-        ipc: mode(isolation.host_ipc, namespace::POD),
+        pid: mode(security.host_pid, namespace::CONTAINER),
+        ipc: mode(security.host_ipc, namespace::POD),
     }
 }
 
@@ -110,19 +110,19 @@ fn apparmor(option: &SecurityOpt) -> Option<SecurityProfile> {
 }
 
 /// Returns the container's DNS configuration, or `None` to use the host's name servers.
-pub(super) fn dns(isolation: &SecurityContext) -> Option<DnsConfig> {
-    let servers: Vec<String> = isolation.dns.iter().map(ToString::to_string).collect();
+pub(super) fn dns(security: &SecurityContext) -> Option<DnsConfig> {
+    let servers: Vec<String> = security.dns.iter().map(ToString::to_string).collect();
     (!servers.is_empty()).then_some(DnsConfig { servers })
 }
 
 /// Returns the host devices to expose in the container, in CRI form.
-pub(super) fn devices(isolation: &SecurityContext) -> Vec<Device> {
+pub(super) fn devices(security: &SecurityContext) -> Vec<Device> {
     let device = |device: &crate::domain::spec::security::Device| Device {
         container_path: device.target.clone(),
         host_path: device.path.clone(),
         permissions: device.permissions.clone(),
     };
-    isolation.devices.iter().map(device).collect()
+    security.devices.iter().map(device).collect()
 }
 
 #[cfg(test)]

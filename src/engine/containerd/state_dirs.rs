@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::config::LOG_FILE;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::Transient;
 use crate::domain::runtime::inventory::{StoredVolume, volume_parts};
 use crate::domain::spec::workload::{MountSource, Spec};
 use crate::limits::LOG_ORPHAN_MS;
@@ -111,12 +112,7 @@ impl StateDirs {
     pub fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
         let dir = self.volumes.display().to_string();
         let failed = |error: io::Error| {
-            EngineError::new(
-                EngineErrorKind::Transient,
-                "list volumes in",
-                &*dir,
-                error.to_string(),
-            )
+            EngineError::new(Transient, "list volumes in", &*dir, error.to_string())
         };
         let entries = match fs::read_dir(&self.volumes) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -143,9 +139,7 @@ impl StateDirs {
     /// Removes a named volume and its contents. Succeeds if the volume does not exist. Disk errors
     /// are reported as `Transient`.
     pub fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
-        let failed = |message: String| {
-            EngineError::new(EngineErrorKind::Transient, "remove volume", name, message)
-        };
+        let failed = |message: String| EngineError::new(Transient, "remove volume", name, message);
         // Reject any volume name that could refer to a path outside the volumes directory.
         if volume_parts(name).is_none() || name.contains(['/', '\0']) {
             return Err(failed("not a volume managed by bargee".into()));

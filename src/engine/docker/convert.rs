@@ -1,5 +1,7 @@
 //! Converts Docker and Podman responses to the engine-independent domain types. Performs no I/O.
 
+use std::collections::BTreeSet;
+
 use serde_json::value::RawValue;
 
 use super::{health, podman, wire};
@@ -18,13 +20,13 @@ pub(super) fn list(body: Option<Vec<&RawValue>>) -> Vec<ContainerSummary> {
 
 fn summary(entry: &RawValue) -> Option<ContainerSummary> {
     let entry: wire::ListedContainer = serde_json::from_str(entry.get()).ok()?;
-    let tags = OwnerLabels::read(|name| entry.labels.get(name).map(String::as_str))?;
+    let labels = OwnerLabels::read(|name| entry.labels.get(name).map(String::as_str))?;
     let is_expected_name =
-        |name: &String| name.trim_start_matches('/') == tags.container_name.as_str();
+        |name: &String| name.trim_start_matches('/') == labels.container_name.as_str();
     Some(ContainerSummary {
         // A partially removed container may have no name.
         misnamed: !entry.names.is_empty() && !entry.names.iter().any(is_expected_name),
-        labels: tags,
+        labels,
         id: ContainerId::new(entry.id),
         state: parse_state(&entry.state),
         health: health::from_status_text(&entry.status),
@@ -51,13 +53,14 @@ fn parse_state(state: &str) -> ContainerState {
 pub(super) fn container_details(container: wire::Container) -> Result<ContainerDetails, String> {
     let state = container.state;
     let config = container.config.unwrap_or_default();
-    let phase = parse_state(&state.status);
+    let container_state = parse_state(&state.status);
     // While a restarted container is running, `FinishedAt` still holds the end of its previous run.
-    let ended_at = Some(&state.finished_at).filter(|_| !phase.is_live());
+    let ended_at = Some(&state.finished_at).filter(|_| !container_state.is_live());
+    let stop_signal = config.stop_signal.filter(|signal| !signal.is_empty());
     Ok(ContainerDetails {
         labels: OwnerLabels::read(|name| config.labels.get(name).map(String::as_str)),
         id: ContainerId::new(container.id),
-        state: phase,
+        state: container_state,
         started_at_ns: parse_time(&state.started_at)?,
         ended_at_ns: ended_at.and_then(|text| rfc3339::unix_ns(text)).unwrap_or(0),
         exit_code: i32::try_from(state.exit_code).unwrap_or(i32::MAX),
@@ -68,10 +71,7 @@ pub(super) fn container_details(container: wire::Container) -> Result<ContainerD
         ip: address(&container.network_settings),
         ports: ports(&container.network_settings),
         image_id: container.image,
-        stop_signal: config
-            .stop_signal
-            .filter(|signal| !signal.is_empty())
-            .map(podman::signal_name),
+        stop_signal: stop_signal.map(podman::signal_name),
         health: state.health.as_ref().and_then(health::health_result),
     })
 }
@@ -82,35 +82,21 @@ fn parse_time(text: &str) -> Result<u64, String> {
 
 /// Returns the container's IP address on the first network that has one, preferring IPv4.
 fn address(settings: &wire::NetworkSettings) -> Option<String> {
-    let addresses = settings
-        .networks
-        .values()
-        .flat_map(|endpoint| [&endpoint.ip_address, &endpoint.ipv6_address]);
-    addresses.into_iter().find(|address| !address.is_empty()).cloned()
+    let mut addresses =
+        settings.networks.values().flat_map(|net| [&net.ip_address, &net.ipv6_address]);
+    addresses.find(|address| !address.is_empty()).cloned()
 }
 
 /// Returns the published ports formatted like `0.0.0.0:8080->80/tcp`, sorted by container port and
 /// then by host address.
 fn ports(settings: &wire::NetworkSettings) -> Vec<String> {
-    let mut ports: Vec<_> = settings
-        .ports
-        .iter()
-        .flat_map(|(container_port, hosts)| {
-            hosts.iter().flatten().map(move |host| (container_port, host))
-        })
-        .map(|(container_port, host)| {
-            let (number, protocol) =
-                container_port.split_once('/').unwrap_or((container_port, "tcp"));
-            let number = number.parse::<u16>().unwrap_or_default();
-            (number, protocol, container_port.as_str(), host)
-        })
-        .collect();
-    ports.sort_unstable();
-    ports.dedup();
-    ports
-        .into_iter()
-        .map(|(_, _, container_port, host)| format_port(container_port, host))
-        .collect()
+    let mut ports = BTreeSet::new();
+    for (port, hosts) in &settings.ports {
+        let (number, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
+        let number = number.parse::<u16>().unwrap_or_default();
+        ports.extend(hosts.iter().flatten().map(|host| (number, protocol, port, host)));
+    }
+    ports.into_iter().map(|(_, _, port, host)| format_port(port, host)).collect()
 }
 
 fn format_port(container_port: &str, host: &wire::HostPort) -> String {

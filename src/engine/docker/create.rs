@@ -18,25 +18,18 @@ use crate::domain::spec::workload::{LogSpec, Mount, MountSource, Network, Port, 
 #[serde(rename_all = "PascalCase")]
 pub(super) struct CreateRequest<'a> {
     image: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
     entrypoint: Option<&'a [String]>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     cmd: Option<&'a [String]>,
     env: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     working_dir: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     hostname: Option<&'a str>,
     labels: &'a BTreeMap<String, String>,
     exposed_ports: BTreeMap<String, Empty>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     stop_signal: Option<&'a str>,
     /// The grace period in seconds that the engine gives the container when the engine itself shuts
     /// down.
     stop_timeout: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
     healthcheck: Option<Healthcheck<'a>>,
     host_config: HostConfig<'a>,
     networking_config: NetworkingConfig<'a>,
@@ -55,7 +48,7 @@ struct HostConfig<'a> {
     #[serde(flatten)]
     limits: Limits<'a>,
     #[serde(flatten)]
-    isolation: SecurityFields<'a>,
+    security: SecurityFields<'a>,
     log_config: LogConfig<'a>,
 }
 
@@ -84,7 +77,6 @@ struct WireMount<'a> {
     source: String,
     target: &'a str,
     read_only: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
     volume_options: Option<VolumeOptions<'a>>,
 }
 
@@ -144,7 +136,7 @@ fn host_config<'a>(new: &'a NewContainer, spec: &'a Spec) -> HostConfig<'a> {
         network_mode: network_mode(new, spec),
         restart_policy: RestartPolicy { name: "no" },
         limits: Limits::new(&spec.resources),
-        isolation: SecurityFields::new(&spec.security_context),
+        security: SecurityFields::new(&spec.security_context),
         log_config: log_config(&spec.log),
     }
 }

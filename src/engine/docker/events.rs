@@ -18,37 +18,19 @@ pub(super) const FILTER: &str = concat!(
 );
 
 /// An open Docker or Podman event stream.
-pub(super) struct Events {
-    lines: Lines<BodyReader<'static>>,
-}
-
-impl Events {
-    /// Reads events from the response body of `GET /events`.
-    pub fn new(body: BodyReader<'static>) -> Self {
-        Self { lines: Lines::new(body) }
-    }
-}
+pub(super) struct Events(pub Lines<BodyReader<'static>>);
 
 impl EventStream for Events {
     fn next(&mut self) -> Result<ContainerEvent, EngineError> {
-        let stream_error = |message| {
-            EngineError::new(EngineErrorKind::Unreachable, "read engine events", "", message)
-        };
-        loop {
-            match self.lines.next() {
-                Ok(Some(line)) => {
-                    if let Some(event) = parse_event(line) {
-                        return Ok(event);
-                    }
-                }
-                Ok(None) => {
-                    return Err(stream_error("the engine closed the event stream".to_owned()));
-                }
-                Err(error) => {
-                    return Err(stream_error(format!("the connection was lost: {error}")));
-                }
+        let message = loop {
+            match self.0.next().map(|line| line.map(parse_event)) {
+                Ok(Some(Some(event))) => return Ok(event),
+                Ok(Some(None)) => {}
+                Ok(None) => break "the engine closed the event stream".to_owned(),
+                Err(error) => break format!("the connection was lost: {error}"),
             }
-        }
+        };
+        Err(EngineError::new(EngineErrorKind::Unreachable, "read engine events", "", message))
     }
 }
 

@@ -10,10 +10,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::transport::{ApiRequest, TimeoutClass, Transport};
+use super::transport::{ApiRequest, ErrorKinds, TimeoutClass, Transport};
+use super::wire::IdResponse;
 use super::{Flavor, url};
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{
+    Conflict, ContainerNotFound, InvalidSpec, Unreachable,
+};
 use crate::domain::runtime::streams::{Attach, Input, Output, Size};
 use crate::engine::exec::{self, CALL, ExecInput};
 use crate::limits::{
@@ -25,6 +29,8 @@ use crate::os::http::stdcopy::{self, Frames};
 /// A detach key sequence that no user will type. Docker and Podman end an exec session when its
 /// input contains the detach keys (Ctrl-P Ctrl-Q by default), and this cannot be disabled.
 const DETACH_KEYS: &str = "ctrl-^,ctrl-_,ctrl-],ctrl-@,ctrl-^,ctrl-],ctrl-_,ctrl-^";
+
+const ERRORS: ErrorKinds = &[(400, InvalidSpec), (404, ContainerNotFound), (409, Conflict)];
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -43,19 +49,12 @@ struct StartExecRequest {
     detach: bool,
     tty: bool,
     /// The initial terminal size as rows and columns. Supported since Docker 23.
-    #[serde(skip_serializing_if = "Option::is_none")]
     console_size: Option<[u16; 2]>,
     /// The initial terminal height for Podman, which takes the size as `h` and `w`.
-    #[serde(rename = "h", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "h")]
     rows: Option<u16>,
-    #[serde(rename = "w", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "w")]
     columns: Option<u16>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct CreateExecResponse {
-    id: String,
 }
 
 /// The state of an exec command, from `GET /exec/{id}/json`.
@@ -120,17 +119,14 @@ pub(super) fn start(
     let request = ApiRequest::post(CALL, container.as_str(), target)
         .json(&create)?
         .with_timeout_class(TimeoutClass::Read);
-    let reply = transport.call(&request)?;
-    let created: CreateExecResponse = match reply.status {
-        201 => reply.json(&request)?,
-        status => return Err(reply.to_error(error_kind(status), &request)),
-    };
+    let created: IdResponse =
+        transport.call(&request)?.check(&request, &[201], ERRORS)?.json(&request)?;
     let target = format!("/exec/{}/start", url::escape(&created.id));
     let (rows, columns) = attach.terminal.map(|size| (size.rows, size.columns)).unzip();
     let console_size = rows.zip(columns).map(Into::into);
     let start = StartExecRequest { detach: false, tty, console_size, rows, columns };
     let request = ApiRequest::post(CALL, container.as_str(), target).json(&start)?;
-    let (buffered, stream) = transport.upgrade(&request, error_kind)?;
+    let (buffered, stream) = transport.upgrade(&request, ERRORS)?;
     let exec = Exec {
         transport: Arc::clone(transport),
         container: container.clone(),
@@ -151,21 +147,8 @@ pub(super) fn start(
 
 fn resize(transport: &Transport, id: &str, size: Size) -> Result<(), EngineError> {
     let target = format!("/exec/{}/resize?h={}&w={}", url::escape(id), size.rows, size.columns);
-    transport
-        .call(
-            &ApiRequest::post("resize terminal of", id, target)
-                .with_timeout_class(TimeoutClass::Read),
-        )
-        .map(drop)
-}
-
-fn error_kind(status: u16) -> EngineErrorKind {
-    match status {
-        400 => EngineErrorKind::InvalidSpec,
-        404 => EngineErrorKind::ContainerNotFound,
-        409 => EngineErrorKind::Conflict,
-        _ => EngineErrorKind::Transient,
-    }
+    let request = ApiRequest::post("resize terminal of", id, target);
+    transport.call(&request.with_timeout_class(TimeoutClass::Read)).map(drop)
 }
 
 impl Exec {
@@ -180,13 +163,7 @@ impl Exec {
                 return Ok(());
             }
             if clock::boot_ms() >= deadline_ms {
-                let message = "timed out waiting for the container runtime to start the command";
-                return Err(EngineError::new(
-                    EngineErrorKind::Timeout,
-                    CALL,
-                    self.container.as_str(),
-                    message,
-                ));
+                return Err(exec::start_timeout(&self.container));
             }
             thread::park_timeout(Duration::from_millis(pause_ms));
             pause_ms = (pause_ms + ENGINE_STATE_LAG_POLL_INTERVAL_MS).min(ENGINE_STATE_LAG_MS);
@@ -220,11 +197,7 @@ impl Exec {
     fn inspect(&self) -> Result<ExecState, EngineError> {
         let target = format!("/exec/{}/json", url::escape(&self.id));
         let request = ApiRequest::get("inspect exec in", self.container.as_str(), target);
-        let reply = self.transport.call(&request)?;
-        match reply.status {
-            200 => reply.json(&request),
-            status => Err(reply.to_error(error_kind(status), &request)),
-        }
+        self.transport.call(&request)?.check(&request, &[200], ERRORS)?.json(&request)
     }
 
     /// Reads the next chunk of the command's output. Returns `None` if nothing arrives within
@@ -250,12 +223,7 @@ impl Exec {
             Err(error) if is_retryable(&error) => Ok(None),
             Err(error) => {
                 let message = format!("the connection to the engine was lost: {error}");
-                Err(EngineError::new(
-                    EngineErrorKind::Unreachable,
-                    CALL,
-                    self.container.as_str(),
-                    message,
-                ))
+                Err(EngineError::new(Unreachable, CALL, self.container.as_str(), message))
             }
         }
     }

@@ -15,13 +15,9 @@ use crate::domain::time::Millis;
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Healthcheck<'a> {
     test: Vec<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     interval: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     timeout: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     start_period: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     retries: Option<u32>,
 }
 
@@ -72,16 +68,20 @@ pub(super) fn from_status_text(status: &str) -> Option<Health> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
     use crate::domain::spec::health_check::{Check, Test};
+    use crate::engine::docker::transport::ApiRequest;
     use crate::limits::MAX_HEALTH_MESSAGE_BYTES;
 
     fn parse(json: &str) -> Option<HealthResult> {
         health_result(&serde_json::from_str(json).unwrap())
     }
 
-    fn to_json(check: &HealthCheck) -> String {
-        serde_json::to_string(&Healthcheck::new(check)).unwrap()
+    fn to_json(check: &HealthCheck) -> Value {
+        let request = ApiRequest::post("", "", String::new()).json(&Healthcheck::new(check));
+        serde_json::from_slice(&request.unwrap().body.unwrap()).unwrap()
     }
 
     #[test]
@@ -91,12 +91,17 @@ mod tests {
         (check.interval, check.start_period) = (Millis(1_500), Millis::seconds(5));
         assert_eq!(
             to_json(&HealthCheck::On(check)),
-            r#"{"Test":["CMD","/bin/probe","--quick"],"Interval":1500000000,"Timeout":30000000000,"#
-                .to_owned() + r#""StartPeriod":5000000000,"Retries":3}"#
+            json!({
+                "Test": ["CMD", "/bin/probe", "--quick"],
+                "Interval": 1_500_000_000_u64,
+                "Timeout": 30_000_000_000_u64,
+                "StartPeriod": 5_000_000_000_u64,
+                "Retries": 3,
+            })
         );
         let shell = Check::new(Test::Shell("exit 0".to_owned()));
-        assert!(to_json(&HealthCheck::On(shell)).starts_with(r#"{"Test":["CMD-SHELL","exit 0"],"#));
-        assert_eq!(to_json(&HealthCheck::Off), r#"{"Test":["NONE"]}"#);
+        assert_eq!(to_json(&HealthCheck::On(shell))["Test"], json!(["CMD-SHELL", "exit 0"]));
+        assert_eq!(to_json(&HealthCheck::Off), json!({"Test": ["NONE"]}));
     }
 
     #[test]

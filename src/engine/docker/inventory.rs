@@ -6,11 +6,12 @@ use std::io::Read;
 
 use serde::Deserialize;
 
-use super::transport::{ApiRequest, Transport};
-use super::url;
+use super::transport::ApiRequest;
 use super::wire::PullLine;
+use super::{Docker, url};
 use crate::domain::runtime::container::OwnerLabels;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{self, InvalidSpec, Transient};
 use crate::domain::runtime::inventory::{self, ResourceUser, StoredImage, StoredVolume};
 
 /// One entry in the response of `GET /images/json`.
@@ -60,11 +61,83 @@ struct Mount {
     name: String,
 }
 
-/// Lists all of the engine's images. Never returns a partial list.
-pub(super) fn images(transport: &Transport) -> Result<Vec<StoredImage>, EngineError> {
-    let request = ApiRequest::get("list images", "", "/images/json".into());
-    let images: Option<Vec<Image>> = get_json(transport, &request)?;
-    Ok(images.unwrap_or_default().into_iter().map(to_stored_image).collect())
+impl Docker {
+    /// Lists all of the engine's images. Never returns a partial list.
+    pub(crate) fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
+        let request = ApiRequest::get("list images", "", "/images/json".into());
+        let images: Option<Vec<Image>> = self.transport.get_json(&request)?;
+        Ok(images.unwrap_or_default().into_iter().map(to_stored_image).collect())
+    }
+
+    /// Removes an image and all its tags. Succeeds if the image does not exist, and fails with
+    /// `Conflict` if it is in use.
+    pub(crate) fn remove_image(&self, image: &StoredImage) -> Result<(), EngineError> {
+        // Remove each tag first. Removing an image with several tags by ID requires `force`, which
+        // would also remove an image that a stopped container uses.
+        for name in image.tags.iter().chain([&image.id]) {
+            self.transport.delete(
+                "remove image",
+                name,
+                format!("/images/{}", url::escape(name)),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Uploads an image archive to the engine and returns the names of the loaded images. See
+    /// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
+    pub(crate) fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
+        let request = ApiRequest::post("load images", "", "/images/load?quiet=1".into());
+        // Check the archive format here, because the engine reports an invalid archive like an internal
+        // error.
+        let mut header = Vec::new();
+        let read = archive.take(TAR_BLOCK_BYTES).read_to_end(&mut header);
+        read.map_err(|error| {
+            request.error(InvalidSpec, format!("the upload was interrupted: {error}"))
+        })?;
+        if !may_be_archive(&header) {
+            return Err(request.error(
+                InvalidSpec,
+                "the upload is not an image archive; create one with `docker save`",
+            ));
+        }
+        let reply = self.transport.upload(&request, &mut header.as_slice().chain(archive))?;
+        let reply = reply.check(&request, &[200], &[])?;
+        // Docker sends status 200 before it reads the archive, so errors appear in the response body.
+        let lines = reply.body.split(|byte| *byte == b'\n');
+        let lines = lines.filter_map(|line| serde_json::from_slice::<PullLine>(line).ok());
+        let mut names = Vec::new();
+        for line in lines {
+            if let Some(message) = line.failure() {
+                return Err(request.error(Transient, message));
+            }
+            names.extend(loaded_images(&line.stream));
+        }
+        Ok(names)
+    }
+
+    /// Lists the engine's volumes that have bargee's naming scheme. Never returns a partial list.
+    pub(crate) fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
+        let request = ApiRequest::get("list volumes", "", "/volumes".into());
+        let all =
+            self.transport.get_json::<Volumes>(&request)?.volumes.unwrap_or_default().into_iter();
+        let ours = all.filter(|volume| inventory::volume_parts(&volume.name).is_some());
+        Ok(ours.map(|Volume { name, mountpoint: path }| StoredVolume { name, path }).collect())
+    }
+
+    /// Removes a named volume. Succeeds if the volume does not exist, and fails with `Conflict` if it
+    /// is in use.
+    pub(crate) fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
+        self.transport.delete("remove volume", name, format!("/volumes/{}", url::escape(name)))
+    }
+
+    /// Lists all containers, including those that are not bargee's, with the image and volumes that
+    /// each one uses.
+    pub(crate) fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
+        let request = ApiRequest::get("list all containers", "", "/containers/json?all=1".into());
+        let containers: Option<Vec<Container>> = self.transport.get_json(&request)?;
+        Ok(containers.unwrap_or_default().into_iter().map(to_resource_user).collect())
+    }
 }
 
 fn to_stored_image(image: Image) -> StoredImage {
@@ -80,54 +153,6 @@ fn to_stored_image(image: Image) -> StoredImage {
         size_bytes: image.size,
         created_ms: u64::try_from(image.created).unwrap_or(0).saturating_mul(1_000),
     }
-}
-
-/// Removes an image and all its tags. Succeeds if the image does not exist, and fails with
-/// `Conflict` if it is in use.
-pub(super) fn remove_image(transport: &Transport, image: &StoredImage) -> Result<(), EngineError> {
-    // Remove each tag first. Removing an image with several tags by ID requires `force`, which
-    // would also remove an image that a stopped container uses.
-    for name in image.tags.iter().chain([&image.id]) {
-        remove(transport, "remove image", name, format!("/images/{}", url::escape(name)))?;
-    }
-    Ok(())
-}
-
-/// Uploads an image archive to the engine and returns the names of the loaded images. See
-/// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
-pub(super) fn load_images(
-    transport: &Transport,
-    archive: &mut dyn Read,
-) -> Result<Vec<String>, EngineError> {
-    let request = ApiRequest::post("load images", "", "/images/load?quiet=1".into());
-    // Check the archive format here, because the engine reports an invalid archive like an internal
-    // error.
-    let mut header = Vec::new();
-    let read = archive.take(TAR_BLOCK_BYTES).read_to_end(&mut header);
-    read.map_err(|error| {
-        request.error(EngineErrorKind::InvalidSpec, format!("the upload was interrupted: {error}"))
-    })?;
-    if !may_be_archive(&header) {
-        return Err(request.error(
-            EngineErrorKind::InvalidSpec,
-            "the upload is not an image archive; create one with `docker save`",
-        ));
-    }
-    let reply = transport.upload(&request, &mut header.as_slice().chain(archive))?;
-    if reply.status != 200 {
-        return Err(reply.to_error(EngineErrorKind::Transient, &request));
-    }
-    // Docker sends status 200 before it reads the archive, so errors appear in the response body.
-    let lines = reply.body.split(|byte| *byte == b'\n');
-    let lines = lines.filter_map(|line| serde_json::from_slice::<PullLine>(line).ok());
-    let mut names = Vec::new();
-    for line in lines {
-        if let Some(message) = line.failure() {
-            return Err(request.error(EngineErrorKind::Transient, message));
-        }
-        names.extend(loaded_images(&line.stream));
-    }
-    Ok(names)
 }
 
 const TAR_BLOCK_BYTES: u64 = 512;
@@ -148,32 +173,10 @@ fn loaded_images(line: &str) -> impl Iterator<Item = String> {
     names.into_iter().flat_map(|names| names.trim().split(',')).map(str::to_owned)
 }
 
-/// Lists the engine's volumes that have bargee's naming scheme. Never returns a partial list.
-pub(super) fn volumes(transport: &Transport) -> Result<Vec<StoredVolume>, EngineError> {
-    let request = ApiRequest::get("list volumes", "", "/volumes".into());
-    let all = get_json::<Volumes>(transport, &request)?.volumes.unwrap_or_default().into_iter();
-    let ours = all.filter(|volume| inventory::volume_parts(&volume.name).is_some());
-    Ok(ours.map(|Volume { name, mountpoint: path }| StoredVolume { name, path }).collect())
-}
-
-/// Removes a named volume. Succeeds if the volume does not exist, and fails with `Conflict` if it
-/// is in use.
-pub(super) fn remove_volume(transport: &Transport, name: &str) -> Result<(), EngineError> {
-    remove(transport, "remove volume", name, format!("/volumes/{}", url::escape(name)))
-}
-
-/// Lists all containers, including those that are not bargee's, with the image and volumes that
-/// each one uses.
-pub(super) fn resource_users(transport: &Transport) -> Result<Vec<ResourceUser>, EngineError> {
-    let request = ApiRequest::get("list all containers", "", "/containers/json?all=1".into());
-    let containers: Option<Vec<Container>> = get_json(transport, &request)?;
-    Ok(containers.unwrap_or_default().into_iter().map(to_resource_user).collect())
-}
-
 fn to_resource_user(container: Container) -> ResourceUser {
     let labels = container.labels.unwrap_or_default();
     let name = match OwnerLabels::read(|name| labels.get(name).map(String::as_str)) {
-        Some(tags) => tags.key.to_string(),
+        Some(owner) => owner.key.to_string(),
         None => {
             let names = container.names.unwrap_or_default();
             let name = names.first().map_or(&*container.id, |name| name.trim_start_matches('/'));
@@ -183,32 +186,6 @@ fn to_resource_user(container: Container) -> ResourceUser {
     let mounts = container.mounts.unwrap_or_default().into_iter();
     let volumes = mounts.map(|mount| mount.name).filter(|name| !name.is_empty());
     ResourceUser { name, image: container.image_id, volumes: volumes.collect() }
-}
-
-fn get_json<T: for<'a> Deserialize<'a>>(
-    transport: &Transport,
-    request: &ApiRequest,
-) -> Result<T, EngineError> {
-    let reply = transport.call(request)?;
-    match reply.status {
-        200 => reply.json(request),
-        _ => Err(reply.to_error(EngineErrorKind::Transient, request)),
-    }
-}
-
-fn remove(
-    transport: &Transport,
-    call: &'static str,
-    name: &str,
-    target: String,
-) -> Result<(), EngineError> {
-    let request = ApiRequest::delete(call, name, target);
-    let reply = transport.call(&request)?;
-    match reply.status {
-        200 | 204 | 404 => Ok(()),
-        409 => Err(reply.to_error(EngineErrorKind::Conflict, &request)),
-        _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
-    }
 }
 
 #[cfg(test)]

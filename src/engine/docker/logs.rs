@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ureq::{Agent, BodyReader};
 
-use super::transport::{self, ApiRequest, TimeoutClass, Transport};
+use super::transport::{ApiRequest, TimeoutClass, Transport};
 use super::url;
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
@@ -19,19 +19,9 @@ pub(super) struct Log {
     id: ContainerId,
     options: LogOptions,
     with_timestamps: bool,
-    connection: Arc<Connection>,
+    /// A dedicated HTTP client, so that the stream can be canceled without affecting others.
+    connection: Arc<Agent>,
     frames: Option<BodyReader<'static>>,
-}
-
-/// An HTTP client dedicated to one log stream, so that the stream can be canceled without affecting
-/// other requests.
-#[derive(Debug)]
-struct Connection(Agent);
-
-impl Cancelable for Connection {
-    fn cancel(&self) {
-        self.0.clone().shutdown();
-    }
 }
 
 impl Log {
@@ -42,13 +32,13 @@ impl Log {
         request: LogRequest,
         cancel_set: &CancelSet,
     ) -> Self {
-        let connection = Arc::new(Connection(transport.dedicated_agent()));
+        let connection = Arc::new(transport.dedicated_agent());
         let cancelled = Arc::clone(&connection);
         if !cancel_set.add(&connection) || !request.cancel.begin(move || cancelled.cancel()) {
             connection.cancel();
         }
-        let LogRequest { options, with_timestamps: is_timed, .. } = request;
-        Self { transport, id, options, with_timestamps: is_timed, connection, frames: None }
+        let LogRequest { options, with_timestamps, .. } = request;
+        Self { transport, id, options, with_timestamps, connection, frames: None }
     }
 
     /// Sends the logs request and returns the response body. Fails with `ContainerNotFound` if the
@@ -61,18 +51,19 @@ impl Log {
             u8::from(self.options.follow),
             if self.with_timestamps { "&timestamps=1" } else { "" },
         );
-        let request = ApiRequest::get("read the log of", self.id.as_str(), target)
-            .with_timeout_class(if self.options.follow {
-                TimeoutClass::DeferredStream
-            } else {
-                TimeoutClass::FiniteStream
-            });
-        let response = self.transport.open(&self.connection.0, &request)?;
-        let body = transport::stream_body(&request, response, |status| match status {
-            404 => EngineErrorKind::ContainerNotFound,
-            _ => EngineErrorKind::Transient,
-        })?;
-        Ok(self.frames.insert(body.into_reader()))
+        let class = if self.options.follow {
+            TimeoutClass::DeferredStream
+        } else {
+            TimeoutClass::FiniteStream
+        };
+        let request =
+            ApiRequest::get("read the log of", self.id.as_str(), target).with_timeout_class(class);
+        let body = self.transport.stream(
+            &self.connection,
+            &request,
+            &[(404, EngineErrorKind::ContainerNotFound)],
+        )?;
+        Ok(self.frames.insert(body))
     }
 }
 

@@ -22,40 +22,42 @@ mod url;
 mod version;
 mod wire;
 
-use std::io::{self, Read};
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use podman::conmon;
-use ureq::Agent;
 
-pub use podman::Flavor;
+pub(super) use podman::Flavor;
 
 use self::create::CreateRequest;
 use self::events::Events;
+use self::lines::Lines;
 use self::logs::Log;
 use self::networks::Networks;
 use self::transport::{ApiRequest, Reply, TimeoutClass, Transport};
-use super::cancel_set::CancelSet;
+use super::cancel_set::{CancelSet, EventSlot};
 use super::exec::Exec;
 use super::host::paths;
-pub use super::timeouts::Timeouts;
-use super::{EventStream, LogRequest, PullRequest, socket_url};
+use super::timeouts::Timeouts;
+use super::{EventStream, LogReader, LogRequest};
 use crate::domain::ids::{ContainerId, EngineId, EngineKind};
 use crate::domain::protocol::operation::{AppNetwork, NewContainer};
 use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::container::{
     ContainerDetails, ContainerState, ContainerSummary, label,
 };
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::runtime::inventory::{ResourceUser, StoredImage, StoredVolume};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{
+    Conflict, ContainerNotFound, ImageNotFound, InvalidResponse, InvalidSpec, NameConflict,
+    Timeout, Transient, Unreachable,
+};
 use crate::domain::runtime::redact::Environment;
 use crate::domain::runtime::streams::Attach;
-use crate::domain::status::workload::PullProgress;
 use crate::limits::{ENGINE_STATE_LAG_POLL_INTERVAL_MS, PODMAN_CLEANUP_MS};
-use crate::os::cancel::Cancel;
 use crate::os::clock;
 
 /// A client for Docker or Podman. Its methods are documented on [`Engine`](super::Engine).
@@ -67,42 +69,19 @@ pub struct Docker {
     cancel_set: CancelSet,
 }
 
-/// Holds the HTTP client of the current event stream. The stream has its own client, because it is
-/// closed by shutting down all of that client's connections.
-#[derive(Debug)]
-enum EventSlot {
-    /// No event stream is open.
-    Empty,
-    /// The HTTP client of the most recently opened event stream.
-    Open(Agent),
-    /// The engine client has shut down, and no new event stream may be opened.
-    ShutDown,
-}
-
 impl Docker {
-    /// Creates a client for the Docker or Podman engine at `url`, without connecting.
-    ///
-    /// Fails with a message for the user unless `url` is `unix://` followed by an absolute path.
-    pub fn new(flavor: Flavor, url: &str) -> Result<Self, String> {
-        Self::with_timeouts(flavor, url, Timeouts::default())
-    }
-
-    /// Like [`Docker::new`], but with custom timeouts.
-    pub fn with_timeouts(flavor: Flavor, url: &str, timeouts: Timeouts) -> Result<Self, String> {
-        let socket = socket_url::path(url)?;
-        Ok(Self {
-            transport: Arc::new(Transport::new(flavor, socket, timeouts)),
+    /// Creates a client for the Docker or Podman engine on `socket`, without connecting.
+    pub(super) fn new(flavor: Flavor, socket: &Path, timeouts: Timeouts) -> Self {
+        Self {
+            transport: Arc::new(Transport::new(flavor, socket.to_owned(), timeouts)),
             networks: Networks::default(),
-            events: Mutex::new(EventSlot::Empty),
+            events: Mutex::default(),
             cancel_set: CancelSet::default(),
-        })
+        }
     }
 
     pub(super) fn kind(&self) -> EngineKind {
-        match self.transport.flavor() {
-            Flavor::Docker => EngineKind::Docker,
-            Flavor::Podman => EngineKind::Podman,
-        }
+        self.transport.flavor().kind()
     }
 
     pub(super) fn ping(&self) -> Result<EngineInfo, EngineError> {
@@ -126,7 +105,7 @@ impl Docker {
             // Treat a timeout as an unknown identity, because all other work waits for this call.
             // Engines have been seen to hang only in `/info`, where they query all plugins and
             // drivers.
-            Err(error) if error.kind == EngineErrorKind::Timeout => Ok(None),
+            Err(error) if error.kind == Timeout => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -135,11 +114,8 @@ impl Docker {
         let filter = url::escape(&format!(r#"{{"label":["{}"]}}"#, label::UID));
         let target = format!("/containers/json?all=1&filters={filter}");
         let request = ApiRequest::get("list containers", "", target);
-        let reply = self.transport.call(&request)?;
-        match reply.status {
-            200 => Ok(convert::list(reply.json(&request)?)),
-            _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
-        }
+        let reply = self.transport.call(&request)?.check(&request, &[200], &[])?;
+        Ok(convert::list(reply.json(&request)?))
     }
 
     pub(super) fn inspect(
@@ -149,14 +125,8 @@ impl Docker {
         // Once the exit is reported, the agent may start another container on the same ports.
         let container = self.inspect_after_cleanup(name_or_id, podman::awaits_port_cleanup)?;
         let Some(container) = container else { return Ok(None) };
-        let invalid_response = |message| {
-            EngineError::new(
-                EngineErrorKind::InvalidResponse,
-                "inspect container",
-                name_or_id,
-                message,
-            )
-        };
+        let invalid_response =
+            |message| EngineError::new(InvalidResponse, "inspect container", name_or_id, message);
         let details = convert::container_details(container).map_err(invalid_response)?;
         // Check that the exit was not caused by Docker shutting down. Podman needs no check,
         // because its containers keep running when it stops.
@@ -167,18 +137,12 @@ impl Docker {
     }
 
     pub(super) fn environment(&self, id: &ContainerId) -> Result<Environment, EngineError> {
-        let inspect_error =
-            |kind, text| EngineError::new(kind, "inspect container", id.as_str(), text);
-        let not_found = || inspect_error(EngineErrorKind::ContainerNotFound, "no such container");
-        let mut config =
-            self.inspect_raw(id.as_str())?.ok_or_else(not_found)?.config.unwrap_or_default();
-        let missing_env = || {
-            inspect_error(
-                EngineErrorKind::InvalidResponse,
-                "the engine did not report the container's environment",
-            )
-        };
-        let variables = config.env.ok_or_else(missing_env)?;
+        let error = |kind, text| EngineError::new(kind, "inspect container", id.as_str(), text);
+        let not_found = || error(ContainerNotFound, "no such container");
+        let container = self.inspect_raw(id.as_str())?.ok_or_else(not_found)?;
+        let mut config = container.config.unwrap_or_default();
+        let missing = "the engine did not report the container's environment";
+        let variables = config.env.ok_or_else(|| error(InvalidResponse, missing))?;
         Ok(Environment { variables, secret_names: config.labels.remove(label::SECRETS) })
     }
 
@@ -236,34 +200,34 @@ impl Docker {
             ensure_network()?;
             reply = self.transport.call(&request)?;
         }
-        let kind = match reply.status {
-            201 => {
-                let created: wire::IdResponse = reply.json(&request)?;
-                return Ok(ContainerId::new(created.id));
-            }
-            400 | 403 => EngineErrorKind::InvalidSpec,
-            // On create, 404 always means a missing image. Docker only reports a missing network at
-            // start.
-            404 => EngineErrorKind::ImageNotFound,
-            409 => EngineErrorKind::NameConflict,
-            _ => EngineErrorKind::Transient,
-        };
-        Err(reply.to_error(kind, &request))
+        // On create, 404 always means a missing image. Docker only reports a missing network at start.
+        let errors =
+            [(400, InvalidSpec), (403, InvalidSpec), (404, ImageNotFound), (409, NameConflict)];
+        let created: wire::IdResponse = reply.check(&request, &[201], &errors)?.json(&request)?;
+        Ok(ContainerId::new(created.id))
     }
 
     pub(super) fn start(&self, id: &ContainerId) -> Result<(), EngineError> {
         let target = format!("{}/start", url::container(id.as_str()));
         let request = ApiRequest::post("start container", id.as_str(), target);
-        let reply = self.call_restoring_network(&request)?;
-        match reply.status {
-            404 => self.handle_start_not_found(&request, &reply),
-            // A 400 can mean that the network name is ambiguous, so remove duplicate networks and
-            // retry. If that fails, the original start error is returned.
-            400 if self.deduplicate_network(id).is_ok_and(|removed| removed) => {
-                start_result(&request, &self.transport.call(&request)?)
+        let mut reply = self.call_restoring_network(&request)?;
+        if reply.status == 404 {
+            // Either the container or its network is missing. `docker network prune` removes
+            // networks whose containers are all stopped.
+            let Some(container) = self.inspect_raw(id.as_str())? else {
+                return Err(reply.to_error(ContainerNotFound, &request));
+            };
+            if !is_builtin_network_mode(&container.host_config.network_mode) {
+                self.networks.reconnect(&self.transport, &container)?;
+                reply = self.transport.call(&request)?;
             }
-            _ => start_result(&request, &reply),
+        } else if reply.status == 400 && self.deduplicate_network(id).unwrap_or(false) {
+            // The network name was ambiguous.
+            reply = self.transport.call(&request)?;
         }
+        // 304 means that the container is already running.
+        let errors = [(400, InvalidSpec), (403, InvalidSpec), (409, Conflict)];
+        reply.check(&request, &[204, 304], &errors).map(drop)
     }
 
     /// Sends a request that needs the container's network. If Podman reports that the network is
@@ -274,7 +238,7 @@ impl Docker {
             return Ok(reply);
         }
         let Some(container) = self.inspect_raw(request.object)? else {
-            return Err(reply.to_error(EngineErrorKind::ContainerNotFound, request));
+            return Err(reply.to_error(ContainerNotFound, request));
         };
         self.networks.restore_all(&self.transport, &container)?;
         self.transport.call(request)
@@ -285,30 +249,7 @@ impl Docker {
     fn deduplicate_network(&self, id: &ContainerId) -> Result<bool, EngineError> {
         let Some(container) = self.inspect_raw(id.as_str())? else { return Ok(false) };
         let mode = container.host_config.network_mode.as_str();
-        if is_builtin_network_mode(mode) {
-            Ok(false)
-        } else {
-            networks::remove_duplicates(&self.transport, mode)
-        }
-    }
-
-    /// Handles a 404 response to a container start by finding out what is missing. If it is the
-    /// network, this recreates the network and retries the start. `docker network prune` removes
-    /// networks whose containers are all stopped.
-    fn handle_start_not_found(
-        &self,
-        request: &ApiRequest,
-        reply: &Reply,
-    ) -> Result<(), EngineError> {
-        let Some(container) = self.inspect_raw(request.object)? else {
-            return Err(reply.to_error(EngineErrorKind::ContainerNotFound, request));
-        };
-        let mode = container.host_config.network_mode.as_str();
-        if is_builtin_network_mode(mode) {
-            return Err(reply.to_error(EngineErrorKind::Transient, request));
-        }
-        self.networks.reconnect(&self.transport, &container)?;
-        start_result(request, &self.transport.call(request)?)
+        Ok(!is_builtin_network_mode(mode) && networks::remove_duplicates(&self.transport, mode)?)
     }
 
     pub(super) fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
@@ -318,75 +259,17 @@ impl Docker {
         // Use the short read timeout, because the engine sends the signal immediately. Only after
         // SIGKILL does it wait for the exit, first for 10 s and then indefinitely.
         let request = request.with_timeout_class(TimeoutClass::Read);
-        let reply = self.transport.call(&request)?;
-        let kind = match reply.status {
-            200 | 204 => return Ok(()),
-            400 => EngineErrorKind::InvalidSpec,
-            404 => EngineErrorKind::ContainerNotFound,
-            409 => EngineErrorKind::Conflict,
-            _ => EngineErrorKind::Transient,
-        };
-        Err(reply.to_error(kind, &request))
+        let errors = [(400, InvalidSpec), (404, ContainerNotFound), (409, Conflict)];
+        self.transport.call(&request)?.check(&request, &[200, 204], &errors).map(drop)
     }
 
     pub(super) fn remove(&self, name_or_id: &str) -> Result<(), EngineError> {
         let target = format!("{}?force=1&v=1", url::container(name_or_id));
-        let request = ApiRequest::delete("remove container", name_or_id, target);
-        let reply = self.transport.call(&request)?;
-        match reply.status {
-            200 | 204 | 404 => Ok(()),
-            409 => Err(reply.to_error(EngineErrorKind::Conflict, &request)),
-            _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
-        }
+        self.transport.delete("remove container", name_or_id, target)
     }
 
     pub(super) fn remove_network(&self, name: &str) -> Result<(), EngineError> {
         self.networks.remove(&self.transport, name)
-    }
-
-    pub(super) fn pull<'a>(
-        &self,
-        image: impl Into<PullRequest<'a>>,
-        cancel: &Cancel,
-        on_progress: &mut dyn FnMut(PullProgress),
-    ) -> Result<bool, EngineError> {
-        pull::pull(&self.transport, image.into(), cancel, on_progress)
-    }
-
-    pub(super) fn has_image(&self, image: &str) -> Result<bool, EngineError> {
-        pull::exists(&self.transport, image)
-    }
-
-    pub(super) fn image_id(&self, image: &str) -> Result<Option<String>, EngineError> {
-        pull::id(&self.transport, image)
-    }
-
-    pub(super) fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
-        inventory::images(&self.transport)
-    }
-
-    pub(super) fn remove_image(&self, image: &StoredImage) -> Result<(), EngineError> {
-        inventory::remove_image(&self.transport, image)
-    }
-
-    pub(super) fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
-        inventory::load_images(&self.transport, archive)
-    }
-
-    pub(super) fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
-        inventory::volumes(&self.transport)
-    }
-
-    pub(super) fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
-        inventory::remove_volume(&self.transport, name)
-    }
-
-    pub(super) fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
-        inventory::resource_users(&self.transport)
-    }
-
-    pub(super) fn sync_images(&self) -> Result<(), EngineError> {
-        pull::sync_images(&self.transport)
     }
 
     pub(super) fn events(&self) -> Result<Box<dyn EventStream>, EngineError> {
@@ -400,38 +283,22 @@ impl Docker {
         let agent = self.transport.dedicated_agent();
         // Register the HTTP client before connecting, so that another thread can close a stream
         // that is still being opened.
-        if !self.replace_event_stream(EventSlot::Open(agent.clone())) {
-            return Err(request.error(EngineErrorKind::Unreachable, "the agent is stopping"));
+        if !self.events.lock().replace(EventSlot::Open(Arc::new(agent.clone()))) {
+            return Err(request.error(Unreachable, "the agent is stopping"));
         }
-        let response = self.transport.open(&agent, &request)?;
-        let body = transport::stream_body(&request, response, |_| EngineErrorKind::Transient)?;
-        Ok(Box::new(Events::new(body.into_reader())))
-    }
-
-    /// Closes the current event stream and stores `next`. Returns false if the client has shut
-    /// down.
-    fn replace_event_stream(&self, next: EventSlot) -> bool {
-        let mut slot = self.events.lock();
-        if matches!(*slot, EventSlot::ShutDown) {
-            return false;
-        }
-        if let EventSlot::Open(agent) = std::mem::replace(&mut *slot, next) {
-            agent.shutdown();
-        }
-        true
+        Ok(Box::new(Events(Lines::new(self.transport.stream(&agent, &request, &[])?))))
     }
 
     pub(super) fn open_log(
         &self,
         id: &ContainerId,
         request: LogRequest,
-    ) -> Result<Box<dyn Read + Send>, EngineError> {
+    ) -> Result<LogReader, EngineError> {
         let log_error =
             |kind, text: String| EngineError::new(kind, "read the log of", id.as_str(), text);
         let is_podman = self.transport.flavor() == Flavor::Podman;
         if request.options.follow || is_podman && request.with_timestamps {
-            let not_found =
-                || log_error(EngineErrorKind::ContainerNotFound, "no such container".into());
+            let not_found = || log_error(ContainerNotFound, "no such container".into());
             let container = self.inspect_raw(id.as_str())?.ok_or_else(not_found)?;
             let (transport, id) = (Arc::clone(&self.transport), id.clone());
             let exit_check = Box::new(move || has_exited(&transport, &id));
@@ -444,12 +311,8 @@ impl Docker {
             } else if let Some(log) =
                 podman::open_log(&container.log_path, request, &self.cancel_set, exit_check)
             {
-                let follow_error = |error| {
-                    log_error(
-                        EngineErrorKind::Transient,
-                        format!("failed to follow the log: {error}"),
-                    )
-                };
+                let follow_error =
+                    |error| log_error(Transient, format!("failed to follow the log: {error}"));
                 return Ok(Box::new(log.map_err(follow_error)?));
             }
         }
@@ -478,11 +341,11 @@ impl Docker {
     }
 
     pub(super) fn close_events(&self) {
-        self.replace_event_stream(EventSlot::Empty);
+        self.events.lock().replace(EventSlot::Empty);
     }
 
     pub(super) fn shutdown(&self) {
-        self.replace_event_stream(EventSlot::ShutDown);
+        self.events.lock().replace(EventSlot::ShutDown);
         self.cancel_set.shutdown();
         self.transport.shutdown();
     }
@@ -500,11 +363,7 @@ fn inspect_container(
     if reply.status == 500 && transport.flavor() == Flavor::Podman {
         reply = transport.call(&request)?;
     }
-    match reply.status {
-        200 => reply.json(&request).map(Some),
-        404 => Ok(None),
-        _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
-    }
+    reply.json_if_found(&request)
 }
 
 /// Parses `bytes` as each kind of Docker response, for fuzzing: container list, inspect, info, pull
@@ -531,16 +390,4 @@ fn has_exited(transport: &Transport, id: &ContainerId) -> io::Result<bool> {
 /// Returns true if a Docker network mode is built in, and so does not name a user-defined network.
 fn is_builtin_network_mode(mode: &str) -> bool {
     matches!(mode, "" | "default" | "bridge" | "host" | "none")
-}
-
-/// Converts the response to a container start request to a result. An already running container
-/// counts as success.
-fn start_result(request: &ApiRequest, reply: &Reply) -> Result<(), EngineError> {
-    let kind = match reply.status {
-        204 | 304 => return Ok(()),
-        400 | 403 => EngineErrorKind::InvalidSpec,
-        409 => EngineErrorKind::Conflict,
-        _ => EngineErrorKind::Transient,
-    };
-    Err(reply.to_error(kind, request))
 }

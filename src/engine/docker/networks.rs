@@ -8,7 +8,8 @@ use serde::Serialize;
 use super::transport::{ApiRequest, Transport};
 use super::{create, url, wire};
 use crate::domain::runtime::container::{NETWORK_PREFIX, label};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, NetworkNotFound, Transient};
 
 /// The maximum number of attempts to create a network. The engine scans the host's interfaces for a
 /// free subnet, and fails if one disappears during the scan, which happens whenever a container
@@ -61,14 +62,9 @@ impl Networks {
             }
             reply = transport.call(&request)?;
         }
-        match reply.status {
-            201 | 409 => {
-                known.insert(name.to_owned());
-                Ok(())
-            }
-            400 => Err(reply.to_error(EngineErrorKind::InvalidSpec, &request)),
-            _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
-        }
+        reply.check(&request, &[201, 409], &[(400, InvalidSpec)])?;
+        known.insert(name.to_owned());
+        Ok(())
     }
 
     /// Clears the cache, so that each network is checked with the engine on its next use.
@@ -89,10 +85,7 @@ impl Networks {
         if reply.status == 400 && remove_duplicates(transport, name)? {
             reply = transport.call(&request)?;
         }
-        match reply.status {
-            200 | 204 | 403 | 404 | 409 => Ok(()),
-            _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
-        }
+        reply.check(&request, &[200, 204, 403, 404, 409], &[]).map(drop)
     }
 
     /// Restores every network of a Podman container after one of them was found missing. Podman
@@ -133,24 +126,15 @@ impl Networks {
     ) -> Result<(), EngineError> {
         let name = &container.host_config.network_mode;
         self.restore(transport, name, container)?;
-        let mut aliases = match container.network_settings.networks.get(name) {
-            Some(endpoint) => endpoint.aliases.clone(),
-            None => Vec::new(),
-        };
+        let endpoint = container.network_settings.networks.get(name);
+        let mut aliases = endpoint.map(|endpoint| endpoint.aliases.clone()).unwrap_or_default();
         // Docker adds the short container ID as an alias itself.
         aliases.retain(|alias| !container.id.starts_with(alias.as_str()));
-        let body = Connect {
-            container: &container.id,
-            endpoint_config: create::Endpoint { aliases: &aliases },
-        };
+        let endpoint_config = create::Endpoint { aliases: &aliases };
+        let body = Connect { container: &container.id, endpoint_config };
         let target = format!("/networks/{}/connect", url::escape(name));
         let request = ApiRequest::post("connect to network", name, target).json(&body)?;
-        let reply = transport.call(&request)?;
-        match reply.status {
-            200 => Ok(()),
-            404 => Err(reply.to_error(EngineErrorKind::NetworkNotFound, &request)),
-            _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
-        }
+        transport.call(&request)?.check(&request, &[200], &[(404, NetworkNotFound)]).map(drop)
     }
 }
 
@@ -159,15 +143,11 @@ impl Networks {
 pub(super) fn check_exists(transport: &Transport, name: &str) -> Result<(), EngineError> {
     let target = format!("/networks/{}", url::escape(name));
     let request = ApiRequest::get("inspect network", name, target);
-    let reply = transport.call(&request)?;
-    match reply.status {
-        200 => Ok(()),
-        404 => {
-            let text = "no such network; create it, or use another network in the manifest";
-            Err(request.error(EngineErrorKind::Transient, text))
-        }
-        _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
+    if transport.call(&request)?.check(&request, &[200, 404], &[])?.status == 404 {
+        let text = "no such network; create it, or use another network in the manifest";
+        return Err(request.error(Transient, text));
     }
+    Ok(())
 }
 
 /// Removes duplicates of one of bargee's networks until one is left. Returns true if any was
@@ -180,11 +160,7 @@ pub(super) fn check_exists(transport: &Transport, name: &str) -> Result<(), Engi
 pub(super) fn remove_duplicates(transport: &Transport, name: &str) -> Result<bool, EngineError> {
     let filter = url::escape(&format!(r#"{{"name":["{name}"],"label":["{}"]}}"#, label::STORE));
     let request = ApiRequest::get("list networks", name, format!("/networks?filters={filter}"));
-    let reply = transport.call(&request)?;
-    if reply.status != 200 {
-        return Err(reply.to_error(EngineErrorKind::Transient, &request));
-    }
-    let mut found: Vec<wire::Network> = reply.json(&request)?;
+    let mut found: Vec<wire::Network> = transport.get_json(&request)?;
     // The engine's name filter also matches substrings.
     found.retain(|network| network.name == name);
     let mut remaining = found.len();

@@ -1,61 +1,133 @@
-//! Pulls images through the Docker or Podman API, and flushes pulled images to disk.
+//! Pulls images through the Docker or Podman API.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io;
 use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 
 use super::lines::Lines;
-use super::transport::{self, ApiRequest, TimeoutClass, Transport};
+use super::transport::{ApiRequest, TimeoutClass};
 use super::wire::{IdResponse, Info, PullLine};
-use super::{Flavor, podman, url};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use super::{Docker, Flavor, podman, url};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{self, InvalidSpec, Transient};
 use crate::domain::spec::registry::Secret;
 use crate::domain::status::workload::PullProgress;
 use crate::engine::PullRequest;
 use crate::limits::{ENGINE_PULL_MS, ENGINE_READ_MS, PULL_LAYERS, QUIET_PULL_MS};
 use crate::os::cancel::Cancel;
 use crate::os::http::unix::{self, Failure};
-use crate::os::sync;
 
-/// Pulls an image and verifies that it is present afterward. Returns true if anything was
-/// downloaded. See [`Engine::pull`](crate::engine::Engine::pull) for the errors.
-pub(super) fn pull(
-    transport: &Transport,
-    pull_request: PullRequest<'_>,
-    cancel: &Cancel,
-    on_progress: &mut dyn FnMut(PullProgress),
-) -> Result<bool, EngineError> {
-    let PullRequest { image, platform, auth: registry_auth } = pull_request;
-    let login =
-        registry_auth.and_then(|registry_auth| registry_auth.credentials.as_ref()).map(auth_header);
-    let (name, tag) = split_reference(image);
-    let mut target =
-        format!("/images/create?fromImage={}&tag={}", url::escape(name), url::escape(tag));
-    if let Some(platform) = platform {
-        target.push_str(&format!("&platform={}", url::escape(platform)));
-    }
-    let mut pull = |target| {
-        let request =
-            ApiRequest { registry_auth: login.clone(), ..ApiRequest::post("pull", image, target) };
-        run_pull(transport, request, cancel, on_progress)
-    };
-    if transport.flavor() == Flavor::Docker {
-        return pull(target);
-    }
-    if registry_auth.is_some_and(|registry_auth| registry_auth.insecure) {
-        return pull(podman::insecure_pull_target(image, platform));
-    }
-    match pull(target) {
-        Err(error)
-            if error.kind == EngineErrorKind::Transient && podman::is_local_registry(image) =>
-        {
-            pull(podman::insecure_pull_target(image, platform))
+impl Docker {
+    /// Pulls an image and verifies that it is present afterward. Returns true if anything was
+    /// downloaded. See [`Engine::pull`](crate::engine::Engine::pull) for the errors.
+    pub(crate) fn pull(
+        &self,
+        pull_request: PullRequest<'_>,
+        cancel: &Cancel,
+        on_progress: &mut dyn FnMut(PullProgress),
+    ) -> Result<bool, EngineError> {
+        let PullRequest { image, platform, auth } = pull_request;
+        let login = auth.and_then(|auth| auth.credentials.as_ref()).map(auth_header);
+        let (name, tag) = split_reference(image);
+        let mut target =
+            format!("/images/create?fromImage={}&tag={}", url::escape(name), url::escape(tag));
+        if let Some(platform) = platform {
+            target.push_str(&format!("&platform={}", url::escape(platform)));
         }
-        pulled => pulled,
+        let mut pull = |target| {
+            let request = ApiRequest {
+                registry_auth: login.clone(),
+                ..ApiRequest::post("pull", image, target)
+            };
+            self.run_pull(request, cancel, on_progress)
+        };
+        if self.transport.flavor() == Flavor::Docker {
+            return pull(target);
+        }
+        if auth.is_some_and(|auth| auth.insecure) {
+            return pull(podman::insecure_pull_target(image, platform));
+        }
+        match pull(target) {
+            Err(error) if error.kind == Transient && podman::is_local_registry(image) => {
+                pull(podman::insecure_pull_target(image, platform))
+            }
+            pulled => pulled,
+        }
+    }
+
+    fn run_pull(
+        &self,
+        request: ApiRequest<'_>,
+        cancel: &Cancel,
+        on_progress: &mut dyn FnMut(PullProgress),
+    ) -> Result<bool, EngineError> {
+        let request = request.with_timeout_class(match self.transport.flavor() {
+            Flavor::Docker => TimeoutClass::Pull,
+            Flavor::Podman => TimeoutClass::QuietPull,
+        });
+        // Use a dedicated HTTP client, because the engine cancels a pull when its connection is closed.
+        let agent = self.transport.dedicated_agent();
+        let cancel_handle = agent.clone();
+        if !cancel.begin(move || cancel_handle.shutdown()) {
+            return Err(request.error(Transient, "the pull was canceled"));
+        }
+        // Other pull errors are transient, because the tag may be pushed, the registry may recover, or
+        // the credentials may be fixed.
+        let mut lines =
+            Lines::new(self.transport.stream(&agent, &request, &[(400, InvalidSpec)])?);
+        let mut layers = Layers::default();
+        let mut timeouts = 0;
+        loop {
+            let line = match lines.next() {
+                Ok(Some(line)) => line,
+                Ok(None) => break,
+                Err(error) => {
+                    timeouts += 1;
+                    let is_quiet = request.timeout_class == TimeoutClass::QuietPull
+                        && unix::classify_io(&error) == Failure::Timeout;
+                    if !is_quiet || !may_be_quiet(timeouts, &layers) {
+                        return Err(request.body_error(&error));
+                    }
+                    if layers.downloading.is_empty() {
+                        on_progress(layers.totals());
+                    }
+                    continue;
+                }
+            };
+            timeouts = 0;
+            let Ok(line) = serde_json::from_slice::<PullLine>(line) else { continue };
+            if let Some(message) = line.failure() {
+                return Err(request.error(Transient, message));
+            }
+            if layers.update(&line) {
+                on_progress(layers.totals());
+            }
+        }
+        let missing = "the engine finished the pull, but the image is missing";
+        self.image_id(request.object)?.ok_or_else(|| request.error(Transient, missing))?;
+        Ok(layers.downloaded_any)
+    }
+
+    /// Returns the engine's data directory, if images are stored there and it has the expected layout.
+    pub(crate) fn image_root(&self) -> Option<String> {
+        let request = ApiRequest::get("get engine data directory", "", "/info".into());
+        let info: Info = self.transport.get_json(&request).ok()?;
+        let root = Path::new(&info.docker_root_dir);
+        let has_expected_layout = match self.transport.flavor() {
+            Flavor::Docker => root.join("containers").is_dir(),
+            Flavor::Podman => podman::is_data_root(root),
+        };
+        (info.stores_images_in_data_root() && has_expected_layout).then_some(info.docker_root_dir)
+    }
+
+    /// Returns the engine's ID of an image, or `None` if the image is not present on the device.
+    pub(crate) fn image_id(&self, image: &str) -> Result<Option<String>, EngineError> {
+        let request =
+            ApiRequest::get("inspect image", image, format!("/images/{}/json", url::escape(image)));
+        let image: Option<IdResponse> = self.transport.call(&request)?.json_if_found(&request)?;
+        Ok(image.map(|image| image.id))
     }
 }
 
@@ -65,143 +137,11 @@ fn auth_header((username, password): &(String, Secret)) -> Secret {
     Secret::new(URL_SAFE.encode(json.to_string()))
 }
 
-fn run_pull(
-    transport: &Transport,
-    request: ApiRequest<'_>,
-    cancel: &Cancel,
-    on_progress: &mut dyn FnMut(PullProgress),
-) -> Result<bool, EngineError> {
-    let request = request.with_timeout_class(match transport.flavor() {
-        Flavor::Docker => TimeoutClass::Pull,
-        Flavor::Podman => TimeoutClass::QuietPull,
-    });
-    // Use a dedicated HTTP client, because the engine cancels a pull when its connection is closed.
-    let agent = transport.dedicated_agent();
-    let cancel_handle = agent.clone();
-    if !cancel.begin(move || cancel_handle.shutdown()) {
-        return Err(request.error(EngineErrorKind::Transient, "the pull was canceled"));
-    }
-    let body =
-        transport::stream_body(
-            &request,
-            transport.open(&agent, &request)?,
-            |status| match status {
-                400 => EngineErrorKind::InvalidSpec,
-                // Other pull errors are transient, because the tag may be pushed, the registry may recover,
-                // or the credentials may be fixed.
-                _ => EngineErrorKind::Transient,
-            },
-        )?;
-    let mut lines = Lines::new(body.into_reader());
-    let mut layers = Layers::default();
-    let mut stall_detector = StallDetector::new(request.timeout_class);
-    loop {
-        let line = match lines.next() {
-            Ok(Some(line)) => line,
-            Ok(None) => break,
-            Err(error) if stall_detector.should_keep_waiting(&error, &layers) => {
-                if layers.downloading.is_empty() {
-                    on_progress(layers.totals());
-                }
-                continue;
-            }
-            Err(error) => return Err(request.body_error(&error)),
-        };
-        stall_detector.reset();
-        let Ok(line) = serde_json::from_slice::<PullLine>(line) else { continue };
-        if let Some(message) = line.failure() {
-            return Err(request.error(EngineErrorKind::Transient, message));
-        }
-        if layers.update(&line) {
-            on_progress(layers.totals());
-        }
-    }
-    if exists(transport, request.object)? {
-        Ok(layers.downloaded_any)
-    } else {
-        Err(request.error(
-            EngineErrorKind::Transient,
-            "the engine finished the pull, but the image is missing",
-        ))
-    }
-}
-
-/// Counts consecutive read timeouts during a pull, to decide when the pull has stalled.
-struct StallDetector {
-    timeouts: u64,
-    timeout_class: TimeoutClass,
-}
-
-impl StallDetector {
-    fn new(timeout_class: TimeoutClass) -> Self {
-        Self { timeouts: 0, timeout_class }
-    }
-
-    fn reset(&mut self) {
-        self.timeouts = 0;
-    }
-
-    /// Returns true if a pull should keep waiting after a read error. Only Podman pulls continue
-    /// after a read timeout. The limit is shorter while a layer is downloading, because a download
-    /// reports progress continuously.
-    fn should_keep_waiting(&mut self, error: &io::Error, layers: &Layers) -> bool {
-        let is_timeout = unix::classify_io(error) == Failure::Timeout;
-        let limit_ms = if layers.downloading.is_empty() { QUIET_PULL_MS } else { ENGINE_PULL_MS };
-        self.timeouts += 1;
-        let is_within_limit = self.timeouts < limit_ms / ENGINE_READ_MS;
-        is_timeout && is_within_limit && self.timeout_class == TimeoutClass::QuietPull
-    }
-}
-
-/// Syncs the file system that holds the engine's images. Syncs all file systems if the engine does
-/// not report its data directory, or the directory is not visible to this process.
-pub(super) fn sync_images(transport: &Transport) -> Result<(), EngineError> {
-    let is_engine_root = |root: &String| is_data_root(transport.flavor(), Path::new(root));
-    let Some(root) = data_root(transport).filter(is_engine_root) else {
-        sync::sync_all();
-        return Ok(());
-    };
-    sync::sync_file_system(Path::new(&root)).map_err(|error| {
-        let message = format!("failed to flush the file system to disk: {error}");
-        EngineError::new(EngineErrorKind::Transient, "sync", root, message)
-    })
-}
-
-/// Returns the engine's data directory, as a path in the engine's mount namespace. Returns `None`
-/// if it is unknown or images are stored elsewhere.
-fn data_root(transport: &Transport) -> Option<String> {
-    let request = ApiRequest::get("get engine data directory", "", "/info".into());
-    let reply = transport.call(&request).ok().filter(|reply| reply.status == 200)?;
-    let info: Info = reply.json(&request).ok()?;
-    info.stores_images_in_data_root().then_some(info.docker_root_dir)
-}
-
-/// Returns true if `root` is readable and looks like the engine's data directory. The engine may
-/// see different mounts, for example if it runs in a container, so the path that it reports can
-/// mean something else to this process.
-fn is_data_root(flavor: Flavor, root: &Path) -> bool {
-    let has_expected_layout = match flavor {
-        Flavor::Docker => root.join("containers").is_dir(),
-        Flavor::Podman => podman::is_data_root(root),
-    };
-    root.is_absolute() && has_expected_layout && File::open(root).is_ok()
-}
-
-/// Returns true if the image is present on the device.
-pub(super) fn exists(transport: &Transport, image: &str) -> Result<bool, EngineError> {
-    id(transport, image).map(|id| id.is_some())
-}
-
-/// Returns the engine's ID of an image, or `None` if the image is not present on the device.
-pub(super) fn id(transport: &Transport, image: &str) -> Result<Option<String>, EngineError> {
-    let request =
-        ApiRequest::get("inspect image", image, format!("/images/{}/json", url::escape(image)));
-    let reply = transport.call(&request)?;
-    match reply.status {
-        200 => reply.json(&request).map(|image: IdResponse| Some(image.id)),
-        404 => Ok(None),
-        _ => Err(reply.to_error(EngineErrorKind::Transient, &request)),
-    }
+/// Returns true if a Podman pull should keep waiting after `timeouts` read timeouts in a row. The
+/// limit is shorter while a layer is downloading, because a download reports progress continuously.
+fn may_be_quiet(timeouts: u64, layers: &Layers) -> bool {
+    let limit_ms = if layers.downloading.is_empty() { QUIET_PULL_MS } else { ENGINE_PULL_MS };
+    timeouts < limit_ms / ENGINE_READ_MS
 }
 
 /// Splits an image reference into name and tag. A reference with a digest is passed whole as the

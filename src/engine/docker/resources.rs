@@ -2,12 +2,14 @@
 //! existing containers.
 
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::transport::ApiRequest;
 use super::{Docker, Flavor, podman, url};
 use crate::domain::ids::ContainerId;
 use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{Conflict, ContainerNotFound, InvalidSpec};
 use crate::domain::spec::workload::Resources;
 use crate::os::capacity;
 
@@ -24,19 +26,12 @@ const NO_LIMIT: [u64; 2] = [1 << 62, i64::MAX as u64 & !0xfff];
 #[derive(Serialize, Debug, Default)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Limits<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
     cpu_period: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     cpu_quota: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     memory: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     memory_reservation: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     memory_swap: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     cpuset_cpus: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pids_limit: Option<i64>,
 }
 
@@ -93,60 +88,21 @@ fn memory(resources: &Resources) -> [u64; 2] {
     }
 }
 
-/// The body of Podman's container update request, which has its own endpoint and field names.
-#[derive(Serialize)]
-struct PodmanLimits<'a> {
-    memory: PodmanMemory,
-    cpu: PodmanCpu<'a>,
-    pids: PodmanPids,
-}
-
-#[derive(Serialize)]
-struct PodmanMemory {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    limit: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    swap: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reservation: Option<i64>,
-}
-
-#[derive(Serialize)]
-struct PodmanCpu<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    period: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    quota: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cpus: Option<&'a str>,
-}
-
-#[derive(Serialize)]
-struct PodmanPids {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    limit: Option<i64>,
-}
-
-impl<'a> PodmanLimits<'a> {
-    fn new(limits: Limits<'a>) -> Self {
-        let Limits { memory, memory_swap, memory_reservation: reservation, .. } = limits;
-        // To remove the PID limit, restore the default that Podman gives to a new container.
-        let pids =
-            limits.pids_limit.map(|pids| if pids < 0 { podman::DEFAULT_PIDS_LIMIT } else { pids });
-        Self {
-            memory: PodmanMemory { limit: memory, swap: memory_swap, reservation },
-            cpu: PodmanCpu {
-                period: limits.cpu_period,
-                quota: limits.cpu_quota,
-                cpus: limits.cpuset_cpus,
-            },
-            pids: PodmanPids { limit: pids },
-        }
-    }
+/// Returns the body of Podman's update request, which has its own endpoint and field names.
+fn podman_limits(limits: &Limits) -> Value {
+    let Limits { memory, memory_swap, memory_reservation, .. } = limits;
+    // To remove the PID limit, restore the default that Podman gives to a new container.
+    let pids =
+        limits.pids_limit.map(|pids| if pids < 0 { podman::DEFAULT_PIDS_LIMIT } else { pids });
+    json!({
+        "memory": {"limit": memory, "swap": memory_swap, "reservation": memory_reservation},
+        "cpu": {"period": limits.cpu_period, "quota": limits.cpu_quota, "cpus": limits.cpuset_cpus},
+        "pids": {"limit": pids},
+    })
 }
 
 impl Docker {
-    pub(in crate::engine) fn update_resources(
+    pub(crate) fn update_resources(
         &self,
         id: &ContainerId,
         limits: &ResourceUpdate,
@@ -158,28 +114,19 @@ impl Docker {
         let flavor = self.transport.flavor();
         let request = match flavor {
             Flavor::Docker => post(format!("{path}/update")).json(&limits),
-            Flavor::Podman => {
-                post(format!("/libpod{path}/update")).json(&PodmanLimits::new(limits))
-            }
+            Flavor::Podman => post(format!("/libpod{path}/update")).json(&podman_limits(&limits)),
         }?;
-        let reply = self.transport.call(&request)?;
-        let kind = match reply.status {
-            200 | 201 => return Ok(()),
-            400 => EngineErrorKind::InvalidSpec,
-            404 => EngineErrorKind::ContainerNotFound,
-            // Podman returns 409 if the container is not running. Docker can update a stopped
-            // container, and returns 409 for limits that conflict with each other.
-            409 if flavor == Flavor::Podman => EngineErrorKind::Conflict,
-            409 => EngineErrorKind::InvalidSpec,
-            _ => EngineErrorKind::Transient,
-        };
-        Err(reply.to_error(kind, &request))
+        // Podman returns 409 if the container is not running. Docker can update a stopped container,
+        // and returns 409 for limits that conflict with each other.
+        let conflict = if flavor == Flavor::Podman { Conflict } else { InvalidSpec };
+        let errors = [(400, InvalidSpec), (404, ContainerNotFound), (409, conflict)];
+        self.transport.call(&request)?.check(&request, &[200, 201], &errors).map(drop)
     }
 
     /// Sets the resource limits for a stopped container's next start. Podman can only update an
     /// initialized container, and forgets the update when the container exits. On Podman this
     /// therefore first initializes the container, which the start would otherwise do.
-    pub(in crate::engine) fn update_resources_for_next_start(
+    pub(crate) fn update_resources_for_next_start(
         &self,
         id: &ContainerId,
         limits: &ResourceUpdate,
@@ -192,14 +139,7 @@ impl Docker {
             let request = ApiRequest::post("initialize container", id.as_str(), target);
             let reply = self.call_restoring_network(&request)?;
             // 304 means that the container is already initialized, by an agent that then crashed.
-            if !matches!(reply.status, 204 | 304) {
-                let kind = if reply.status == 404 {
-                    EngineErrorKind::ContainerNotFound
-                } else {
-                    EngineErrorKind::Transient
-                };
-                return Err(reply.to_error(kind, &request));
-            }
+            reply.check(&request, &[204, 304], &[(404, ContainerNotFound)])?;
         }
         self.update_resources(id, limits)
     }

@@ -2,10 +2,11 @@
 //! request. Unset fields are omitted, so that the engine's defaults apply. Performs no I/O.
 
 use std::collections::BTreeMap;
+use std::ops::Not;
 
 use serde::Serialize;
 
-use crate::domain::spec::security::{Device, SecurityContext as Declared, Tmpfs};
+use crate::domain::spec::security::{Device, SecurityContext, Tmpfs};
 
 /// The security, namespace and device fields of Docker's `HostConfig`.
 #[derive(Serialize, Debug)]
@@ -13,9 +14,9 @@ use crate::domain::spec::security::{Device, SecurityContext as Declared, Tmpfs};
 pub(super) struct SecurityFields<'a> {
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     group_add: &'a [String],
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "Not::not")]
     privileged: bool,
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "Not::not")]
     readonly_rootfs: bool,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     cap_add: &'a [String],
@@ -27,13 +28,10 @@ pub(super) struct SecurityFields<'a> {
     sysctls: &'a BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ulimits: Vec<WireUlimit<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pid_mode: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     ipc_mode: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     shm_size: Option<u64>,
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "Not::not")]
     init: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     extra_hosts: Vec<String>,
@@ -62,14 +60,9 @@ struct WireDevice<'a> {
     cgroup_permissions: &'a str,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands over a reference")]
-fn is_false(flag: &bool) -> bool {
-    !flag
-}
-
 impl<'a> SecurityFields<'a> {
     /// Converts a manifest's security context to Docker's format.
-    pub fn new(security: &'a Declared) -> Self {
+    pub fn new(security: &'a SecurityContext) -> Self {
         let host = |uses_host: bool| uses_host.then_some("host");
         let limit = |limit: Option<u64>| limit.map_or(-1, |n| i64::try_from(n).unwrap_or(i64::MAX));
         let ulimits = security.ulimits.iter().map(|(name, ulimit)| WireUlimit {

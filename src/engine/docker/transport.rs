@@ -7,28 +7,29 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use ureq::http::{Method, Request, Response, StatusCode};
-use ureq::{Agent, Body};
+use ureq::{Agent, Body, BodyReader};
 
 use super::version::{ApiVersion, NEWEST_TESTED};
 use super::{Flavor, podman, wire};
 use crate::domain::runtime::capabilities::{Capabilities, EngineInfo};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineErrorKind::{
+    self, Conflict, InvalidResponse, InvalidSpec, Timeout, Transient, Unreachable,
+};
 use crate::domain::spec::registry::Secret;
+use crate::engine::cancel_set::Cancelable;
 use crate::engine::timeouts::Timeouts;
 use crate::limits;
 use crate::os::http::unix::{self, Failure};
 use crate::os::http::upload::{self, UploadError, UploadTimeouts};
 
-impl Timeouts {
-    /// Returns the error message for an engine request that timed out.
-    fn timeout_message(&self, timeout_class: TimeoutClass) -> String {
-        let waited = match timeout_class {
-            TimeoutClass::Write => self.write,
-            TimeoutClass::Pull => self.stall,
-            _ => self.read,
-        };
-        format!("the engine did not respond within {} s", waited.as_secs_f32())
+/// A dedicated HTTP client is canceled by closing all its connections.
+impl Cancelable for Agent {
+    fn cancel(&self) {
+        self.clone().shutdown();
     }
 }
 
@@ -89,11 +90,13 @@ impl<'a> ApiRequest<'a> {
         Self { method, timeout_class, ..Self::get(call, object, target) }
     }
 
-    /// Sets the request body to `body`, serialized as JSON.
+    /// Sets the request body to `body`, serialized as JSON. Fields that are `None` are omitted, so
+    /// that the engine's defaults apply.
     pub fn json(self, body: &impl serde::Serialize) -> Result<Self, EngineError> {
-        let bytes = serde_json::to_vec(body)
-            .map_err(|error| self.error(EngineErrorKind::InvalidSpec, error.to_string()))?;
-        Ok(Self { body: Some(bytes), ..self })
+        let mut body = serde_json::to_value(body)
+            .map_err(|error| self.error(InvalidSpec, error.to_string()))?;
+        remove_nulls(&mut body);
+        Ok(Self { body: Some(body.to_string().into_bytes()), ..self })
     }
 
     pub fn with_timeout_class(self, timeout_class: TimeoutClass) -> Self {
@@ -108,16 +111,16 @@ impl<'a> ApiRequest<'a> {
     /// Converts an I/O error that occurred while reading the response body to an engine error.
     pub fn body_error(&self, error: &io::Error) -> EngineError {
         match unix::classify_io(error) {
-            Failure::Timeout => {
-                self.error(EngineErrorKind::Timeout, "timed out reading the engine's response")
+            Failure::Timeout => self.error(Timeout, "timed out reading the engine's response"),
+            _ => {
+                self.error(InvalidResponse, format!("truncated response from the engine: {error}"))
             }
-            _ => self.error(
-                EngineErrorKind::InvalidResponse,
-                format!("truncated response from the engine: {error}"),
-            ),
         }
     }
 }
+
+/// The error kind for each HTTP status that has a specific meaning. Any other is `Transient`.
+pub(super) type ErrorKinds<'a> = &'a [(u16, EngineErrorKind)];
 
 /// A Docker API response whose body has been read completely.
 #[derive(Debug)]
@@ -134,11 +137,31 @@ impl Reply {
         request: &ApiRequest,
     ) -> Result<T, EngineError> {
         serde_json::from_slice(&self.body).map_err(|error| {
-            request.error(
-                EngineErrorKind::InvalidResponse,
-                format!("invalid response from the engine: {error}"),
-            )
+            request.error(InvalidResponse, format!("invalid response from the engine: {error}"))
         })
+    }
+
+    /// Parses a response with status 200, or returns `None` for status 404.
+    pub fn json_if_found<T: DeserializeOwned>(
+        self,
+        request: &ApiRequest,
+    ) -> Result<Option<T>, EngineError> {
+        (self.status != 404).then(|| self.check(request, &[200], &[])?.json(request)).transpose()
+    }
+
+    /// Fails with the engine's message unless the status is one of `success`.
+    pub fn check(
+        self,
+        request: &ApiRequest,
+        success: &[u16],
+        errors: ErrorKinds,
+    ) -> Result<Self, EngineError> {
+        if success.contains(&self.status) { Ok(self) } else { Err(self.classify(request, errors)) }
+    }
+
+    fn classify(&self, request: &ApiRequest, errors: ErrorKinds) -> EngineError {
+        let known = errors.iter().find(|(status, _)| *status == self.status);
+        self.to_error(known.map_or(Transient, |(_, kind)| *kind), request)
     }
 
     /// Converts an error response to an engine error that carries the engine's own message.
@@ -187,7 +210,7 @@ impl Transport {
         let (negotiated, version) = self.negotiate()?;
         *self.version.lock() = Some(negotiated);
         Ok(EngineInfo {
-            name: self.flavor.as_str().into(),
+            name: self.flavor.kind().as_str().into(),
             version,
             api_version: negotiated.to_string(),
             // The client does not check whether Docker has `live-restore` enabled, and assumes that
@@ -205,16 +228,13 @@ impl Transport {
         let request = ApiRequest::get("ping engine", "", "/_ping".into());
         let response = self.send(&self.agent, &request, "")?;
         let headers = response.headers().clone();
-        let reply = read_reply(&request, response)?;
-        if reply.status != 200 {
-            return Err(reply.to_error(EngineErrorKind::Transient, &request));
-        }
+        read_reply(&request, response)?.check(&request, &[200], &[])?;
         self.check_flavor(&request, Flavor::from_headers(&headers))?;
         let newest = headers.get("Api-Version").and_then(|value| value.to_str().ok());
         let newest = newest.and_then(ApiVersion::parse).ok_or_else(|| {
             let socket = self.socket.display();
             request.error(
-                EngineErrorKind::InvalidResponse,
+                InvalidResponse,
                 format!("the server on {socket} did not report a Docker API version"),
             )
         })?;
@@ -223,10 +243,7 @@ impl Transport {
         }
         let request = ApiRequest::get("get engine version", "", "/version".into());
         let reply = read_reply(&request, self.send(&self.agent, &request, "")?)?;
-        if reply.status != 200 {
-            return Err(reply.to_error(EngineErrorKind::Transient, &request));
-        }
-        let reported: wire::Version = reply.json(&request)?;
+        let reported: wire::Version = reply.check(&request, &[200], &[])?.json(&request)?;
         let oldest = ApiVersion::parse(&reported.min_api_version);
         Ok((ApiVersion::negotiate(newest, oldest), reported.version))
     }
@@ -237,13 +254,13 @@ impl Transport {
         if actual == self.flavor {
             return Ok(());
         }
-        let (socket, actual) = (self.socket.display(), actual.as_str());
-        let expected = self.flavor.as_str();
+        let (socket, actual) = (self.socket.display(), actual.kind().as_str());
+        let expected = self.flavor.kind().as_str();
         let message = format!(
             "found {actual} on {socket}, expected {expected}: set engine to {actual}, or \
              engineUrl to the {expected} socket"
         );
-        Err(request.error(EngineErrorKind::Unreachable, message))
+        Err(request.error(Unreachable, message))
     }
 
     /// Checks that the engine accepts new connections, and fails with `Unreachable` if it does not.
@@ -255,43 +272,61 @@ impl Transport {
         let request = ApiRequest::get("ping engine", "", "/_ping".into());
         match read_reply(&request, self.send(&self.dedicated_agent(), &request, "")?)?.status {
             200 => Ok(()),
-            _ => Err(request.error(EngineErrorKind::Unreachable, "the engine is shutting down")),
+            _ => Err(request.error(Unreachable, "the engine is shutting down")),
         }
     }
 
     /// Returns the negotiated Docker API version, negotiating it first if necessary.
     fn version(&self) -> Result<ApiVersion, EngineError> {
         let known = *self.version.lock();
-        match known {
-            Some(version) => Ok(version),
-            None => {
-                self.ping()?;
-                // The version can only be missing here if another thread's ping failed in the
-                // meantime.
-                Ok(self.version.lock().unwrap_or(NEWEST_TESTED))
-            }
+        if let Some(version) = known {
+            return Ok(version);
         }
+        self.ping()?;
+        // The version can only be missing here if another thread's ping failed in the meantime.
+        Ok(self.version.lock().unwrap_or(NEWEST_TESTED))
     }
 
     /// Sends a request to the engine and reads the whole response. An HTTP error status is returned
     /// as a normal reply; only connection and read failures are errors.
     pub fn call(&self, request: &ApiRequest) -> Result<Reply, EngineError> {
-        read_reply(request, self.open(&self.agent, request)?)
+        read_reply(request, self.send(&self.agent, request, &format!("/v{}", self.version()?))?)
     }
 
-    /// Sends a request with the HTTP client `agent` and returns the response without reading its
-    /// body.
-    pub fn open(&self, agent: &Agent, request: &ApiRequest) -> Result<Response<Body>, EngineError> {
-        let prefix = format!("/v{}", self.version()?);
-        self.send(agent, request, &prefix)
+    /// Sends a request and parses the response, which must have status 200.
+    pub fn get_json<T: DeserializeOwned>(&self, request: &ApiRequest) -> Result<T, EngineError> {
+        self.call(request)?.check(request, &[200], &[])?.json(request)
+    }
+
+    /// Sends a DELETE request. Succeeds if the object does not exist, and fails with `Conflict` if
+    /// it is in use.
+    pub fn delete(&self, call: &'static str, name: &str, path: String) -> Result<(), EngineError> {
+        let request = ApiRequest::delete(call, name, path);
+        let errors = [(409, Conflict)];
+        self.call(&request)?.check(&request, &[200, 204, 404], &errors).map(drop)
+    }
+
+    /// Sends a request with the HTTP client `agent` and returns the unread response body. Fails
+    /// unless the status is 200.
+    pub fn stream(
+        &self,
+        agent: &Agent,
+        request: &ApiRequest,
+        errors: ErrorKinds,
+    ) -> Result<BodyReader<'static>, EngineError> {
+        let response = self.send(agent, request, &format!("/v{}", self.version()?))?;
+        if response.status() == StatusCode::OK {
+            return Ok(response.into_body().into_reader());
+        }
+        Err(read_reply(request, response)?.classify(request, errors))
     }
 
     /// Sends a request that upgrades its connection to a raw byte stream. Returns the bytes already
-    /// received and the socket. If the engine does not upgrade, `kind` classifies its HTTP status.
+    /// received and the socket. If the engine does not upgrade, `errors` classifies its status.
     pub fn upgrade(
         &self,
         request: &ApiRequest,
-        kind: impl Fn(u16) -> EngineErrorKind,
+        errors: ErrorKinds,
     ) -> Result<(Vec<u8>, UnixStream), EngineError> {
         let target = format!("/v{}{}", self.version()?, request.target);
         let body = request.body.as_deref().unwrap_or_default();
@@ -304,7 +339,7 @@ impl Transport {
             Flavor::Docker => response.status,
             Flavor::Podman => podman::docker_status(response.status, &response.initial_bytes),
         };
-        Err(Reply { status, body: response.initial_bytes }.to_error(kind(status), request))
+        Err(Reply { status, body: response.initial_bytes }.classify(request, errors))
     }
 
     /// Streams `source` to the engine as a POST body and reads the whole response, for which it
@@ -315,19 +350,15 @@ impl Transport {
         source: &mut dyn Read,
     ) -> Result<Reply, EngineError> {
         let target = format!("/v{}{}", self.version()?, request.target);
-        let Timeouts { connect, stall: piece, .. } = self.timeouts;
-        let waits = UploadTimeouts {
-            connect,
-            chunk: piece,
-            response: Duration::from_millis(limits::QUIET_PULL_MS),
-        };
+        let Timeouts { connect, stall: chunk, .. } = self.timeouts;
+        let response = Duration::from_millis(limits::QUIET_PULL_MS);
+        let waits = UploadTimeouts { connect, chunk, response };
         match upload::upload(&self.socket, &target, source, waits) {
             Ok((status, body)) => Ok(Reply { status, body }),
             Err(UploadError::Request(error)) => Err(self.to_engine_error(request, &error)),
-            Err(UploadError::Source(error)) => Err(request.error(
-                EngineErrorKind::InvalidSpec,
-                format!("the upload was interrupted: {error}"),
-            )),
+            Err(UploadError::Source(error)) => {
+                Err(request.error(InvalidSpec, format!("the upload was interrupted: {error}")))
+            }
         }
     }
 
@@ -381,76 +412,61 @@ impl Transport {
     /// Converts an HTTP transport failure to an engine error with a message for the user.
     fn to_engine_error(&self, request: &ApiRequest, error: &ureq::Error) -> EngineError {
         let socket = self.socket.display();
-        let (kind, message) = match unix::classify(error) {
-            Failure::NoSocket => (
-                EngineErrorKind::Unreachable,
-                format!("no engine socket at {socket}: is the engine installed and running?"),
-            ),
-            Failure::Refused => (
-                EngineErrorKind::Unreachable,
-                format!(
-                    "connection refused on socket {socket}: the engine is not running; start it"
-                ),
-            ),
-            Failure::NoPermission => (
-                EngineErrorKind::Unreachable,
-                format!(
-                    "permission denied on {socket}: run the agent as root or add its user to the \
-                     group that owns the socket"
-                ),
-            ),
-            Failure::ConnectTimeout => (
-                EngineErrorKind::Unreachable,
-                format!("the engine is not accepting connections on {socket}; it may be hung"),
-            ),
-            Failure::Timeout => {
-                (EngineErrorKind::Timeout, self.timeouts.timeout_message(request.timeout_class))
+        let message = match unix::classify(error) {
+            Failure::NoSocket => {
+                format!("no engine socket at {socket}: is the engine installed and running?")
             }
-            Failure::ConnectionLost => (
-                EngineErrorKind::Unreachable,
-                format!("the connection to the engine was lost: {error}"),
+            Failure::Refused => format!(
+                "connection refused on socket {socket}: the engine is not running; start it"
             ),
-            Failure::Protocol => (
-                EngineErrorKind::InvalidResponse,
-                format!("the server on {socket} is not a container engine: {error}"),
+            Failure::NoPermission => format!(
+                "permission denied on {socket}: run the agent as root or add its user to the group \
+                 that owns the socket"
             ),
+            Failure::ConnectTimeout => {
+                format!("the engine is not accepting connections on {socket}; it may be hung")
+            }
+            Failure::ConnectionLost => format!("the connection to the engine was lost: {error}"),
+            Failure::Timeout => {
+                let waited = match request.timeout_class {
+                    TimeoutClass::Write => self.timeouts.write,
+                    TimeoutClass::Pull => self.timeouts.stall,
+                    _ => self.timeouts.read,
+                };
+                let message =
+                    format!("the engine did not respond within {} s", waited.as_secs_f32());
+                return request.error(Timeout, message);
+            }
+            Failure::Protocol => {
+                let message = format!("the server on {socket} is not a container engine: {error}");
+                return request.error(InvalidResponse, message);
+            }
         };
-        request.error(kind, message)
+        request.error(Unreachable, message)
+    }
+}
+
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        _ => {}
     }
 }
 
 /// Reads a whole response body, up to a size limit, and maps Podman's status codes to Docker's.
-pub(super) fn read_reply(
-    request: &ApiRequest,
-    response: Response<Body>,
-) -> Result<Reply, EngineError> {
+fn read_reply(request: &ApiRequest, response: Response<Body>) -> Result<Reply, EngineError> {
     let status = response.status().as_u16();
     let flavor = Flavor::from_headers(response.headers());
     let mut body = Vec::new();
-    response
-        .into_body()
-        .into_with_config()
-        .limit(limits::ENGINE_REPLY_BYTES)
-        .reader()
-        .read_to_end(&mut body)
-        .map_err(|error| request.body_error(&error))?;
+    let limited = response.into_body().into_with_config().limit(limits::ENGINE_REPLY_BYTES);
+    limited.reader().read_to_end(&mut body).map_err(|error| request.body_error(&error))?;
     let status = match flavor {
         Flavor::Docker => status,
         Flavor::Podman => podman::docker_status(status, &body),
     };
     Ok(Reply { status, body })
-}
-
-/// Returns the body of a streaming response if its status is 200. Otherwise returns an error with
-/// the engine's message, classified by `kind`.
-pub(super) fn stream_body(
-    request: &ApiRequest,
-    response: Response<Body>,
-    kind: impl Fn(u16) -> EngineErrorKind,
-) -> Result<Body, EngineError> {
-    if response.status() == StatusCode::OK {
-        return Ok(response.into_body());
-    }
-    let reply = read_reply(request, response)?;
-    Err(reply.to_error(kind(reply.status), request))
 }

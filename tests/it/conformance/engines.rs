@@ -4,9 +4,8 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bargee::engine::Engine;
-use bargee::engine::containerd::Containerd;
-use bargee::engine::docker::{Docker, Flavor};
+use bargee::domain::ids::EngineKind;
+use bargee::engine::{Engine, Timeouts};
 use tempfile::TempDir;
 
 use crate::support::DEADLINE;
@@ -52,12 +51,12 @@ impl PullableImage {
 
 /// Returns a new client for the Docker daemon that all conformance cases share.
 pub fn docker() -> EngineUnderTest {
-    EngineUnderTest::new(Flavor::Docker, shared_of(Kind::Docker).socket(), DEADLINE)
+    EngineUnderTest::new(EngineKind::Docker, shared_of(Kind::Docker).socket(), DEADLINE)
 }
 
 /// Returns a new client for the Podman service that all conformance cases share.
 pub fn podman() -> EngineUnderTest {
-    EngineUnderTest::new(Flavor::Podman, shared_of(Kind::Podman).socket(), DEADLINE)
+    EngineUnderTest::new(EngineKind::Podman, shared_of(Kind::Podman).socket(), DEADLINE)
 }
 
 /// Returns a new client for the containerd that all conformance cases share, with its own directory
@@ -65,8 +64,10 @@ pub fn podman() -> EngineUnderTest {
 pub fn containerd() -> EngineUnderTest {
     let dir = tempfile::Builder::new().prefix("bargee-data-").tempdir().unwrap();
     let engine = shared_of(Kind::Containerd);
-    let client = Engine::Containerd(Containerd::new(&engine.url(), dir.path()).unwrap());
-    let base = EngineUnderTest::new(Flavor::Docker, engine.socket(), DEADLINE);
+    let client =
+        Engine::new(EngineKind::Containerd, &engine.socket(), dir.path(), Timeouts::default())
+            .unwrap();
+    let base = EngineUnderTest::new(EngineKind::Docker, engine.socket(), DEADLINE);
     EngineUnderTest { client, recreate_on_restart: true, dir: Some(dir), ..base }
 }
 
@@ -75,7 +76,7 @@ pub fn memory() -> EngineUnderTest {
     let dir = tempfile::Builder::new().prefix("bargee-memory-").tempdir().unwrap();
     let engine = ScriptedEngine::start(&dir.path().join("engine.sock"));
     engine.add_shell_image(IMAGE);
-    let base = EngineUnderTest::new(Flavor::Docker, dir.path().join("engine.sock"), DEADLINE);
+    let base = EngineUnderTest::new(EngineKind::Docker, dir.path().join("engine.sock"), DEADLINE);
     EngineUnderTest { memory: Some(engine), dir: Some(dir), ..base }
 }
 
@@ -88,9 +89,9 @@ pub fn faulty(inject_fault: impl Fn(&ScriptedEngine)) -> EngineUnderTest {
 }
 
 impl EngineUnderTest {
-    fn new(flavor: Flavor, socket: PathBuf, timeout: Duration) -> Self {
-        let docker = Docker::new(flavor, &format!("unix://{}", socket.display())).unwrap();
-        let client = Engine::Docker(docker);
+    fn new(kind: EngineKind, socket: PathBuf, timeout: Duration) -> Self {
+        // Docker and Podman do not use the data directory.
+        let client = Engine::new(kind, &socket, Path::new("/"), Timeouts::default()).unwrap();
         Self { client, socket, timeout, memory: None, recreate_on_restart: false, dir: None }
     }
 

@@ -15,11 +15,10 @@ use std::time::Duration;
 use std::{env, thread};
 
 use bargee::api::wire::{List, Status, Transition, Workload};
-use bargee::domain::ids::ContainerId;
+use bargee::domain::ids::{ContainerId, EngineKind};
 use bargee::domain::runtime::container::ContainerSummary;
 use bargee::domain::timing::Timing;
-use bargee::engine::Engine;
-use bargee::engine::containerd::Containerd;
+use bargee::engine::{Engine, Timeouts};
 use bargee::os::clock;
 use bargee::os::http::unix;
 use bargee::testkit;
@@ -92,8 +91,13 @@ impl Agent {
             node: format!("node-{}", LAST.fetch_add(1, Ordering::Relaxed)),
             docker: (kind != Kind::Containerd).then(|| DockerApi::new(&engine.socket())),
             containerd: (kind == Kind::Containerd).then(|| {
-                let client = Containerd::new(&engine.url(), &temp_dir.path().join("data"));
-                Engine::Containerd(client.unwrap())
+                let client = Engine::new(
+                    EngineKind::Containerd,
+                    &engine.socket(),
+                    &temp_dir.path().join("data"),
+                    Timeouts::default(),
+                );
+                client.unwrap()
             }),
             engine: kind.name(),
             url: url.to_owned(),

@@ -6,5 +6,4 @@ mod frames;
 mod socket;
 mod status;
 
-pub(super) use socket::SharedSocket;
 pub(super) use status::{Code, Status};

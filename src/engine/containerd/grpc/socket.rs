@@ -28,17 +28,13 @@ impl SharedSocket {
         stream.set_nonblocking(true)?;
         Ok(Self { stream, is_write_blocked: AtomicBool::new(false) })
     }
-
-    /// Shuts the socket down, which wakes any thread that is waiting on it.
-    pub fn close(&self) {
-        // Ignore errors: the socket may already be closed.
-        let _ = self.stream.shutdown(Shutdown::Both);
-    }
 }
 
 impl Cancelable for SharedSocket {
+    /// Shuts the socket down, which wakes any thread that is waiting on it.
     fn cancel(&self) {
-        SharedSocket::close(self);
+        // Ignore errors: the socket may already be closed.
+        let _ = self.stream.shutdown(Shutdown::Both);
     }
 }
 
@@ -48,7 +44,7 @@ pub(super) struct Socket(pub Arc<SharedSocket>);
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        self.0.close();
+        self.0.cancel();
     }
 }
 

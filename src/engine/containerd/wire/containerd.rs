@@ -5,10 +5,6 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 
-/// Stands in for any containerd message whose fields are not used.
-#[derive(Clone, PartialEq, Message)]
-pub struct Empty {}
-
 /// The request to send a signal to a container's process (`services.tasks.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct KillRequest {
@@ -53,13 +49,6 @@ pub struct Any {
     pub value: prost::bytes::Bytes,
 }
 
-/// The first field that all of containerd's task events have in common (`events`).
-#[derive(Clone, PartialEq, Message)]
-pub struct TaskEvent {
-    #[prost(string, tag = "1")]
-    pub container_id: String,
-}
-
 /// The event for a process that exited (`events`). It is the container's main process if `id`
 /// equals `container_id`.
 #[derive(Clone, PartialEq, Message)]
@@ -70,24 +59,12 @@ pub struct TaskExit {
     pub id: String,
 }
 
-/// The event for a container that was deleted (`events`).
-#[derive(Clone, PartialEq, Message)]
-pub struct ContainerDelete {
-    #[prost(string, tag = "1")]
-    pub id: String,
-}
-
 /// The identity of a containerd installation (`services.introspection.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct ServerResponse {
     #[prost(string, tag = "1")]
     pub uuid: String,
 }
-
-/// The request to list the writes in progress in containerd's content store
-/// (`services.content.v1`).
-#[derive(Clone, PartialEq, Message)]
-pub struct ListStatusesRequest {}
 
 /// The writes in progress in containerd's content store.
 #[derive(Clone, PartialEq, Message)]
@@ -140,24 +117,12 @@ pub struct ListSnapshotsRequest {
     pub filters: Vec<String>,
 }
 
-/// The request for containerd's native record of a container, which underlies the CRI container
-/// (`services.containers.v1`).
-#[derive(Clone, PartialEq, Message)]
-pub struct GetContainerRequest {
-    #[prost(string, tag = "1")]
-    pub id: String,
-}
-
 /// The response that holds containerd's native record of one container.
 #[derive(Clone, PartialEq, Message)]
 pub struct GetContainerResponse {
     #[prost(message, optional, tag = "1")]
     pub container: Option<Container>,
 }
-
-/// The request to list containerd's native container records (`services.containers.v1`).
-#[derive(Clone, PartialEq, Message)]
-pub struct ListContainersRequest {}
 
 /// All containers in the containerd namespace, including those not created through the CRI.
 #[derive(Clone, PartialEq, Message)]

@@ -6,19 +6,9 @@ use std::fmt;
 
 use prost::Message;
 
-/// Stands in for any CRI response whose fields are not read.
-#[derive(Clone, PartialEq, Message)]
-pub struct Empty {}
-
-/// The request of the CRI `Version` call.
-#[derive(Clone, PartialEq, Message)]
-pub struct VersionRequest {}
-
-/// The name and version of the container runtime, and the version of its CRI API.
+/// The version of the container runtime, and the version of its CRI API.
 #[derive(Clone, PartialEq, Message)]
 pub struct VersionResponse {
-    #[prost(string, tag = "2")]
-    pub runtime_name: String,
     #[prost(string, tag = "3")]
     pub runtime_version: String,
     #[prost(string, tag = "4")]
@@ -48,8 +38,6 @@ pub struct PodSandboxMetadata {
     pub uid: String,
     #[prost(string, tag = "3")]
     pub namespace: String,
-    #[prost(uint32, tag = "4")]
-    pub attempt: u32,
 }
 
 /// A container port that is published on the host.
@@ -139,14 +127,6 @@ pub struct RunPodSandboxRequest {
     pub config: Option<PodSandboxConfig>,
 }
 
-/// A message that contains only a pod sandbox ID. It is the request of most sandbox calls and the
-/// response of `RunPodSandbox`.
-#[derive(Clone, PartialEq, Message)]
-pub struct SandboxById {
-    #[prost(string, tag = "1")]
-    pub pod_sandbox_id: String,
-}
-
 /// The response of the CRI `PodSandboxStatus` call.
 #[derive(Clone, PartialEq, Message)]
 pub struct PodSandboxStatusResponse {
@@ -163,8 +143,6 @@ pub struct PodSandboxStatus {
     pub metadata: Option<PodSandboxMetadata>,
     #[prost(int32, tag = "3")]
     pub state: i32,
-    #[prost(int64, tag = "4")]
-    pub created_at: i64,
     #[prost(message, optional, tag = "5")]
     pub network: Option<PodSandboxNetworkStatus>,
     #[prost(btree_map = "string, string", tag = "7")]
@@ -320,8 +298,6 @@ pub struct LinuxContainerConfig {
 pub struct ContainerMetadata {
     #[prost(string, tag = "1")]
     pub name: String,
-    #[prost(uint32, tag = "2")]
-    pub attempt: u32,
 }
 
 /// The configuration from which a container is created.
@@ -371,14 +347,6 @@ pub struct UpdateContainerResourcesRequest {
     pub container_id: String,
     #[prost(message, optional, tag = "2")]
     pub linux: Option<LinuxContainerResources>,
-}
-
-/// A message that contains only a container ID. It is the request of most container calls and the
-/// response of `CreateContainer`.
-#[derive(Clone, PartialEq, Message)]
-pub struct ContainerById {
-    #[prost(string, tag = "1")]
-    pub container_id: String,
 }
 
 /// The CRI request for the status of a container.
@@ -504,10 +472,6 @@ pub struct Image {
     pub pinned: bool,
 }
 
-/// The CRI request to list images.
-#[derive(Clone, PartialEq, Message)]
-pub struct ListImagesRequest {}
-
 /// The response of the CRI `ListImages` call.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListImagesResponse {
@@ -548,13 +512,6 @@ impl fmt::Debug for AuthConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AuthConfig").finish_non_exhaustive()
     }
-}
-
-/// The response of the CRI `PullImage` call, which identifies the pulled image.
-#[derive(Clone, PartialEq, Message)]
-pub struct PullImageResponse {
-    #[prost(string, tag = "1")]
-    pub image_ref: String,
 }
 
 /// The values of the fields of [`NamespaceOption`].

@@ -55,15 +55,7 @@ pub(crate) fn start(
     let Ok(mut exec) = supervisor.run(container, command) else { return Ok(None) };
     match exec.sync_pipe.next(timeout) {
         Ok(Some(pid)) if pid > 0 => exec.pid = pid.unsigned_abs(),
-        Ok(None) => {
-            let message = "timed out waiting for the container runtime to start the command";
-            return Err(EngineError::new(
-                EngineErrorKind::Timeout,
-                CALL,
-                container.as_str(),
-                message,
-            ));
-        }
+        Ok(None) => return Err(exec::start_timeout(container)),
         _ => return Ok(None),
     }
     Ok(Some(exec))

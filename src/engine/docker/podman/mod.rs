@@ -14,7 +14,7 @@ use serde::Deserialize;
 use ureq::http::HeaderMap;
 
 use super::{url, wire};
-use crate::domain::ids::EngineId;
+use crate::domain::ids::{EngineId, EngineKind};
 use crate::domain::runtime::container::ContainerState;
 use crate::domain::spec::health_check::HealthCheck;
 use crate::engine::LogRequest;
@@ -31,11 +31,10 @@ pub enum Flavor {
 }
 
 impl Flavor {
-    /// Returns the engine's name as it is written in the configuration.
-    pub fn as_str(self) -> &'static str {
+    pub(super) fn kind(self) -> EngineKind {
         match self {
-            Self::Docker => "docker",
-            Self::Podman => "podman",
+            Self::Docker => EngineKind::Docker,
+            Self::Podman => EngineKind::Podman,
         }
     }
 
@@ -76,13 +75,9 @@ pub(super) fn open_log(
     let follow = || {
         Ok(Follower::new(dir, cancel_set, request.cancel, has_exited)?.with_temp_name(temp_name))
     };
-    let follow = request.options.follow.then(follow);
+    let follow = request.options.follow.then(follow).transpose();
     let open_files = |file: &Path| fs::File::open(file).into_iter().collect();
-    Some(
-        follow
-            .transpose()
-            .map(|follow| files::Log::new(file.to_owned(), open_files, follow, request)),
-    )
+    Some(follow.map(|follow| files::Log::new(file.to_owned(), open_files, follow, request)))
 }
 
 /// Maps a Podman error response to the HTTP status that Docker would return. Podman returns 500 for

@@ -100,7 +100,7 @@ fn maps_http_statuses_to_error_kinds() {
     );
     assert_eq!(
         error_kinds(&[400, 401, 404, 500], |docker| docker
-            .pull("nginx", &Cancel::default(), &mut |_| {})
+            .pull("nginx".into(), &Cancel::default(), &mut |_| {})
             .map(drop)),
         [Some(InvalidSpec), Some(Transient), Some(Transient), Some(Transient)]
     );

@@ -5,8 +5,9 @@ use std::io::Write;
 use std::os::unix::net::UnixListener;
 
 use super::*;
-use crate::domain::ids::ContainerId;
+use crate::domain::ids::{ContainerId, EngineKind};
 use crate::domain::runtime::error::EngineErrorKind;
+use crate::engine::Engine;
 use crate::os::cancel::Cancel;
 use crate::os::http::stub::{begin_chunks, chunk, until_closed};
 
@@ -26,7 +27,7 @@ fn list_error_kind(
 fn unreachable_engine_error_includes_a_hint() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("docker.sock");
-    let docker = Docker::new(Flavor::Docker, &format!("unix://{}", socket.display())).unwrap();
+    let docker = Docker::new(Flavor::Docker, &socket, Timeouts::default());
 
     let (kind, message) = list_error(&docker);
     assert_eq!(kind, EngineErrorKind::Unreachable);
@@ -121,7 +122,7 @@ fn server_error_is_transient_and_keeps_engine_message() {
         docker.remove("c1").unwrap_err(),
         docker.remove_network("n").unwrap_err(),
         docker.create(&full_container()).unwrap_err(),
-        docker.pull("nginx", &Cancel::default(), &mut |_| {}).unwrap_err(),
+        docker.pull("nginx".into(), &Cancel::default(), &mut |_| {}).unwrap_err(),
         docker.events().map(|_| ()).unwrap_err(),
     ];
     for error in errors {
@@ -149,7 +150,7 @@ fn every_call_times_out_on_unresponsive_engine() {
         docker.remove("c1").unwrap_err(),
         docker.remove_network("n").unwrap_err(),
         docker.create(&full_container()).unwrap_err(),
-        docker.pull("nginx", &Cancel::default(), &mut |_| {}).unwrap_err(),
+        docker.pull("nginx".into(), &Cancel::default(), &mut |_| {}).unwrap_err(),
         docker.events().map(|_| ()).unwrap_err(),
         super::open_log(&docker, &id, Default::default()).map(|_| ()).unwrap_err(),
     ];
@@ -159,10 +160,11 @@ fn every_call_times_out_on_unresponsive_engine() {
 }
 
 #[test]
-fn rejects_urls_that_are_not_unix_socket_paths() {
-    for url in ["", "/var/run/docker.sock", "tcp://host:2375", "unix://docker.sock", "unix://"] {
-        assert!(Docker::new(Flavor::Docker, url).is_err(), "{url}");
-    }
-    assert!(Docker::new(Flavor::Docker, &format!("unix:///{}", "x".repeat(107))).is_err());
-    assert!(Docker::new(Flavor::Docker, &format!("unix:///{}", "x".repeat(106))).is_ok());
+fn rejects_relative_and_overlong_socket_paths() {
+    let is_valid = |socket: &str| {
+        Engine::new(EngineKind::Docker, socket.as_ref(), "/".as_ref(), Timeouts::default()).is_ok()
+    };
+    assert!(!is_valid("") && !is_valid("docker.sock"));
+    assert!(!is_valid(&format!("/{}", "x".repeat(107))));
+    assert!(is_valid(&format!("/{}", "x".repeat(106))));
 }

@@ -66,12 +66,7 @@ fn engine(
 }
 
 fn client(server: &HttpStub, timeouts: Timeouts) -> Docker {
-    Docker::with_timeouts(
-        Flavor::Docker,
-        &format!("unix://{}", server.socket().display()),
-        timeouts,
-    )
-    .unwrap()
+    Docker::new(Flavor::Docker, server.socket(), timeouts)
 }
 
 /// Responds to the `/_ping` and `/version` requests. Returns false for any other request.

@@ -84,7 +84,7 @@ fn idle_event_stream_stays_open_until_closed() {
         let waiting = scope.spawn(move || events.next());
         // This stalled pull takes longer than the read timeout, which the event stream must
         // survive.
-        let stalled = docker.pull("nginx", &Cancel::default(), &mut |_| {}).unwrap_err();
+        let stalled = docker.pull("nginx".into(), &Cancel::default(), &mut |_| {}).unwrap_err();
         assert_eq!(stalled.kind, EngineErrorKind::Timeout);
         assert!(!waiting.is_finished());
         docker.close_events();
@@ -161,7 +161,7 @@ fn pull(
             _ => stream_lines(request, stream),
         });
     let mut reports = 0;
-    let result = docker.pull("shop/web:2", &Cancel::default(), &mut |progress| {
+    let result = docker.pull("shop/web:2".into(), &Cancel::default(), &mut |progress| {
         assert_eq!(progress, PullProgress { done_bytes: 1, total_bytes: 4 });
         reports += 1;
     });
@@ -184,7 +184,7 @@ fn pull_requests_a_single_tag_and_platform() {
         "POST" => stream_of(Vec::new(), true)(request, stream),
         _ => send_response(stream, 200, "{\"Id\":\"sha256:1\"}"),
     });
-    docker.pull("registry:5000/shop/web", &Cancel::default(), &mut |_| {}).unwrap();
+    docker.pull("registry:5000/shop/web".into(), &Cancel::default(), &mut |_| {}).unwrap();
     let pull_request =
         PullRequest { image: "shop/web:1", platform: Some("linux/arm64"), auth: None };
     docker.pull(pull_request, &Cancel::default(), &mut |_| {}).unwrap();

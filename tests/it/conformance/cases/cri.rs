@@ -8,14 +8,14 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 use std::{fs, thread};
 
+use bargee::domain::ids::EngineKind;
 use bargee::domain::protocol::event::ContainerAction;
 use bargee::domain::protocol::operation::NewContainer;
 use bargee::domain::runtime::container::{ContainerState, ContainerSummary};
 use bargee::domain::runtime::error::EngineErrorKind;
 use bargee::domain::runtime::streams::Output;
 use bargee::domain::spec::workload::{LogSpec, Mount, MountSource, Port, Protocol};
-use bargee::engine::containerd::Containerd;
-use bargee::engine::{Engine, LogOptions};
+use bargee::engine::{Engine, LogOptions, Timeouts};
 use bargee::os::cancel::Cancel;
 use bargee::os::clock;
 
@@ -68,8 +68,11 @@ pub fn container_is_dead_after_failed_start(engine: &EngineUnderTest) {
 pub fn partially_created_container_is_listed_and_removable(engine: &EngineUnderTest) {
     let new = container("half", &["true"]);
     let proxy = DroppingProxy::after(new.name.as_str(), engine.socket());
-    let interrupted = Containerd::new(&proxy.url(), engine.data_dir()).unwrap();
-    let interrupted = Engine::Containerd(interrupted);
+    let url = proxy.url();
+    let socket = url.strip_prefix("unix://").unwrap().as_ref();
+    let interrupted =
+        Engine::new(EngineKind::Containerd, socket, engine.data_dir(), Timeouts::default())
+            .unwrap();
     thread::scope(|scope| {
         let creating = scope.spawn(|| interrupted.create(&new));
         until("the sandbox to be created", || {
