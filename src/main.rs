@@ -2,6 +2,7 @@
 //! the only place that prints directly or ends the process.
 
 use std::env;
+use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -12,12 +13,10 @@ use bargee::cli::{
     self, AgentFlags, CliError, Exit, Io, LoadedConfig, Outcome, Setting, SystemClock,
 };
 use bargee::config::{self, Config, Flags};
-use bargee::domain::time::rfc3339;
 use bargee::os::{ffi, terminal};
+use bargee::telemetry::log::Logger;
 use bargee::telemetry::log::file::LogFile;
-use bargee::telemetry::log::writer::{self, Log, Sink, Stderr};
 use bargee::telemetry::sentry::{self, ErrorReporter};
-use log::{LevelFilter, Metadata, Record};
 
 fn main() -> ExitCode {
     ffi::use_one_arena();
@@ -50,24 +49,16 @@ fn run_command() -> Outcome {
 /// Returns the `BARGEE_` environment variables. Invalid UTF-8 is converted lossily, and is rejected
 /// later by the settings where it matters.
 fn environment() -> impl Iterator<Item = (String, String)> {
-    env::vars_os()
-        .map(|(name, value)| {
-            (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned())
-        })
-        .filter(|(name, _)| name.starts_with("BARGEE_"))
+    let text = |text: OsString| text.to_string_lossy().into_owned();
+    let all = env::vars_os().map(move |(name, value)| (text(name), text(value)));
+    all.filter(|(name, _)| name.starts_with("BARGEE_"))
 }
 
 fn load_config(file: Option<&Path>) -> Result<LoadedConfig, Vec<String>> {
     let (config, warnings) = config::load(file, environment(), &Flags::default())?;
-    Ok(LoadedConfig {
-        socket: config.api_socket.value.clone(),
-        settings: config
-            .entries()
-            .into_iter()
-            .map(|(key, value, source)| Setting { key: key.to_owned(), value, source })
-            .collect(),
-        warnings,
-    })
+    let setting = |(key, value, source): (&str, _, _)| Setting { key: key.into(), value, source };
+    let settings = config.entries().into_iter().map(setting).collect();
+    Ok(LoadedConfig { socket: config.api_socket.value, settings, warnings })
 }
 
 fn run_agent(flags: &AgentFlags) -> Exit {
@@ -134,78 +125,11 @@ fn load_agent_config(flags: &AgentFlags) -> Result<(Config, Vec<String>), Vec<St
     config::load(flags.config.as_deref(), environment(), &flags.overrides)
 }
 
-/// Starts logging to standard error or to a file, and starts Sentry reporting if configured. Each
-/// line has a timestamp, unless the systemd journal adds one.
-fn start_log(config: &Config) -> io::Result<LogOutputs> {
-    let mut time: Option<fn(u64) -> String> = Some(rfc3339::utc);
-    let mut fallback: Option<Box<dyn Sink>> = None;
-    let sink: Box<dyn Sink> = match config.log_file.value.clone() {
-        Some(path) => {
-            fallback = Some(Box::new(Stderr));
-            Box::new(LogFile::new(path, config.log_max_bytes.value))
-        }
-        None => {
-            time = time.filter(|_| env::var_os("JOURNAL_STREAM").is_none());
-            Box::new(Stderr)
-        }
-    };
-    let log = writer::start(sink, fallback, time)?;
-    let filter = env_logger::Builder::new()
-        // Let everything through here. The `log` crate's global maximum filters by level, because a
-        // reload can change it.
-        .filter_level(LevelFilter::Trace)
-        // The HTTP client logs every call at debug level.
-        .filter_module("ureq", LevelFilter::Warn)
-        .filter_module("ureq_proto", LevelFilter::Warn)
-        .build();
+fn start_log(config: &Config) -> io::Result<&'static Logger> {
+    let file =
+        config.log_file.value.clone().map(|path| LogFile::new(path, config.log_max_bytes.value));
     let dsn = config.telemetry.sentry_dsn.value.clone();
     let reports =
         dsn.map(|dsn| ErrorReporter::start(dsn, config.node.value.clone())).transpose()?;
-    // Log panics, because users look for bugs in the log file or in Sentry and not on standard
-    // error.
-    if config.log_file.value.is_some() || reports.is_some() {
-        sentry::log_panics();
-    }
-    let outputs = LogOutputs { log, reports };
-    log::set_max_level(config.log_level.value);
-    log::set_boxed_logger(Box::new(Logger { filter, outputs: outputs.clone() }))
-        .map_err(io::Error::other)?;
-    Ok(outputs)
-}
-
-/// The destinations of log records: the log writer and, optionally, Sentry.
-#[derive(Clone)]
-struct LogOutputs {
-    log: Log,
-    reports: Option<ErrorReporter>,
-}
-
-impl LogOutputs {
-    /// Flushes pending error reports and log lines, and stops the log writer.
-    fn stop(&self) {
-        self.reports.iter().for_each(ErrorReporter::flush);
-        self.log.stop();
-    }
-}
-
-/// The global logger. Passes log records to the threads that write them and report them to Sentry.
-struct Logger {
-    filter: env_logger::Logger,
-    outputs: LogOutputs,
-}
-
-impl log::Log for Logger {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        self.filter.enabled(metadata)
-    }
-
-    fn log(&self, record: &Record<'_>) {
-        if self.filter.matches(record) {
-            let LogOutputs { log, reports } = &self.outputs;
-            log.send(record.level(), record.target(), record.args().to_string());
-            reports.iter().for_each(|reports| reports.report(record));
-        }
-    }
-
-    fn flush(&self) {}
+    Logger::install(config.log_level.value, file, reports)
 }

@@ -4,7 +4,6 @@
 //! Lines that cannot be written to the log file go to standard error, which the init system often
 //! captures. They are counted, and the count is logged once the file is writable again.
 
-use std::borrow::Cow;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -138,11 +137,10 @@ impl Writer {
     fn run(mut self, receiver: &Receiver<LogMessage>) {
         loop {
             match self.next(receiver) {
-                Ok(LogMessage::Line { line, wall_ms, is_stats: true }) => {
-                    self.write(&line, wall_ms)
-                }
-                Ok(LogMessage::Line { line, wall_ms, .. }) => {
-                    self.write_unless_duplicate(&line, wall_ms)
+                Ok(LogMessage::Line { line, wall_ms, is_stats }) => {
+                    if is_stats || self.is_new(&line) {
+                        self.write(&line, wall_ms);
+                    }
                 }
                 Ok(LogMessage::Stop(stopped)) => {
                     self.write_repeat_counts(u64::MAX);
@@ -156,20 +154,15 @@ impl Writer {
     }
 
     fn next(&self, receiver: &Receiver<LogMessage>) -> Result<LogMessage, RecvTimeoutError> {
-        match self.deduplicator.next_deadline() {
-            None => receiver.recv().map_err(|_| RecvTimeoutError::Disconnected),
-            Some(at) => {
-                receiver.recv_timeout(Duration::from_millis(at.saturating_sub(clock::boot_ms())))
-            }
-        }
+        let Some(at) = self.deduplicator.next_deadline() else { return Ok(receiver.recv()?) };
+        receiver.recv_timeout(Duration::from_millis(at.saturating_sub(clock::boot_ms())))
     }
 
-    fn write_unless_duplicate(&mut self, line: &Line, wall_ms: u64) {
+    /// Writes the repeat counts that are due, and returns false if `line` is a suppressed repeat.
+    fn is_new(&mut self, line: &Line) -> bool {
         let now = clock::boot_ms();
         self.write_repeat_counts(now);
-        if self.deduplicator.should_write(line, now) {
-            self.write(line, wall_ms);
-        }
+        self.deduplicator.should_write(line, now)
     }
 
     fn write_repeat_counts(&mut self, now_ms: u64) {
@@ -238,16 +231,12 @@ impl Writer {
 /// Escapes control characters in a log message. Messages can contain text from container engines
 /// and registries, which must not be able to forge a new log line or send escape sequences to a
 /// terminal.
-fn escape_control_chars(text: &str) -> Cow<'_, str> {
-    let text = text.trim_end();
-    if !text.contains(char::is_control) {
-        return text.into();
-    }
+fn escape_control_chars(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
-    for c in text.chars() {
+    for c in text.trim_end().chars() {
         if c.is_control() { escaped.extend(c.escape_default()) } else { escaped.push(c) }
     }
-    escaped.into()
+    escaped
 }
 
 #[cfg(test)]

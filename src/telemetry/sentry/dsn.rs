@@ -14,24 +14,18 @@ impl Dsn {
     /// because the key is a secret.
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.starts_with("https://") {
-            return Err(
-                "uses https, but this build has no TLS support; use a relay that accepts http"
-                    .into(),
-            );
+            let hint = "use a relay that accepts http";
+            return Err(format!("uses https, but this build has no TLS support; {hint}"));
         }
         let parts = || {
             let (login, rest) = text.strip_prefix("http://")?.split_once('@')?;
             let (server, project) = rest.rsplit_once('/')?;
             // Old DSNs have a secret after the key, which servers no longer use.
-            let [key, server, project] =
-                [login.split(':').next()?, server, project].map(str::to_owned);
+            let parts = [login.split(':').next()?, server, project];
             let is_word =
-                |word: &str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_graphic());
-            (is_word(&key) && is_word(&server) && is_word(&project)).then_some(Self {
-                key,
-                server,
-                project,
-            })
+                |word: &&str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_graphic());
+            let [key, server, project] = parts.map(str::to_owned);
+            parts.iter().all(is_word).then_some(Self { key, server, project })
         };
         let dsn = parts().filter(|dsn| dsn.url().parse::<ureq::http::Uri>().is_ok());
         dsn.ok_or_else(|| "must be http://KEY@HOST[:PORT]/PROJECT, or none".to_owned())

@@ -31,7 +31,9 @@ pub struct ErrorReporter(Sender<Message>);
 enum Message {
     Report(Box<Report>),
     /// A flush request. The sender is dropped once all earlier reports have been sent.
-    Flush(Sender<()>),
+    Flush {
+        _done: Sender<()>,
+    },
 }
 
 #[derive(Debug)]
@@ -87,7 +89,7 @@ impl ErrorReporter {
         let deadline_ms = clock::boot_ms() + limits::REPORTS_STOP_MS;
         let remaining = || Duration::from_millis(deadline_ms.saturating_sub(clock::boot_ms()));
         let (done, wait) = bounded(0);
-        if self.0.send_timeout(Message::Flush(done), remaining()).is_ok() {
+        if self.0.send_timeout(Message::Flush { _done: done }, remaining()).is_ok() {
             // Nothing is ever sent on this channel. The reporter thread signals completion by
             // closing it.
             let _ = wait.recv_timeout(remaining());
@@ -102,13 +104,8 @@ fn send_all(dsn: &Dsn, node: &str, messages: &Receiver<Message>) {
     let (mut deduplicator, mut hour, mut count, mut is_failing) =
         (Deduplicator::default(), 0, 0, false);
     for message in messages {
-        let report = match message {
-            Message::Report(report) => report,
-            Message::Flush(done) => {
-                drop(done);
-                continue;
-            }
-        };
+        // A flush request is answered by dropping it.
+        let Message::Report(report) = message else { continue };
         let now_ms = clock::boot_ms();
         if now_ms / HOUR_MS != hour {
             (hour, count) = (now_ms / HOUR_MS, 0);
