@@ -7,7 +7,6 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -143,13 +142,8 @@ impl Sampler {
 impl TrackedContainer {
     fn open(files: UsageFiles, pid: u32, round: u64, keep_open: bool) -> Self {
         let counter = |(path, format)| Counter::open(path, format, keep_open);
-        Self {
-            pid,
-            round,
-            cpu: files.cpu.and_then(counter),
-            memory: files.memory.and_then(counter),
-            last: None,
-        }
+        let (cpu, memory) = (files.cpu.and_then(counter), files.memory.and_then(counter));
+        Self { pid, round, cpu, memory, last: None }
     }
 
     /// Reads the container's current usage. Returns `None` if none of its files is readable, which
@@ -179,15 +173,11 @@ impl Counter {
         let mut buffer = [0; 128];
         let length = match &self.file {
             Some(file) => file.read_at(&mut buffer, 0),
-            None => read_path(&self.path, &mut buffer),
+            None => File::open(&self.path).ok()?.read_at(&mut buffer, 0),
         };
         let text = std::str::from_utf8(&buffer[..length.ok()?]).ok()?;
         self.format.parse(text)
     }
-}
-
-fn read_path(path: &Path, buffer: &mut [u8]) -> io::Result<usize> {
-    File::open(path)?.read_at(buffer, 0)
 }
 
 impl Format {

@@ -134,9 +134,8 @@ impl DirectoryWatch {
             poll_fds.extend(mounts.map(|fd| PollFd::new(fd.as_fd(), PollFlags::POLLPRI)));
             match poll(&mut poll_fds, timeout) {
                 Err(Errno::EINTR) => continue,
-                Err(error) => return Err(error.into()),
-                Ok(_) => {}
-            }
+                result => result?,
+            };
             let mut ready = poll_fds.iter().map(|fd| fd.any().unwrap_or(true));
             if ready.next() == Some(true) {
                 return Ok(WakeReason::Stopped);

@@ -30,8 +30,8 @@ pub fn used_bytes(path: &Path, entry_budget: &mut usize) -> Option<u64> {
         for entry in entries {
             *entry_budget = entry_budget.checked_sub(1)?;
             // `DirEntry::metadata` does not follow symlinks, so a link counts with its own size.
-            let entry_and_metadata = entry.and_then(|one| one.metadata().map(|meta| (one, meta)));
-            let (entry, metadata) = match entry_and_metadata {
+            let with_metadata = entry.and_then(|entry| Ok((entry.metadata()?, entry)));
+            let (metadata, entry) = match with_metadata {
                 Err(error) if is_not_found(&error) => continue,
                 result => result.ok()?,
             };

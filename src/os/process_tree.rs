@@ -94,12 +94,8 @@ fn next_signal(
     // longer for a zombie child, which it reaps as soon as it is scheduled, than for a live child,
     // which a parent that forks in a loop always has.
     let is_spared = children.any(|child| {
-        round
-            < if child.state == ProcessState::Zombie {
-                MAX_SESSION_KILL_POLLS / 4
-            } else {
-                SESSION_REAP_POLLS
-            }
+        let is_zombie = child.state == ProcessState::Zombie;
+        round < if is_zombie { MAX_SESSION_KILL_POLLS / 4 } else { SESSION_REAP_POLLS }
     });
     match process.state {
         ProcessState::Zombie => None,

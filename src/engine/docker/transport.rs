@@ -356,8 +356,8 @@ impl Transport {
         match upload::upload(&self.socket, &target, source, waits) {
             Ok((status, body)) => Ok(Reply { status, body }),
             Err(UploadError::Request(error)) => Err(self.to_engine_error(request, &error)),
-            Err(UploadError::Source(error)) => {
-                Err(request.error(InvalidSpec, format!("the upload was interrupted: {error}")))
+            Err(error @ UploadError::Source(_)) => {
+                Err(request.error(InvalidSpec, error.to_string()))
             }
         }
     }

@@ -51,10 +51,8 @@ pub fn find(proc: &Path, mounts: &[Mount], id: &str, pid: u32) -> Option<UsageFi
         // attached to v1, so the v2 memory files are missing.
         if has_memory_file || !mounts.iter().any(|mount| mount.has_controller("memory")) {
             let cpu = Some((directory.join("cpu.stat"), Format::CpuStat));
-            return Some(UsageFiles {
-                cpu,
-                memory: has_memory_file.then_some((memory, Format::Plain)),
-            });
+            let memory = has_memory_file.then_some((memory, Format::Plain));
+            return Some(UsageFiles { cpu, memory });
         }
     }
     let file = |controller, name| {
@@ -155,25 +153,9 @@ fn parse_mount(line: &str) -> Option<Mount> {
     Some(Mount { root: unescape(root), point: PathBuf::from(unescape(point)), kind })
 }
 
-/// Decodes a mountinfo path, in which the kernel escapes space, tab, newline and backslash as a
-/// backslash followed by three octal digits.
+/// Decodes a path from `mountinfo`, in which the kernel escapes exactly these four characters.
 fn unescape(text: &str) -> String {
-    let mut parts = text.split('\\');
-    let mut plain = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let code = part.get(..3).and_then(|digits| u8::from_str_radix(digits, 8).ok());
-        match code {
-            Some(code) => {
-                plain.push(char::from(code));
-                plain.push_str(&part[3..]);
-            }
-            None => {
-                plain.push('\\');
-                plain.push_str(part);
-            }
-        }
-    }
-    plain
+    text.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n").replace(r"\134", "\\")
 }
 
 impl Mount {

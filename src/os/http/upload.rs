@@ -24,19 +24,15 @@ pub struct UploadTimeouts {
 }
 
 /// The reason why an upload got no response.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum UploadError {
     /// Reading the data to upload failed. The final chunk was not sent, so the server cannot
     /// mistake the body for complete.
+    #[error("the upload was interrupted: {0}")]
     Source(io::Error),
     /// The HTTP request failed, for example because of a timeout or a lost connection.
-    Request(Error),
-}
-
-impl From<Error> for UploadError {
-    fn from(error: Error) -> Self {
-        Self::Request(error)
-    }
+    #[error(transparent)]
+    Request(#[from] Error),
 }
 
 impl From<io::Error> for UploadError {
@@ -88,8 +84,7 @@ pub fn upload(
         Err(error) if error.kind() == ErrorKind::ConnectionReset && !response.is_empty() => {}
         read => drop(read?),
     }
-    let invalid_response = || io::Error::from(ErrorKind::InvalidData);
-    parse(response).ok_or_else(invalid_response).map_err(UploadError::from)
+    parse(response).ok_or_else(|| io::Error::from(ErrorKind::InvalidData).into())
 }
 
 fn read(source: &mut dyn Read, buffer: &mut [u8]) -> io::Result<usize> {
