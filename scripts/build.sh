@@ -129,13 +129,12 @@ check() {
 
 # build ARCH
 build() {
-    local arch=$1 pack=
+    local arch=$1
     use_toolchain "$arch"
     say "building $TRIPLE with $("$RUSTC" --version)"
-    packs_relocations && pack="'-Clink-arg=-Wl,-z,pack-relative-relocs',"
     # The remapped paths keep the builder's directories out of panic messages.
     "$CARGO" build --locked --release --bin bargee --target "$TRIPLE" --target-dir "$TARGET_DIR" \
-        --config "target.$TRIPLE.rustflags=['-Ctarget-feature=+crt-static', $pack
+        --config "target.$TRIPLE.rustflags=['-Ctarget-feature=+crt-static',
             '--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo',
             '--remap-path-prefix=$TOP=/bargee']"
     package "$arch" "$TARGET_DIR/$TRIPLE/release/bargee"
