@@ -94,22 +94,6 @@ need_cross_std() {
     need_packages "$package"
 }
 
-# Succeeds if the toolchain supports packed relative relocations (RELR), which save 130 KiB. glibc
-# before 2.36 cannot load them, so this builds and runs a test program.
-packs_relocations() {
-    local probe result=1
-    [ -z "$CROSS" ] || return 1
-    case $TRIPLE in *-gnu) ;; *) return 1 ;; esac
-    probe=$(mktemp)
-    if printf 'int x; int *p[9] = {&x, &x}; int main(void) { return p[1] != &x; }\n' \
-        | "${CC:-cc}" -static-pie -Wl,-z,pack-relative-relocs -x c -o "$probe" - 2>/dev/null \
-        && readelf -SW "$probe" | grep -q '\.relr\.dyn' && "$probe"; then
-        result=0
-    fi
-    rm -f "$probe"
-    return $result
-}
-
 # use_toolchain ARCH : installs the toolchain for ARCH and tells cargo about its C tools.
 use_toolchain() {
     choose_toolchain "$1"

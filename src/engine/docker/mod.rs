@@ -22,11 +22,10 @@ mod url;
 mod version;
 mod wire;
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use parking_lot::Mutex;
 use podman::conmon;

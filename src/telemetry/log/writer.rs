@@ -137,11 +137,10 @@ impl Writer {
     fn run(mut self, receiver: &Receiver<LogMessage>) {
         loop {
             match self.next(receiver) {
-                Ok(LogMessage::Line { line, wall_ms, is_stats }) => {
-                    if is_stats || self.is_new(&line) {
-                        self.write(&line, wall_ms);
-                    }
-                }
+                Ok(LogMessage::Line { line, wall_ms, is_stats }) => match is_stats {
+                    true => self.write(&line, wall_ms),
+                    false => self.write_unless_duplicate(&line, wall_ms),
+                },
                 Ok(LogMessage::Stop(stopped)) => {
                     self.write_repeat_counts(u64::MAX);
                     self.report_lost_lines();
@@ -158,11 +157,12 @@ impl Writer {
         receiver.recv_timeout(Duration::from_millis(at.saturating_sub(clock::boot_ms())))
     }
 
-    /// Writes the repeat counts that are due, and returns false if `line` is a suppressed repeat.
-    fn is_new(&mut self, line: &Line) -> bool {
+    fn write_unless_duplicate(&mut self, line: &Line, wall_ms: u64) {
         let now = clock::boot_ms();
         self.write_repeat_counts(now);
-        self.deduplicator.should_write(line, now)
+        if self.deduplicator.should_write(line, now) {
+            self.write(line, wall_ms);
+        }
     }
 
     fn write_repeat_counts(&mut self, now_ms: u64) {

@@ -66,7 +66,7 @@ fn engine(
 }
 
 fn client(server: &HttpStub, timeouts: Timeouts) -> Docker {
-    Docker::new(Flavor::Docker, server.socket(), timeouts)
+    Docker::new(Flavor::Docker, &server.socket(), timeouts)
 }
 
 /// Responds to the `/_ping` and `/version` requests. Returns false for any other request.

@@ -24,7 +24,7 @@ fn podman(
         stream.write_all(format!("{head}\r\nContent-Length: 2\r\n\r\nOK").as_bytes()).unwrap();
         AfterResponse::Keep
     });
-    let docker = Docker::new(flavor, server.socket(), LONG_TIMEOUTS);
+    let docker = Docker::new(flavor, &server.socket(), LONG_TIMEOUTS);
     (server, docker)
 }
 
@@ -139,7 +139,7 @@ fn rejects_engine_of_the_wrong_kind_with_a_hint() {
         assert!(serve_version(request, stream, "1.41", "1.12"));
         AfterResponse::Keep
     });
-    let docker = Docker::new(Flavor::Podman, server.socket(), LONG_TIMEOUTS);
+    let docker = Docker::new(Flavor::Podman, &server.socket(), LONG_TIMEOUTS);
     assert!(docker.ping().unwrap_err().message.starts_with("found docker on"));
 }
 

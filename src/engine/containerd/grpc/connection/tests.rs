@@ -1,6 +1,7 @@
 //! Tests the gRPC connection against a scripted server that sends both valid and malformed
 //! responses.
 
+use crate::engine::cancel_set::Cancelable;
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -264,7 +265,7 @@ fn shutdown_from_another_thread_unblocks_call() {
     });
     assert!(matches!(waiting, Err(TransportError::ConnectionLost(_))), "{waiting:?}");
     assert!(!connection.is_usable());
-    shared_socket.close();
+    shared_socket.cancel();
     let reopened = Connection::open(&server.socket, Duration::from_secs(20), &cancel_set);
     assert!(matches!(reopened, Err(TransportError::Closed)));
 }
