@@ -9,7 +9,6 @@ use std::ops::{Add, Sub};
 use std::time::Duration;
 
 use crate::util::duration;
-pub use crate::util::rfc3339;
 
 /// A point in time on the boot clock, in milliseconds since boot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]

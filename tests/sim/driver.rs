@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bargee::domain::ids::{ContainerId, ContainerName, Source, StoreId, Uid};
 use bargee::domain::protocol::event::Event;
-use bargee::domain::protocol::request::{Apply, Request, WorkloadAction as Asked};
+use bargee::domain::protocol::request::{Apply, Request, WorkloadAction};
 use bargee::domain::protocol::scan::{Scan, ScanResult};
 use bargee::domain::record::Desired;
 use bargee::domain::runtime::container::ContainerState;
@@ -175,7 +175,12 @@ impl World {
         }));
     }
 
-    fn request_action(&mut self, key: u8, verb: UserAction, request: fn(Asked, Uid) -> Request) {
+    fn request_action(
+        &mut self,
+        key: u8,
+        verb: UserAction,
+        request: fn(WorkloadAction, Uid) -> Request,
+    ) {
         let Some(agent) = &self.agent else { return };
         let key = workloads::key(key);
         let mut candidates: Vec<_> =
@@ -183,13 +188,13 @@ impl World {
         candidates.sort_by_key(|status| status.desired == Desired::Deleted);
         let Some(uid) = candidates.first().map(|status| status.uid.clone()) else { return };
         let verb = match verb {
-            UserAction::Start => Asked::Start,
-            UserAction::Stop => Asked::Stop,
-            UserAction::Restart => Asked::Restart,
-            UserAction::Rebuild => Asked::Rebuild,
-            UserAction::Kill => Asked::Kill("SIGKILL".to_owned()),
-            UserAction::Remove => Asked::Remove,
-            UserAction::RemoveNow => Asked::RemoveNow,
+            UserAction::Start => WorkloadAction::Start,
+            UserAction::Stop => WorkloadAction::Stop,
+            UserAction::Restart => WorkloadAction::Restart,
+            UserAction::Rebuild => WorkloadAction::Rebuild,
+            UserAction::Kill => WorkloadAction::Kill("SIGKILL".to_owned()),
+            UserAction::Remove => WorkloadAction::Remove,
+            UserAction::RemoveNow => WorkloadAction::RemoveNow,
         };
         self.send_request(request(verb, uid));
     }

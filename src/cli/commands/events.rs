@@ -8,8 +8,8 @@ use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::output::{Format, reformat_json};
 use crate::cli::text::join_nonempty;
-use crate::domain::time::rfc3339;
 use crate::limits;
+use crate::util::rfc3339;
 
 /// Show workload state changes
 #[derive(clap::Args)]

@@ -5,8 +5,9 @@ use std::io::{ErrorKind, Read};
 use crate::cli::client::{Request, stream_error, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
-use crate::domain::time::{Millis, rfc3339};
+use crate::domain::time::Millis;
 use crate::limits;
+use crate::util::rfc3339;
 
 const HELP: &str = "\
 With --follow, the output continues across restarts and updates until the workload is stopped, \

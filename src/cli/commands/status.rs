@@ -4,7 +4,7 @@ use crate::api::wire::{Engine, Manifests, Status};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::text;
-use crate::domain::time::rfc3339::utc;
+use crate::util::rfc3339::utc;
 
 /// Show the status of the agent and the container engine
 #[derive(clap::Args)]

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bargee::domain::ids::{ContainerId, Source, Uid};
-use bargee::domain::protocol::scan::{FileState, ScanResult as Directory};
+use bargee::domain::protocol::scan::{FileState, ScanResult};
 use bargee::domain::record::Desired;
 use bargee::domain::resources::cpuset;
 use bargee::domain::spec::workload::{CrashLoopPolicy, RestartPolicy};
@@ -185,7 +185,7 @@ impl World {
 
     /// Checks that the workloads from the manifests directory are exactly those in its files.
     fn check_directory(&self, agent: &Agent) -> Option<Violation> {
-        let Directory::Present(listing) = &self.directory else { return None };
+        let ScanResult::Present(listing) = &self.directory else { return None };
         let mut expected = BTreeSet::new();
         for content in listing.files.values() {
             let FileState::Valid(good) = content else { return None };

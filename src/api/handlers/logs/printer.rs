@@ -5,8 +5,8 @@ use std::io;
 use crate::api::context::BodyWriter;
 use crate::api::route::LogsQuery;
 use crate::domain::runtime::streams::LogItem;
-use crate::domain::time::rfc3339;
 use crate::limits::LOG_CHUNK_BYTES;
+use crate::util::rfc3339;
 
 const ROTATED_NOTE: &str = "lines may be missing here: the log was rotated before they were read";
 

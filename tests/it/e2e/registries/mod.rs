@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use bargee::api::wire::{List, Registry as Shown, Workload};
+use bargee::api::wire::{self, List, Workload};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 
@@ -45,7 +45,7 @@ fn deploy_registry(agent: &Agent, name: &str, registry: &Registry, password: &st
 }
 
 fn last_pull(agent: &Agent, name: &str) -> String {
-    let all = agent.json::<List<Shown>>(&["registry", "ls"]).items;
+    let all = agent.json::<List<wire::Registry>>(&["registry", "ls"]).items;
     all.into_iter().find(|registry| registry.name == name).unwrap().last_pull
 }
 

@@ -1,6 +1,6 @@
 //! Renders the fake engine's containers as Docker API JSON.
 
-use bargee::domain::time::rfc3339;
+use bargee::util::rfc3339;
 use serde_json::{Map, Value, json};
 
 use super::engine_state::Container;

@@ -3,7 +3,7 @@
 use std::io;
 use std::os::unix::net::UnixStream;
 
-use bargee::domain::time::rfc3339;
+use bargee::util::rfc3339;
 
 use super::defect::Defect;
 use super::http::{self, Reply, Request};
