@@ -7,13 +7,18 @@ use log::{Level, LevelFilter};
 
 use super::{Config, EngineSetting, ShutdownPolicy};
 use crate::limits::{
-    AGENT_LOG_MAX_BYTES, AGENT_LOG_MIN_BYTES, DRAIN_MS, MAX_ENGINE_SOCKETS, NODE_BYTES,
-    RECONCILE_EVERY_MAX, SOCKET_PATH_BYTES, WORKERS_MAX,
+    AGENT_LOG_MAX_BYTES, AGENT_LOG_MIN_BYTES, DRAIN_MS, SOCKET_PATH_BYTES, WORKERS_MAX,
 };
 use crate::util::duration;
 use crate::util::size::{format_size, size};
 use crate::util::text::{must_be, number_in, quoted};
 
+/// Maximum value of the `log.reconcileEvery` setting.
+const RECONCILE_EVERY_MAX: u64 = 1_000_000;
+/// Maximum length of the node name.
+const NODE_BYTES: usize = 128;
+/// Maximum number of sockets that `engineUrl` may list for engine detection.
+const MAX_ENGINE_SOCKETS: usize = 8;
 /// The `log.file` value that selects standard error instead of a file.
 const STDERR: &str = "stderr";
 

@@ -8,7 +8,10 @@ use std::time::Duration;
 
 use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::image_ref::DOCKER_HUB;
-use crate::limits::REGISTRY_PROBE_TIMEOUT_MS;
+
+/// Timeout for connecting to an insecure registry, and again for finding out whether it supports
+/// TLS.
+const REGISTRY_PROBE_TIMEOUT_MS: u64 = 3_000;
 
 /// How the engine verifies the identity of a registry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,4 +1,4 @@
-//! Limits, intervals and timeouts of the API server and of telemetry.
+//! Limits, intervals and timeouts of the API server.
 
 // --- HTTP server ---
 
@@ -67,7 +67,7 @@ pub const TOKEN_MIN_BYTES: usize = 16;
 /// Maximum size of an API token file.
 pub const TOKEN_FILE_BYTES: u64 = 16 << 10;
 
-// --- streams -----------------------------------------------------------------------------------
+// --- streams ---
 
 /// Maximum number of concurrent streaming requests: logs, events, execs, and engine calls made on
 /// behalf of a client.
@@ -95,7 +95,7 @@ pub const MAX_LOG_LINES_PER_TIMESTAMP: usize = 8_192;
 /// Maximum number of arguments of an exec command, including the program.
 pub const MAX_EXEC_ARGS: usize = 4_096;
 
-// --- events ------------------------------------------------------------------------------------
+// --- events ---
 
 /// Number of state transitions kept for `GET /v1/events`.
 pub const TRANSITIONS_KEPT: usize = 1_024;
@@ -108,42 +108,18 @@ pub const TRANSITION_INFO_BYTES: usize = 512;
 /// skipped after a crash.
 pub const TRANSITION_BLOCK: u64 = 100_000;
 
-// --- metrics, error reports, profiles ----------------------------------------------------------
+// --- requests, tasks and streams ---
 
-/// Upper bounds of the histogram buckets, in microseconds.
-pub const BUCKETS_US: [u64; 8] =
-    [10, 100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000];
-/// Interval between sends of the metrics to statsd.
-pub const STATSD_MS: u64 = 10_000;
-/// Maximum size of one statsd datagram, small enough to avoid IP fragmentation.
-pub const STATSD_BYTES: usize = 1_200;
-/// Maximum number of error reports queued for sending. Further reports are dropped.
-pub const REPORTS_QUEUE: usize = 16;
-/// Maximum number of error reports sent per hour, because the network connection may be metered.
-pub const REPORTS_PER_HOUR: u32 = 30;
-/// Timeout for sending one error report.
-pub const REPORT_MS: u64 = 10_000;
-/// How long queued error reports may take to be sent when the process exits.
-pub const REPORTS_STOP_MS: u64 = 2_000;
-/// Maximum duration of a CPU profile, in seconds.
-pub const PROFILE_MAX_S: u64 = 300;
-/// Default duration of a CPU profile, in seconds.
-pub const PROFILE_S: u64 = 30;
-/// Interval between profiler samples. It divides none of the agent's other periods, so the samples
-/// do not synchronize with periodic work.
-pub const PROFILE_STEP_MS: u64 = 11;
-/// Maximum number of distinct stacks in a CPU profile.
-pub const PROFILE_STACKS: usize = 2_000;
-/// Maximum number of frames captured per stack trace.
-pub const STACK_FRAMES: usize = 48;
-/// How long the profiler waits for a thread to report its stack trace.
-pub const STACK_MS: u64 = 250;
+/// Maximum number of unfinished tasks. Further requests get HTTP 429.
+pub const TASK_QUEUE: usize = 100;
+/// Number of finished tasks that remain available through the API.
+pub const TASKS_KEPT: usize = 200;
+/// Maximum number of change requests waiting for the store. Further requests get HTTP 429.
+pub const REQUEST_QUEUE: usize = 100;
+/// How long an API request waits for the reconciler and the store before it gets HTTP 504.
+pub const REQUEST_TIMEOUT_MS: u64 = 30_000;
+/// Size of one chunk of a container log that is streamed to a client.
+pub const LOG_CHUNK_BYTES: usize = 8 << 10;
 
 const _: () = assert!(BODY_BYTES < BODY_DRAIN_BYTES);
-const _: () = assert!(
-    super::REQUEST_TIMEOUT_MS < PROXY_TIMEOUT_MS && PROXY_TIMEOUT_MS < super::CLI_ANSWER_MS
-);
-const _: () =
-    assert!(CLIENT_POLL_INTERVAL_MS < API_STOP_MS && super::EXEC_POLL_INTERVAL_MS < API_STOP_MS);
 const _: () = assert!(MAX_READ_ONLY_STREAMS < MAX_STREAMS);
-const _: () = assert!(TRANSITION_BLOCK > 4 * super::MAX_WORKLOADS as u64);

@@ -6,10 +6,12 @@ use super::{enums, schema, strings};
 use crate::domain::ids::{EngineKind, Source};
 use crate::domain::spec::image_ref::DOCKER_HUB;
 use crate::domain::spec::registry::{Login, Password, Registry, Secret};
-use crate::limits::MAX_REGISTRY_CREDENTIAL_BYTES;
 use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Field, Members};
 use crate::yaml::{Diagnostics, Value};
+
+/// Maximum length of a registry username or password. Some registries use tokens of 4 KiB.
+const MAX_REGISTRY_CREDENTIAL_BYTES: usize = 8 << 10;
 
 /// Decodes a `Registry` document. Returns `None` after reporting an error.
 pub fn registry(document: &Members<'_>, context: &mut ParseContext<'_>) -> Option<Registry> {

@@ -11,7 +11,9 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, InotifyEvent, WatchDescriptor};
 
 use super::clock;
-use crate::limits::MANIFEST_CHANGE_READS;
+
+/// Maximum number of reads from the inotify queue before the manifests directory is scanned.
+const MANIFEST_CHANGE_READS: usize = 64;
 
 /// An inotify watch on one directory at a time, which can also report changes to the mount table.
 #[derive(Debug)]

@@ -14,8 +14,10 @@ use nix::unistd::{getpid, gettid};
 use parking_lot::Mutex;
 
 use super::clock;
-use crate::limits::{STACK_FRAMES, STACK_MS, THREAD_STACK_BYTES};
+use crate::limits::{STACK_FRAMES, THREAD_STACK_BYTES};
 
+/// How long the profiler waits for a thread to report its stack trace.
+const STACK_MS: u64 = 250;
 /// The environment variable that sets the default thread stack size. The standard library reads it
 /// only once.
 const MIN_STACK: &str = "RUST_MIN_STACK";

@@ -10,8 +10,11 @@ use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use nix::poll::{PollTimeout, poll};
 
-use crate::limits;
+/// Delay between attempts to acquire a file lock.
+const LOCK_PAUSE_MS: u8 = 50;
 
+/// Number of attempts to acquire a file lock that another process holds.
+const LOCK_ATTEMPTS: u8 = 40;
 /// The maximum number of bytes read from a lock file to identify the process that holds it.
 const MAX_HOLDER_BYTES: u64 = 256;
 
@@ -74,7 +77,7 @@ impl LockFile {
 }
 
 fn lock(mut file: File) -> Result<Flock<File>, (File, Errno)> {
-    for _ in 0..limits::LOCK_ATTEMPTS {
+    for _ in 0..LOCK_ATTEMPTS {
         match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
             Err((unlocked_file, Errno::EWOULDBLOCK)) => file = unlocked_file,
             other => return other,
@@ -87,7 +90,7 @@ fn lock(mut file: File) -> Result<Flock<File>, (File, Errno)> {
 /// Sleeps between lock attempts. Polling is needed because there is no notification when another
 /// process releases a lock.
 fn pause() {
-    let _ = poll(&mut [], PollTimeout::from(limits::LOCK_PAUSE_MS));
+    let _ = poll(&mut [], PollTimeout::from(LOCK_PAUSE_MS));
 }
 
 fn write_holder(held: &mut File, command: &str) -> io::Result<()> {

@@ -9,7 +9,15 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::limits::{MAX_SESSION_KILL_POLLS, SESSION_POLL_INTERVAL_MS, SESSION_REAP_POLLS};
+/// Interval for polling the processes of an exec session that is being killed.
+const SESSION_POLL_INTERVAL_MS: u64 = 10;
+
+/// Number of initial polls in which the parent processes of an exec session are not killed, so that
+/// they can reap their children.
+const SESSION_REAP_POLLS: u32 = 30;
+/// Number of times the processes of a killed exec session are polled before the agent gives up
+/// waiting for them to exit.
+const MAX_SESSION_KILL_POLLS: u32 = 400;
 
 /// A process that belongs to the session being killed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -7,7 +7,9 @@ use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
 
 use super::field::join;
 use super::{Bounds, Diagnostics, Entry, Node, Scalar, Value, too_long};
-use crate::limits::MANIFEST_DEPTH;
+
+/// Maximum nesting depth of a manifest.
+const MANIFEST_DEPTH: usize = 32;
 
 /// Builds the YAML trees of one file.
 pub(super) struct Reader<'f> {

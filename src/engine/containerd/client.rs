@@ -17,8 +17,10 @@ use crate::domain::runtime::error::EngineErrorKind::{
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::engine::cancel_set::CancelSet;
 use crate::engine::timeouts::Timeouts;
-use crate::limits::ENGINE_IDLE_CONNECTIONS;
 use crate::os::clock;
+
+/// Maximum number of idle connections to containerd that are kept for reuse.
+const ENGINE_IDLE_CONNECTIONS: usize = 4;
 
 /// Describes one gRPC call to containerd: the method to invoke, and the context for error messages.
 #[derive(Clone, Copy, Debug)]

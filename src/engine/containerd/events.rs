@@ -15,11 +15,12 @@ use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{self, Timeout, Transient, Unreachable};
 use crate::engine::EventStream;
 use crate::engine::cancel_set::EventSlot;
-use crate::limits::{
-    ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, MAX_EXIT_EVENT_REPEATS,
-};
+use crate::limits::{ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS};
 use crate::os::clock;
 
+/// Maximum number of times an exit event is repeated while containerd's CRI has not registered the
+/// exit, which takes longer on a slow disk.
+const MAX_EXIT_EVENT_REPEATS: u32 = 10;
 const SUBSCRIBE: &str = "/containerd.services.events.v1.Events/Subscribe";
 const PUBLISH: &str = "/containerd.services.events.v1.Events/Publish";
 /// A private event topic. The client publishes an event on it, and knows that its subscription is

@@ -24,11 +24,16 @@ use crate::domain::runtime::error::EngineErrorKind::{
 };
 use crate::engine::archive::{self, Kind};
 use crate::limits::{
-    ARCHIVE_FILES, ENGINE_LOADED_MS, ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS,
-    MAX_ARCHIVE_METADATA_BYTES, UPLOAD_CHUNK_BYTES,
+    ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, MAX_ARCHIVE_METADATA_BYTES,
+    UPLOAD_CHUNK_BYTES,
 };
 use crate::os::clock;
 
+/// How long to wait for containerd's CRI to register an image after it was loaded.
+const ENGINE_LOADED_MS: u64 = 15_000;
+/// Maximum number of files in an image archive. A layer takes up to five files, and an image has at
+/// most 127 layers.
+const ARCHIVE_FILES: usize = 10_000;
 const MANIFEST_MEDIA_TYPE: &str = "application/vnd.docker.distribution.manifest.v2+json";
 const CONFIG_MEDIA_TYPE: &str = "application/vnd.docker.container.image.v1+json";
 /// The media type used for every layer, however it is compressed. containerd detects the

@@ -56,8 +56,11 @@ use crate::domain::runtime::error::EngineErrorKind::{
 };
 use crate::domain::runtime::redact::Environment;
 use crate::domain::runtime::streams::Attach;
-use crate::limits::{ENGINE_STATE_LAG_POLL_INTERVAL_MS, PODMAN_CLEANUP_MS};
+use crate::limits::ENGINE_STATE_LAG_POLL_INTERVAL_MS;
 use crate::os::clock;
+
+/// Longest time to wait for Podman to clean up after a container has exited.
+const PODMAN_CLEANUP_MS: u64 = 5_000;
 
 /// A client for Docker or Podman. Its methods are documented on [`Engine`](super::Engine).
 #[derive(Debug)]

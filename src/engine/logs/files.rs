@@ -15,12 +15,14 @@ use crate::engine::LogRequest;
 use crate::engine::cancel_set::{CancelSet, Cancelable};
 use crate::limits::{
     ENGINE_LINE_BYTES, ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, LOG_CHUNK_BYTES,
-    LOG_FOLLOW_MS,
 };
 use crate::os::cancel::Cancel;
 use crate::os::clock;
 use crate::os::directory_watch::{Change, DirectoryWatch, WakeReason};
 use crate::os::http::stdcopy;
+
+/// Interval for inspecting a container whose log is being followed, in case its exit was missed.
+const LOG_FOLLOW_MS: u64 = 2_000;
 
 /// A function that opens the files of the log at a path, newest first.
 pub(crate) type OpenFiles = fn(&Path) -> Vec<File>;

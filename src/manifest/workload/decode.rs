@@ -11,7 +11,7 @@ use crate::domain::spec::workload::{
     LogSpec, Network, PullPolicy, Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec,
     WorkloadManifest,
 };
-use crate::limits::{DEFAULT_SCHEDULE, MAX_LOG_FILES, RESTART_DELAY_MIN_MS, SCHEDULE_MAX};
+use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};
 use crate::manifest::quantity::{self, duration, number, size};
 use crate::manifest::validate_set::ParseContext;
@@ -21,6 +21,10 @@ use crate::util::text::quoted;
 use crate::yaml::field::{Field, Members};
 use crate::yaml::{Diagnostics, Node};
 
+/// Maximum value of `log.maxFiles`.
+const MAX_LOG_FILES: u32 = 100;
+/// Maximum value of `spec.schedule`.
+const SCHEDULE_MAX: u32 = 1_000_000;
 const API_VERSIONS: &[(&str, ())] = &[("bargee/v1", ())];
 const KINDS: &[(&str, Kind)] = &[("Workload", Kind::Workload), ("Registry", Kind::Registry)];
 

@@ -4,10 +4,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::capabilities::list;
-use crate::limits::{HOSTNAME_BYTES, MANIFEST_NAME_BYTES};
+use crate::limits::MANIFEST_NAME_BYTES;
 use crate::util::text::{must_be, quoted};
 use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
+
+/// Maximum length of a host name: what every kernel accepts, minus one for software that counts the
+/// terminating NUL.
+const HOSTNAME_BYTES: usize = 63;
 
 /// Parses `spec.hostname`.
 pub fn hostname(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {

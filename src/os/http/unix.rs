@@ -18,8 +18,12 @@ use ureq::unversioned::transport::{
 };
 use ureq::{Agent, Error, Timeout};
 
-use crate::limits::{UNIX_HTTP_BUFFER_BYTES, UNIX_HTTP_IDLE};
+use crate::limits::UNIX_HTTP_IDLE;
 use crate::os::unix_socket;
+
+/// Size of the input buffer and of the output buffer of one HTTP connection. This also limits the
+/// size of a response's headers.
+const UNIX_HTTP_BUFFER_BYTES: usize = 16 << 10;
 
 /// Returns an HTTP client that makes all its connections to the Unix socket `socket`. The host part
 /// of request URLs is ignored.

@@ -10,7 +10,10 @@ use nix::errno::Errno;
 use ureq::{Error, Timeout};
 
 use super::unix::{connect, parse_head, send_all};
-use crate::limits::{MAX_UPLOAD_RESPONSE_BYTES, UPLOAD_CHUNK_BYTES};
+use crate::limits::UPLOAD_CHUNK_BYTES;
+
+/// Maximum size of the engine's response to an image archive upload.
+const MAX_UPLOAD_RESPONSE_BYTES: u64 = 1 << 20;
 
 /// The timeouts for the phases of an upload.
 #[derive(Clone, Copy, Debug)]

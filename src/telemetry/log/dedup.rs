@@ -3,10 +3,16 @@
 
 use log::Level;
 
-use crate::limits::{
-    AGENT_LOG_MAX_INFO_REPEATS, AGENT_LOG_MAX_WARNING_REPEATS, AGENT_LOG_REPEAT_MS,
-    AGENT_LOG_TRACKED_LINES,
-};
+/// Number of distinct log lines that are tracked to detect repeats.
+const AGENT_LOG_TRACKED_LINES: usize = 32;
+
+/// How often the same informational line is written within one repeat window.
+const AGENT_LOG_MAX_INFO_REPEATS: u32 = 12;
+/// How often the same warning or error is written within one repeat window, if other lines come in
+/// between.
+const AGENT_LOG_MAX_WARNING_REPEATS: u32 = 3;
+/// The window in which repeats of the same log line are counted instead of written.
+const AGENT_LOG_REPEAT_MS: u64 = 3_600_000;
 
 /// Tracks recently written log lines in order to suppress and count repeats. All times are
 /// boot-clock milliseconds.

@@ -18,6 +18,10 @@ use crate::limits;
 use crate::os::{clock, thread};
 use crate::util::text::truncate;
 
+/// Maximum number of log lines queued for the log writer thread. Further lines are dropped and
+/// counted.
+const AGENT_LOG_QUEUE: usize = 256;
+
 /// A destination for log lines.
 pub trait Sink: Send {
     /// Writes one log line, which ends in a newline. An error means that the line was not written.
@@ -78,7 +82,7 @@ pub fn start(
     fallback: Option<Box<dyn Sink>>,
     time: Option<fn(u64) -> String>,
 ) -> io::Result<Log> {
-    let (sender, receiver) = bounded(limits::AGENT_LOG_QUEUE);
+    let (sender, receiver) = bounded(AGENT_LOG_QUEUE);
     let dropped = Arc::<AtomicU64>::default();
     let writer = Writer::new(sink, fallback, time, dropped.clone());
     thread::spawn("log", move || writer.run(&receiver))?;
@@ -351,7 +355,7 @@ mod tests {
         let memory_sink = MemorySink::default();
         let log = memory_sink.log(None);
         let hanging = memory_sink.full.lock();
-        let total = limits::AGENT_LOG_QUEUE * 4;
+        let total = AGENT_LOG_QUEUE * 4;
         for number in 0..total {
             log.send(Level::Info, "a", format!("line {number}"));
         }
@@ -374,6 +378,6 @@ mod tests {
             std::thread::yield_now();
         };
         log.stop();
-        assert!(missing >= total - limits::AGENT_LOG_QUEUE - 2, "{missing}");
+        assert!(missing >= total - AGENT_LOG_QUEUE - 2, "{missing}");
     }
 }

@@ -1,0 +1,72 @@
+//! Timeouts and limits for calls to the container engine.
+
+use super::{MAX_CONCURRENT_STARTS, WORKERS};
+
+/// Timeout for connecting to the engine's socket.
+pub const ENGINE_CONNECT_MS: u64 = 5_000;
+/// Timeout for read-only engine calls (ping, list, inspect) and for sending signals.
+pub const ENGINE_READ_MS: u64 = 15_000;
+/// Timeout for engine calls that may wait for a slow disk: create, start and remove.
+pub const ENGINE_WRITE_MS: u64 = 120_000;
+/// An image pull that makes no progress for this long is canceled to free its slot, and retried
+/// later.
+pub const PULL_STALL_MS: u64 = 60_000;
+/// Upper bound for the pull stall timeout, which doubles each time a workload's pull stalls. Docker
+/// reports progress every 512 KiB and containerd every 1 MiB, so a slow connection can look dead.
+pub const PULL_STALL_MAX_MS: u64 = 4 * PULL_STALL_MS;
+/// An image pull that makes no progress for this long is shown as stalled.
+pub const PULL_QUIET_MS: u64 = 20_000;
+/// Read timeout of the engine's pull call, as a fallback if the stall timeout did not cancel the
+/// pull.
+pub const ENGINE_PULL_MS: u64 = 2 * PULL_STALL_MAX_MS;
+/// How long a pull may be silent in phases that report no progress: while Podman or containerd
+/// unpacks the downloaded layers, and while Podman downloads from a source without progress
+/// information. It also covers containerd unpacking a loaded image for its first container.
+pub const QUIET_PULL_MS: u64 = 15 * 60_000;
+/// Minimum interval between progress updates of an image pull.
+pub const PULL_PROGRESS_MS: u64 = 500;
+/// Maximum size of a non-streaming engine response. A list of 1,000 containers is about 1.5 MB.
+pub const ENGINE_REPLY_BYTES: u64 = 64 << 20;
+/// Maximum length of one line in a streaming engine response.
+pub const ENGINE_LINE_BYTES: usize = 1 << 20;
+/// Maximum length of an engine error message. Longer messages are truncated.
+pub const MAX_ENGINE_MESSAGE_BYTES: usize = 2 << 10;
+/// How long to wait for an engine's state to catch up with an event: for containerd's CRI to
+/// register a container exit, or for Docker to register an exec process.
+pub const ENGINE_STATE_LAG_MS: u64 = 1_000;
+/// Interval for polling while an engine's state catches up with an event.
+pub const ENGINE_STATE_LAG_POLL_INTERVAL_MS: u64 = 10;
+/// How long a log directory is kept when its container does not exist.
+pub const LOG_ORPHAN_MS: u64 = 600_000;
+/// Interval for checking whether a client that is waiting for container or exec output has
+/// disconnected.
+pub const EXEC_POLL_INTERVAL_MS: u64 = 500;
+/// An exec request gets HTTP 504 if its command has not started within this time.
+pub const EXEC_START_MS: u64 = 15_000;
+/// Maximum number of layers of one image whose download progress is tracked.
+pub const PULL_LAYERS: usize = 1_024;
+/// Maximum number of images that the agent remembers having pulled. Each takes 17 bytes in the
+/// store.
+pub const MAX_MANAGED_IMAGES: usize = 1_000;
+/// Maximum size of one metadata entry in an image archive, which is read into memory whole.
+pub const MAX_ARCHIVE_METADATA_BYTES: u64 = 1 << 20;
+/// Maximum number of files and directories visited to compute the sizes of all volumes. That takes
+/// about a second on slow flash storage.
+pub const MAX_VOLUME_SCAN_ENTRIES: usize = 20_000;
+/// Size of one chunk of an image archive that is uploaded to an engine.
+pub const UPLOAD_CHUNK_BYTES: usize = 64 << 10;
+/// Maximum number of idle HTTP connections kept for reuse: one for each worker and each concurrent
+/// start.
+pub const UNIX_HTTP_IDLE: usize = WORKERS + MAX_CONCURRENT_STARTS;
+/// Maximum length of a Unix socket path: the kernel's limit minus the terminating NUL.
+pub const SOCKET_PATH_BYTES: usize = 107;
+
+const _: () = assert!(PULL_PROGRESS_MS < PULL_STALL_MS && PULL_QUIET_MS < PULL_STALL_MS);
+// Expected silence during a pull is reported as progress once per `ENGINE_READ_MS`, which must be
+// often enough that the pull is not shown as stalled.
+const _: () = assert!(ENGINE_READ_MS < PULL_QUIET_MS && PULL_STALL_MAX_MS < QUIET_PULL_MS);
+const _: () = assert!(ENGINE_CONNECT_MS < ENGINE_READ_MS && ENGINE_READ_MS < ENGINE_WRITE_MS);
+const _: () = assert!(
+    LOG_ORPHAN_MS > 2 * (2 * ENGINE_WRITE_MS + ENGINE_READ_MS),
+    "a log directory must outlive the slowest create"
+);

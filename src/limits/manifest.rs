@@ -1,0 +1,60 @@
+//! Limits on manifests and on the manifests directory.
+
+use super::BODY_BYTES;
+
+/// Maximum number of YAML nodes in one file. An alias counts all its nodes each time it is used.
+pub const MANIFEST_NODES: usize = 50_000;
+/// Maximum number of YAML indicator characters, such as `,` and `[`, in one file. The parser
+/// tokenizes a whole flow-style document before it yields the first node, so the node limit alone
+/// does not bound memory. A file within `MANIFEST_NODES` needs at most two per node; the rest
+/// allows for quoted text.
+pub const MANIFEST_INDICATORS: usize = 4 * MANIFEST_NODES;
+/// Maximum number of manifest errors reported for one apply. Further errors are only counted.
+pub const MANIFEST_ERRORS: usize = 20;
+/// Maximum length of an environment variable name, label key or volume name in a manifest.
+pub const MANIFEST_NAME_BYTES: usize = 128;
+/// Maximum size of a secret value read from a host file. The kernel allows 128 KiB per environment
+/// string.
+pub const SECRET_BYTES: usize = 64 << 10;
+/// Maximum size of the container label that lists the secret variables. containerd allows 4,096
+/// bytes including the label's key.
+pub const SECRET_NAMES_BYTES: usize = 4_000;
+/// Maximum number of registries configured on one device.
+pub const MAX_REGISTRIES: usize = 64;
+/// Maximum value of any duration in a manifest.
+pub const MAX_MANIFEST_DURATION_MS: u64 = 24 * 3_600_000;
+/// Minimum value of `restart.delay`. A delay of zero would restart a crashing container in a busy
+/// loop.
+pub const RESTART_DELAY_MIN_MS: u64 = 100;
+/// Minimum interval and timeout of a health check, because each probe starts a process.
+pub const MIN_HEALTH_PERIOD_MS: u64 = 100;
+/// Maximum value of a health check's `retries`.
+pub const HEALTH_RETRIES_MAX: u32 = 100;
+/// Maximum number of dependencies of one workload.
+pub const MAX_DEPENDENCIES: usize = 64;
+/// Maximum size of a stored manifest. It is larger than the limit for input, because defaults are
+/// filled in and JSON escaping turns one byte into up to six.
+pub const STORED_MANIFEST_BYTES: usize = 8 * BODY_BYTES;
+/// Maximum number of files in the manifests directory.
+pub const MANIFEST_FILES: usize = 10_000;
+/// A file in the manifests directory is read once it has not changed for this long.
+pub const MANIFEST_DEBOUNCE_MS: u64 = 1_000;
+/// A manifest file that was written to and not closed is read after this time anyway, because some
+/// writes are never followed by a close event.
+pub const MANIFEST_WRITING_MS: u64 = 300_000;
+/// Interval for scanning the manifests directory when the kernel does not report all changes, as on
+/// a network file system or without inotify watches.
+pub const MANIFEST_POLL_INTERVAL_MS: u64 = 10_000;
+/// Interval for scanning the manifests directory when the kernel reports all changes. The scan
+/// catches a parent directory being moved.
+pub const MANIFEST_WATCHED_POLL_INTERVAL_MS: u64 = 60_000;
+/// Maximum number of rejected manifest files listed in a status condition.
+pub const MAX_MANIFEST_FILES_LISTED: usize = 10;
+/// Maximum number of workloads or ignored files listed by name in a message or status field.
+pub const MAX_MANIFEST_NAMES_LISTED: usize = 20;
+
+// YAML limits a simple key to 1,024 characters, and escaping may double the length of a name.
+const _: () = assert!(MANIFEST_NAME_BYTES * 2 < 1_024);
+const _: () = assert!(MANIFEST_DEBOUNCE_MS < MANIFEST_POLL_INTERVAL_MS);
+const _: () = assert!(MANIFEST_POLL_INTERVAL_MS < MANIFEST_WATCHED_POLL_INTERVAL_MS);
+const _: () = assert!(MANIFEST_WATCHED_POLL_INTERVAL_MS < MANIFEST_WRITING_MS);

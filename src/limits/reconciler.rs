@@ -1,0 +1,168 @@
+//! Limits and periods of the reconciler and its journal.
+
+// --- reconciliation ---
+
+/// Interval between full compares, which check every workload against the engine's container list.
+pub const FULL_COMPARE_MS: u64 = 60_000;
+/// Interval for polling the engine while it is unreachable, or while its event stream is down or
+/// unreliable.
+pub const ENGINE_POLL_INTERVAL_MS: u64 = 5_000;
+/// With `engine: auto`, how long to wait for a preferred engine to start before selecting another
+/// one.
+pub const ENGINE_SEARCH_MS: u64 = 60_000;
+/// How long an engine migration waits for an unreachable old engine before it abandons that
+/// engine's containers.
+pub const OLD_ENGINE_WAIT_MS: u64 = 60_000;
+/// Interval between attempts to remove leftover containers from the old engine after a migration.
+pub const OLD_ENGINE_POLL_INTERVAL_MS: u64 = 60_000;
+/// Grace period before a container that still runs on the old engine after a migration is killed.
+pub const OLD_ENGINE_STOP_GRACE_MS: u64 = 10_000;
+/// Timeout for connecting to one socket during engine detection.
+pub const ENGINE_SEARCH_CONNECT_MS: u64 = 1_000;
+/// Timeout for one query to a socket during engine detection.
+pub const ENGINE_SEARCH_READ_MS: u64 = 3_000;
+/// If a container start by the agent does not appear on the event stream within this time, the
+/// stream is considered unreliable.
+pub const START_EVENT_MS: u64 = 5_000;
+/// How long a container must run continuously before its error message and restart backoff are
+/// reset.
+pub const MIN_STABLE_MS: u64 = 30_000;
+/// Delays before a failed update is retried, by attempt. The last delay applies to all further
+/// attempts.
+pub const UPDATE_RETRY_DELAYS_MS: [u64; 5] = [300_000, 600_000, 1_200_000, 2_400_000, 3_600_000];
+/// Number of output lines kept from the container of a failed update.
+pub const FAILED_OUTPUT_LINES: usize = 20;
+/// Maximum size of the output kept from the container of a failed update. It is stored in the
+/// workload's record.
+pub const FAILED_OUTPUT_BYTES: usize = 4 << 10;
+/// How long the removal of a failed update's container waits for its output to be read.
+pub const FAILED_OUTPUT_MS: u64 = 5_000;
+/// Default initial delay of the restart backoff.
+pub const RESTART_DELAY_MS: u64 = 10_000;
+/// Default maximum delay of the restart backoff.
+pub const RESTART_MAX_DELAY_MS: u64 = 300_000;
+/// Number of restarts within `CRASH_LOOP_WINDOW_MS` at which a workload is reported as
+/// `STUCK_IN_RESTART`.
+pub const CRASH_LOOP_RESTARTS: usize = 10;
+/// The window in which restarts count toward a crash loop. Running continuously for this long also
+/// ends `STUCK_IN_RESTART`.
+pub const CRASH_LOOP_WINDOW_MS: u64 = 600_000;
+/// Number of consecutive times that the engine may reject a container as invalid before the agent
+/// stops retrying.
+pub const MAX_REJECTIONS: u32 = 5;
+/// Maximum number of attempts to start a `bargee run` job that fails with transient errors.
+pub const MAX_ONE_OFF_ATTEMPTS: u32 = 3;
+/// How long a finished `bargee run` job is kept before it is removed automatically, so that a slow
+/// client can still read its output.
+pub const ONE_OFF_RETENTION_MS: u64 = 600_000;
+/// Interval for retrying the automatic removal of a `bargee run` job while another change is being
+/// committed.
+pub const ONE_OFF_REMOVAL_POLL_INTERVAL_MS: u64 = 1_000;
+/// Interval for checking whether a missing host path has appeared.
+pub const HOST_PATH_POLL_INTERVAL_MS: u64 = 5_000;
+/// Interval for inspecting a container that is in a transitional state (removing or stopping).
+pub const TRANSITIONAL_STATE_POLL_INTERVAL_MS: u64 = 5_000;
+/// A container whose external removal has taken this long is replaced. Its remains are removed once
+/// the engine is able to.
+pub const EXTERNAL_REMOVAL_TIMEOUT_MS: u64 = 60_000;
+/// Interval for resending SIGKILL to a container that is still running.
+pub const KILL_RETRY_MS: u64 = 10_000;
+/// Default duration of `bargee quiesce`, which pauses reconciliation.
+pub const QUIESCE_MS: u64 = 900_000;
+/// Maximum duration of `bargee quiesce`, so that a forgotten pause ends eventually.
+pub const QUIESCE_MAX_MS: u64 = 24 * 3_600_000;
+/// Total time that a drain may take before the remaining containers are killed.
+pub const DRAIN_MS: u64 = 180_000;
+/// How long a drain that timed out waits for the killed containers to exit.
+pub const DRAIN_KILL_MS: u64 = 5_000;
+/// A drain gives up after being unable to record or send a stop for this long.
+pub const DRAIN_BLOCKED_MS: u64 = 10_000;
+/// A container exit at most this long before the agent is told to stop counts as part of a system
+/// shutdown.
+pub const SHUTDOWN_EXIT_MS: u64 = 5_000;
+/// How long a container start waits for its store commit before it proceeds anyway, so that stalled
+/// flash storage does not delay a restart after a crash.
+pub const START_COMMIT_WAIT_MS: u64 = 2_000;
+/// The wall clock counts as having jumped if it drifts from the boot clock by this much.
+pub const CLOCK_JUMP_MS: u64 = 30_000;
+/// When the engine has none of the agent's containers, how long to wait for the original engine to
+/// return, for example because its disk is mounted late.
+pub const ENGINE_REPLACED_MS: u64 = 300_000;
+/// If all containers are missing and there were at least this many, the engine counts as replaced
+/// even if its ID is unchanged. A single container may just have been removed by hand.
+pub const ENGINE_REPLACED_CONTAINERS: usize = 2;
+/// Default value of `spec.schedule`, the start order.
+pub const DEFAULT_SCHEDULE: u32 = 100;
+/// Maximum number of concurrent container starts. Other engine calls are limited separately.
+pub const MAX_CONCURRENT_STARTS: usize = 4;
+/// How long one hanging create or inspect delays the starts of workloads with a higher `schedule`.
+pub const START_ORDER_WAIT_MS: u64 = 5_000;
+/// Default interval between health probes, the same as in Docker.
+pub const HEALTH_INTERVAL_MS: u64 = 30_000;
+/// Default timeout of one health probe.
+pub const HEALTH_TIMEOUT_MS: u64 = 30_000;
+/// Default number of consecutive failed probes after which a container is unhealthy.
+pub const HEALTH_RETRIES: u32 = 3;
+/// Maximum size of the output kept from a failed health probe.
+pub const MAX_HEALTH_MESSAGE_BYTES: usize = 256;
+/// Maximum number of concurrent health probes when the agent runs the health checks.
+pub const MAX_CONCURRENT_PROBES: usize = 4;
+/// When only one health probe is running, how long the prober waits for its output before checking
+/// for other work.
+pub const SINGLE_PROBE_WAIT_MS: u64 = 500;
+/// When several health probes are running, how long the prober waits for the output of each in
+/// turn.
+pub const CONCURRENT_PROBE_WAIT_MS: u64 = 20;
+/// Maximum number of output chunks read from one health probe before its timeout is checked.
+pub const MAX_PROBE_CHUNKS_PER_POLL: u32 = 64;
+/// A health probe that takes this long to start counts as slow, because it delays the probes of
+/// other containers.
+pub const PROBE_SLOW_MS: u64 = 2_000;
+/// After a probe is slow to start, its container is skipped for this multiple of the delay. This
+/// limits it to 10% of the prober's time.
+pub const PROBE_COOLDOWN_FACTOR: u64 = 9;
+/// Default maximum size of one container log file.
+pub const LOG_FILE_BYTES: u64 = 10 << 20;
+/// Default number of log files kept per container.
+pub const LOG_FILES_KEPT: u32 = 3;
+/// Default grace period between a container's stop signal and SIGKILL.
+pub const STOP_GRACE_MS: u64 = 10_000;
+
+// --- journal ---
+
+/// Timeout for replaying one journal entry.
+pub const REPLAY_ENTRY_MS: u64 = 32_000;
+/// Maximum time that the journal replay at startup may block changes. After that, changes are
+/// accepted anyway.
+pub const REPLAY_MS: u64 = 60_000;
+/// Delay before the agent checks once more whether an interrupted create has produced a container.
+pub const LATE_CREATE_MS: u64 = 20_000;
+/// Maximum number of concurrent engine operations on containers that belong to no workload.
+pub const MAX_ORPHAN_OPERATIONS: usize = 2;
+/// Grace period before a container that was created with this store, but is in no workload's
+/// record, is removed.
+pub const ORPHAN_MS: u64 = 2 * FULL_COMPARE_MS;
+
+// --- dependencies and workloads ---
+
+/// Maximum time that a workload stopped for a dependency's update waits before it starts again,
+/// whatever the result of the update.
+pub const DEPENDENTS_WAIT_MS: u64 = 60_000;
+/// A dependency's update waits for a dependent with `restart.policy: on-failure` only while that
+/// has run for less than this time. After that, the dependent is treated as a service and not as a
+/// job.
+pub const JOB_MS: u64 = 10 * 60_000;
+/// Average number of times each workload may be reconciled in one pass before the pass is assumed
+/// to be in an infinite loop.
+pub const MAX_PASS_ITERATIONS_PER_WORKLOAD: usize = 1_000;
+/// Maximum number of workloads on one device.
+pub const MAX_WORKLOADS: usize = 10_000;
+
+const _: () = assert!(RESTART_DELAY_MS <= RESTART_MAX_DELAY_MS);
+const _: () = assert!(QUIESCE_MS <= QUIESCE_MAX_MS);
+const _: () = assert!(DRAIN_BLOCKED_MS > ENGINE_POLL_INTERVAL_MS && DRAIN_BLOCKED_MS < DRAIN_MS);
+// With the default backoff (10, 20, 40, 80, 160, 300 s), a process that exits immediately never
+// restarts often enough to count as a crash loop.
+const _: () = assert!(RESTART_DELAY_MS * 31 + RESTART_MAX_DELAY_MS > CRASH_LOOP_WINDOW_MS);
+const _: () = assert!(MIN_STABLE_MS < CRASH_LOOP_WINDOW_MS);
+const _: () = assert!(ENGINE_POLL_INTERVAL_MS < FULL_COMPARE_MS);
