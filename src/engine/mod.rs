@@ -406,8 +406,8 @@ impl Engine {
         Ok(Box::new(stdcopy::MergedOutput::new(frames)))
     }
 
-    /// Like [`Engine::logs`], but keeps stdout and stderr apart by encoding them as [`stdcopy`] frames.
-    /// `cancel` interrupts a blocked read.
+    /// Like [`Engine::logs`], but keeps stdout and stderr apart by encoding them as [`stdcopy`]
+    /// frames. `cancel` interrupts a blocked read.
     pub fn framed_logs(
         &self,
         id: &ContainerId,

@@ -12,7 +12,7 @@ use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
 use crate::domain::runtime::container::label;
 use crate::domain::runtime::error::EngineError;
-use crate::domain::runtime::error::EngineErrorKind::{self, Timeout, Transient, Unreachable};
+use crate::domain::runtime::error::EngineErrorKind::{Timeout, Transient, Unreachable};
 use crate::engine::EventStream;
 use crate::engine::cancel_set::EventSlot;
 use crate::limits::{ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS};

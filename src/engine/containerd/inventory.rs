@@ -32,14 +32,14 @@ impl Containerd {
         self.client.request(&rpc, &cri::RemoveImageRequest { image })
     }
 
-    /// Lists everything that uses an image or volume in containerd. This includes all containers and
-    /// sandboxes in the CRI's namespace, and containerd itself, which needs the sandbox image.
+    /// Lists everything that uses an image or volume in containerd. This includes all containers
+    /// and sandboxes in the CRI's namespace, and containerd itself, which needs the sandbox image.
     pub(crate) fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
         let method = "/containerd.services.containers.v1.Containers/List";
         let rpc = Rpc::read("list all containers", "", method);
         let all: containerd::ListContainersResponse = self.client.request(&rpc, &())?;
-        // Prefer the image ID from the CRI. The native container record only has an image name, which
-        // may refer to a newer image by now.
+        // Prefer the image ID from the CRI. The native container record only has an image name,
+        // which may refer to a newer image by now.
         let cri_containers = self.client.list_containers(None)?.into_iter();
         let ids: BTreeMap<_, _> = cri_containers.map(|item| (item.id, item.image_ref)).collect();
         let images = list(&self.client)?;

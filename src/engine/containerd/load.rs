@@ -19,9 +19,7 @@ use super::state_dirs::StateDirs;
 use super::wire::containerd::{self, WriteContentRequest};
 use super::{Containerd, reference};
 use crate::domain::runtime::error::EngineError;
-use crate::domain::runtime::error::EngineErrorKind::{
-    self, Conflict, InvalidSpec, Timeout, Transient,
-};
+use crate::domain::runtime::error::EngineErrorKind::{Conflict, InvalidSpec, Timeout, Transient};
 use crate::engine::archive::{self, Kind};
 use crate::limits::{
     ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, MAX_ARCHIVE_METADATA_BYTES,

@@ -9,13 +9,13 @@ use super::wire::cri;
 use super::{Containerd, log_rotation};
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::error::EngineError;
-use crate::domain::runtime::error::EngineErrorKind::{self, ContainerNotFound, Transient};
+use crate::domain::runtime::error::EngineErrorKind::{ContainerNotFound, Transient};
 use crate::engine::logs::files::{Follower, Log};
 use crate::engine::{LogReader, LogRequest};
 
 impl Containerd {
-    /// Opens the log files of a containerd container. See [`Engine::logs`](crate::engine::Engine::logs)
-    /// for the errors.
+    /// Opens the log files of a containerd container. See
+    /// [`Engine::logs`](crate::engine::Engine::logs) for the errors.
     pub(crate) fn open_log(
         &self,
         id: &ContainerId,

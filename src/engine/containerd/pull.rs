@@ -8,7 +8,7 @@ use super::pull_progress::ProgressTracker;
 use super::wire::cri;
 use super::{Containerd, reference};
 use crate::domain::runtime::error::EngineError;
-use crate::domain::runtime::error::EngineErrorKind::{self, InvalidSpec, Transient};
+use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, Transient};
 use crate::domain::spec::image_ref::host_of;
 use crate::domain::spec::registry::Secret;
 use crate::domain::status::workload::PullProgress;
@@ -63,8 +63,8 @@ impl Containerd {
                 Ok(response) => break response,
             }
         };
-        // Every pull error is transient, because the tag may be pushed, the registry may recover, or
-        // the credentials may be fixed.
+        // Every pull error is transient, because the tag may be pushed, the registry may recover,
+        // or the credentials may be fixed.
         let response = response.map_err(|status| {
             let error = rpc.status_error(Transient, status);
             // If an insecure registry lacks the image, some containerd versions retry with TLS

@@ -33,8 +33,8 @@ impl Containerd {
         };
         let kind = match status.code {
             Code::InvalidArgument => InvalidSpec,
-            // containerd returns these codes both for a missing process and for a missing container, so
-            // check whether the container exists.
+            // containerd returns these codes both for a missing process and for a missing
+            // container, so check whether the container exists.
             Code::NotFound | Code::FailedPrecondition => {
                 match self.client.container_status(id.as_str())? {
                     Some(_) => Conflict,
@@ -94,8 +94,9 @@ impl Containerd {
         Ok(())
     }
 
-    /// Kills and deletes the task of a container that the CRI wrongly considers exited. The CRI loses
-    /// track of the task if the client disconnects before `StartContainer` returns (containerd 1.6.20).
+    /// Kills and deletes the task of a container that the CRI wrongly considers exited. The CRI
+    /// loses track of the task if the client disconnects before `StartContainer` returns
+    /// (containerd 1.6.20).
     fn delete_task(&self, id: &str) -> Result<(), EngineError> {
         // Ignore errors: the container's process may have exited already.
         let _ = self.signal(&ContainerId::new(id), "SIGKILL");

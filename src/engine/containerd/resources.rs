@@ -10,9 +10,7 @@ use super::{Containerd, runtime_spec};
 use crate::domain::ids::ContainerId;
 use crate::domain::record::resources::ResourceUpdate;
 use crate::domain::runtime::error::EngineError;
-use crate::domain::runtime::error::EngineErrorKind::{
-    self, ContainerNotFound, InvalidSpec, Transient,
-};
+use crate::domain::runtime::error::EngineErrorKind::{ContainerNotFound, InvalidSpec, Transient};
 use crate::domain::spec::workload::Resources;
 use crate::os::capacity;
 

@@ -15,7 +15,7 @@ use crate::domain::ids::ContainerId;
 use crate::domain::runtime::container::label;
 use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{
-    self, ContainerNotFound, InvalidResponse, Transient,
+    ContainerNotFound, InvalidResponse, Transient,
 };
 use crate::domain::runtime::redact::Environment;
 use crate::domain::spec::security::Tmpfs;

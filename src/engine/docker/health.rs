@@ -72,7 +72,7 @@ mod tests {
 
     use super::*;
     use crate::domain::spec::health_check::{Check, Test};
-    use crate::engine::docker::transport::ApiRequest;
+    use crate::engine::docker::tests::request_body;
     use crate::limits::MAX_HEALTH_MESSAGE_BYTES;
 
     fn parse(json: &str) -> Option<HealthResult> {
@@ -80,8 +80,7 @@ mod tests {
     }
 
     fn to_json(check: &HealthCheck) -> Value {
-        let request = ApiRequest::post("", "", String::new()).json(&Healthcheck::new(check));
-        serde_json::from_slice(&request.unwrap().body.unwrap()).unwrap()
+        request_body(&Healthcheck::new(check))
     }
 
     #[test]

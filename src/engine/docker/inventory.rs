@@ -11,7 +11,7 @@ use super::wire::PullLine;
 use super::{Docker, url};
 use crate::domain::runtime::container::OwnerLabels;
 use crate::domain::runtime::error::EngineError;
-use crate::domain::runtime::error::EngineErrorKind::{self, InvalidSpec, Transient};
+use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, Transient};
 use crate::domain::runtime::inventory::{self, ResourceUser, StoredImage, StoredVolume};
 
 /// One entry in the response of `GET /images/json`.
@@ -88,8 +88,8 @@ impl Docker {
     /// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
     pub(crate) fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
         let request = ApiRequest::post("load images", "", "/images/load?quiet=1".into());
-        // Check the archive format here, because the engine reports an invalid archive like an internal
-        // error.
+        // Check the archive format here, because the engine reports an invalid archive like an
+        // internal error.
         let mut header = Vec::new();
         let read = archive.take(TAR_BLOCK_BYTES).read_to_end(&mut header);
         read.map_err(|error| {
@@ -103,7 +103,8 @@ impl Docker {
         }
         let reply = self.transport.upload(&request, &mut header.as_slice().chain(archive))?;
         let reply = reply.check(&request, &[200], &[])?;
-        // Docker sends status 200 before it reads the archive, so errors appear in the response body.
+        // Docker sends status 200 before it reads the archive, so errors appear in the response
+        // body.
         let lines = reply.body.split(|byte| *byte == b'\n');
         let lines = lines.filter_map(|line| serde_json::from_slice::<PullLine>(line).ok());
         let mut names = Vec::new();
@@ -125,8 +126,8 @@ impl Docker {
         Ok(ours.map(|Volume { name, mountpoint: path }| StoredVolume { name, path }).collect())
     }
 
-    /// Removes a named volume. Succeeds if the volume does not exist, and fails with `Conflict` if it
-    /// is in use.
+    /// Removes a named volume. Succeeds if the volume does not exist, and fails with `Conflict` if
+    /// it is in use.
     pub(crate) fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
         self.transport.delete("remove volume", name, format!("/volumes/{}", url::escape(name)))
     }

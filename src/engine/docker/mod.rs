@@ -202,7 +202,8 @@ impl Docker {
             ensure_network()?;
             reply = self.transport.call(&request)?;
         }
-        // On create, 404 always means a missing image. Docker only reports a missing network at start.
+        // On create, 404 always means a missing image. Docker only reports a missing network at
+        // start.
         let errors =
             [(400, InvalidSpec), (403, InvalidSpec), (404, ImageNotFound), (409, NameConflict)];
         let created: wire::IdResponse = reply.check(&request, &[201], &errors)?.json(&request)?;

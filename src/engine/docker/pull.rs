@@ -11,7 +11,7 @@ use super::transport::{ApiRequest, TimeoutClass};
 use super::wire::{IdResponse, Info, PullLine};
 use super::{Docker, Flavor, podman, url};
 use crate::domain::runtime::error::EngineError;
-use crate::domain::runtime::error::EngineErrorKind::{self, InvalidSpec, Transient};
+use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, Transient};
 use crate::domain::spec::registry::Secret;
 use crate::domain::status::workload::PullProgress;
 use crate::engine::PullRequest;
@@ -67,14 +67,15 @@ impl Docker {
             Flavor::Docker => TimeoutClass::Pull,
             Flavor::Podman => TimeoutClass::QuietPull,
         });
-        // Use a dedicated HTTP client, because the engine cancels a pull when its connection is closed.
+        // Use a dedicated HTTP client, because the engine cancels a pull when its connection is
+        // closed.
         let agent = self.transport.dedicated_agent();
         let cancel_handle = agent.clone();
         if !cancel.begin(move || cancel_handle.shutdown()) {
             return Err(request.error(Transient, "the pull was canceled"));
         }
-        // Other pull errors are transient, because the tag may be pushed, the registry may recover, or
-        // the credentials may be fixed.
+        // Other pull errors are transient, because the tag may be pushed, the registry may recover,
+        // or the credentials may be fixed.
         let mut lines =
             Lines::new(self.transport.stream(&agent, &request, &[(400, InvalidSpec)])?);
         let mut layers = Layers::default();
@@ -110,7 +111,8 @@ impl Docker {
         Ok(layers.downloaded_any)
     }
 
-    /// Returns the engine's data directory, if images are stored there and it has the expected layout.
+    /// Returns the engine's data directory, if images are stored there and it has the expected
+    /// layout.
     pub(crate) fn image_root(&self) -> Option<String> {
         let request = ApiRequest::get("get engine data directory", "", "/info".into());
         let info: Info = self.transport.get_json(&request).ok()?;

@@ -116,8 +116,8 @@ impl Docker {
             Flavor::Docker => post(format!("{path}/update")).json(&limits),
             Flavor::Podman => post(format!("/libpod{path}/update")).json(&podman_limits(&limits)),
         }?;
-        // Podman returns 409 if the container is not running. Docker can update a stopped container,
-        // and returns 409 for limits that conflict with each other.
+        // Podman returns 409 if the container is not running. Docker can update a stopped
+        // container, and returns 409 for limits that conflict with each other.
         let conflict = if flavor == Flavor::Podman { Conflict } else { InvalidSpec };
         let errors = [(400, InvalidSpec), (404, ContainerNotFound), (409, conflict)];
         self.transport.call(&request)?.check(&request, &[200, 201], &errors).map(drop)

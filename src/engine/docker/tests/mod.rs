@@ -12,7 +12,7 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Docker, Flavor, Timeouts};
+use super::{ApiRequest, Docker, Flavor, Timeouts};
 use crate::domain::ids::{ContainerId, ContainerName, DnsLabel, WorkloadKey};
 use crate::domain::protocol::operation::{AppNetwork, NewContainer};
 use crate::domain::runtime::error::EngineError;
@@ -106,6 +106,12 @@ fn requests(server: &HttpStub) -> Vec<String> {
     let mut lines = server.requests();
     lines.retain(|line| line != "GET /_ping" && line != "GET /version");
     lines
+}
+
+/// Returns `body` as it is sent to the engine.
+pub(super) fn request_body(body: &impl serde::Serialize) -> serde_json::Value {
+    let request = ApiRequest::post("", "", String::new()).json(body).unwrap();
+    serde_json::from_slice(&request.body.unwrap()).unwrap()
 }
 
 fn labels(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
