@@ -438,8 +438,8 @@ fn rerun_boot_is_only_allowed_for_jobs() {
         assert_eq!(accepted(&workload(&text)).spec.rerun, Rerun::Boot);
     }
     assert_eq!(accepted(&workload("  rerun: never")).spec.rerun, Rerun::Never);
-    let always = "f.yaml:7: spec.rerun: only applies to jobs, but restart.policy is always; set the \
-             policy to on-failure or never";
+    let always = "f.yaml:7: spec.rerun: only applies to jobs, but restart.policy is always; set \
+             the policy to on-failure or never";
     assert_rejected(&workload("  rerun: boot"), &[always]);
     let unknown_value = "f.yaml:7: spec.rerun: must be never or boot, found \"reboot\"";
     assert_rejected(&workload("  rerun: reboot"), &[unknown_value]);

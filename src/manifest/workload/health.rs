@@ -16,8 +16,8 @@ use crate::yaml::{Diagnostics, Value};
 const ON_UNHEALTHY: &[(&str, OnUnhealthy)] =
     &[("restart", OnUnhealthy::Restart), ("none", OnUnhealthy::Report)];
 
-const TEST: &str = "a command such as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or [NONE], or a \
-         shell command string";
+const TEST: &str = "a command such as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or \
+                    [NONE], or a shell command string";
 
 /// Parses `spec.healthCheck`. `policy` is the workload's restart policy, or `None` if that was
 /// invalid.
