@@ -3,7 +3,6 @@
 
 pub mod dependencies;
 pub mod engine;
-pub mod id_map;
 pub mod ids;
 pub mod message;
 pub(crate) mod persistence;

@@ -3,9 +3,10 @@
 use std::iter::successors;
 use std::mem;
 
+use rustc_hash::FxHashMap;
+
 use super::Reconciler;
 use super::lost_processes::is_reported_alive;
-use crate::domain::id_map::IdMap;
 use crate::domain::ids::{BootId, ContainerId, ContainerName, ListId, SpecHash, Uid};
 use crate::domain::message::Message;
 use crate::domain::persistence::CommitKind;
@@ -28,7 +29,7 @@ use crate::domain::workload::{Slot, Workload};
 struct ContainersByWorkload<'a> {
     items: &'a [ContainerSummary],
     /// The index in `items` of each workload's first container.
-    first: IdMap<Uid, usize>,
+    first: FxHashMap<Uid, usize>,
     /// For each container in `items`, the index of the same workload's next container.
     next: Vec<Option<usize>>,
     /// The listed containers that belong to no workload of this store.
@@ -40,10 +41,10 @@ impl<'a> ContainersByWorkload<'a> {
     /// `is_ours` decides from its labels.
     fn group(
         items: &'a [ContainerSummary],
-        by_container: &IdMap<ContainerId, Uid>,
+        by_container: &FxHashMap<ContainerId, Uid>,
         is_ours: impl Fn(&OwnerLabels) -> bool,
     ) -> Self {
-        let first = IdMap::with_capacity_and_hasher(items.len(), Default::default());
+        let first = FxHashMap::with_capacity_and_hasher(items.len(), Default::default());
         let mut grouped = Self { items, first, next: vec![None; items.len()], unowned: Vec::new() };
         // Iterate in reverse, so that each workload's linked list keeps the original order.
         for (n, item) in items.iter().enumerate().rev() {

@@ -9,7 +9,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::domain::id_map::IdMap;
+use rustc_hash::FxHashMap;
+
 use crate::domain::ids::{
     BootId, DnsLabel, EngineId, EngineKind, ListId, NameGenerator, OperationId, RequestId, StoreId,
     Uid, WorkloadKey,
@@ -138,7 +139,7 @@ pub struct Reconciler {
     /// The in-flight operation of a workload whose engine calls have been timing out. Only one such
     /// operation runs at a time.
     slow_operation: Option<OperationId>,
-    operations: IdMap<OperationId, Uid>,
+    operations: FxHashMap<OperationId, Uid>,
     pending_commit: Option<requests::PendingCommit>,
     queued_requests: VecDeque<(RequestId, Request)>,
     capacity: Capacity,
@@ -228,7 +229,7 @@ impl Reconciler {
             networks_being_removed: BTreeSet::new(),
             unused_networks: networks::UnusedNetworks::default(),
             slow_operation: None,
-            operations: IdMap::default(),
+            operations: FxHashMap::default(),
             pending_commit: None,
             queued_requests: VecDeque::new(),
             capacity: initial.capacity,

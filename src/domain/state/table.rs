@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use crate::domain::id_map::IdMap;
+use rustc_hash::FxHashMap;
+
 use crate::domain::ids::{ContainerId, DnsLabel, Uid, WorkloadKey};
 use crate::domain::record::Desired;
 use crate::domain::time::BootInstant;
@@ -41,12 +42,12 @@ impl QueueKey {
 /// All workloads of the node, including those that are being removed.
 #[derive(Debug, Default)]
 pub(crate) struct WorkloadTable {
-    all: IdMap<Uid, Box<Workload>>,
+    all: FxHashMap<Uid, Box<Workload>>,
     /// The workload that owns each key. Excludes workloads that are being removed.
     by_key: BTreeMap<WorkloadKey, Uid>,
     /// The workloads that are being removed, by key.
     removals: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
-    by_container: IdMap<ContainerId, Uid>,
+    by_container: FxHashMap<ContainerId, Uid>,
     /// The workloads marked as due, in the order in which the next pass reconciles them.
     due: BTreeSet<QueueKey>,
     /// The time at which each workload must be reconciled again, at most one entry per workload.
@@ -165,7 +166,7 @@ impl WorkloadTable {
 
     /// Returns the workload that each container belongs or once belonged to. This is only a hint,
     /// to be checked against the workload's record.
-    pub fn container_owners(&self) -> &IdMap<ContainerId, Uid> {
+    pub fn container_owners(&self) -> &FxHashMap<ContainerId, Uid> {
         &self.by_container
     }
 
