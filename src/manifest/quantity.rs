@@ -53,9 +53,8 @@ pub fn signal(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String
             if digits::<u64>(text).is_some() {
                 return must_be(&format!("{expected} that has a name"), text);
             }
-            let names: Vec<String> = (1..32).filter_map(signal::name).collect();
-            let names = names.iter().map(|name| name.trim_start_matches("SIG"));
-            let similar = nearest(text.to_ascii_uppercase().trim_start_matches("SIG"), names);
+            let upper = text.to_ascii_uppercase();
+            let similar = nearest(upper.trim_start_matches("SIG"), signal::NAMES);
             let hint = similar.map(|name| format!("; did you mean SIG{name}?"));
             must_be(expected, text) + &hint.unwrap_or_default()
         })

@@ -1,9 +1,13 @@
 //! Converts between signal names and numbers.
 
-use nix::sys::signal::Signal;
-
 use super::text::digits;
 
+/// The names of signals 1 to 31, in order. The numbers are the same on x86 and ARM.
+pub(crate) const NAMES: [&str; 31] = [
+    "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2",
+    "PIPE", "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG",
+    "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
+];
 /// `SIGRTMIN` as glibc defines it. Signals 32 and 33 are reserved by the C library.
 const RTMIN: u32 = 34;
 const RTMAX: u32 = 64;
@@ -15,27 +19,27 @@ pub(crate) fn number(text: &str) -> Option<u32> {
     }
     let upper = text.to_ascii_uppercase();
     let offset = |text: &str| digits::<u32>(text).filter(|offset| *offset <= RTMAX - RTMIN);
-    let signal = match upper.strip_prefix("SIG").unwrap_or(&upper) {
-        "RTMIN" => return Some(RTMIN),
-        "RTMAX" => return Some(RTMAX),
-        name if name.starts_with("RTMIN+") => return Some(RTMIN + offset(&name[6..])?),
-        name if name.starts_with("RTMAX-") => return Some(RTMAX - offset(&name[6..])?),
-        "IOT" => Signal::SIGABRT,
-        "CLD" => Signal::SIGCHLD,
-        "POLL" => Signal::SIGIO,
-        name => format!("SIG{name}").parse().ok()?,
-    };
-    Some(signal as u32)
+    match upper.strip_prefix("SIG").unwrap_or(&upper) {
+        "RTMIN" => Some(RTMIN),
+        "RTMAX" => Some(RTMAX),
+        name if name.starts_with("RTMIN+") => Some(RTMIN + offset(&name[6..])?),
+        name if name.starts_with("RTMAX-") => Some(RTMAX - offset(&name[6..])?),
+        "IOT" => number("ABRT"),
+        "CLD" => number("CHLD"),
+        "POLL" => number("IO"),
+        name => (1..).zip(NAMES).find_map(|(number, known)| (known == name).then_some(number)),
+    }
 }
 
 /// Returns the standard name of a signal, as `kill -l` prints it.
 pub(crate) fn name(number: u32) -> Option<String> {
     match number {
+        1..=31 => Some(format!("SIG{}", NAMES[number as usize - 1])),
         RTMIN => Some("SIGRTMIN".to_owned()),
         35..=49 => Some(format!("SIGRTMIN+{}", number - RTMIN)),
         50..=63 => Some(format!("SIGRTMAX-{}", RTMAX - number)),
         RTMAX => Some("SIGRTMAX".to_owned()),
-        _ => Signal::try_from(number.cast_signed()).ok().map(|signal| signal.to_string()),
+        _ => None,
     }
 }
 
@@ -64,6 +68,13 @@ mod tests {
     fn every_name_parses_to_its_number() {
         for signal in (1..=31).chain(RTMIN..=RTMAX) {
             assert_eq!(number(&name(signal).unwrap()), Some(signal));
+        }
+    }
+
+    #[test]
+    fn names_match_the_c_library() {
+        for signal in nix::sys::signal::Signal::iterator() {
+            assert_eq!(number(signal.as_str()), Some(signal as u32), "{signal}");
         }
     }
 }
