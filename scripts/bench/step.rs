@@ -5,19 +5,19 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bargee::domain::ids::{
-    BootId, CommitId, ContainerId, ContainerName, DnsLabel, ListId, OperationId, Source, SpecHash,
-    StoreId, Uid, WorkloadKey,
+    BootId, CommitId, ContainerId, ContainerName, DnsLabel, EngineKind, ListId, OperationId,
+    Source, SpecHash, StoreId, Uid, WorkloadKey,
 };
 use bargee::domain::protocol::effect::Effect;
 use bargee::domain::protocol::event::{ContainerAction, ContainerEvent, Event};
 use bargee::domain::protocol::operation::{OperationKind, OperationResult};
 use bargee::domain::protocol::scan::ManifestDirPath;
-use bargee::domain::reconciler::capacity::Capacity;
 use bargee::domain::reconciler::{InitialState, Reconciler};
 use bargee::domain::record::container::{ContainerRecord, Run};
 use bargee::domain::record::journal_entry::Seq;
 use bargee::domain::record::resources::AppliedResources;
 use bargee::domain::record::{BootScopedInstant, RunHistory, WorkloadRecord};
+use bargee::domain::resources::Capacity;
 use bargee::domain::runtime::capabilities::EngineInfo;
 use bargee::domain::runtime::container::{
     ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
@@ -185,7 +185,7 @@ impl Harness {
             timing: Timing::DEFAULT,
             capacity: Capacity { cpus: (0..4).collect(), memory_bytes: 1 << 30 },
             node: "bench".to_owned(),
-            engine: "docker",
+            engine: Some(EngineKind::Docker),
             store: StoreId::new(STORE),
             store_complete: true,
             known_engine: None,

@@ -21,10 +21,9 @@ use workers::{operation, prober, puller, store_writer};
 use crate::config::Config;
 use crate::domain::ids::{BootId, EngineKind, StoreId};
 use crate::domain::protocol::effect::{DrainOutcome, Effect};
-use crate::domain::reconciler::capacity::Capacity;
 use crate::domain::reconciler::{InitialState, Reconciler};
 use crate::domain::record::WorkloadRecord;
-use crate::domain::resources::cpuset;
+use crate::domain::resources::{Capacity, cpuset};
 use crate::domain::spec::workload::ValidationError;
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Timing;
@@ -364,7 +363,7 @@ fn create_reconciler(
     clear_stale_pids(&mut opened.records);
     let initial_state = InitialState {
         node: config.node.value.clone(),
-        engine: active_engine.map_or("auto", EngineKind::as_str),
+        engine: active_engine,
         store: opened.store_id.clone(),
         store_complete: opened.is_complete,
         known_engine: opened.engine.clone(),

@@ -1,10 +1,16 @@
 //! The pure core of the agent: all decisions, as functions from values to values. This code may not
 //! use clocks, threads, channels, files, sockets, randomness or logging, and a test enforces that.
 
+pub(crate) mod admission;
 pub mod dependencies;
 pub mod engine;
+pub(crate) mod gc;
 pub mod ids;
+pub(crate) mod images;
+pub(crate) mod journal;
 pub mod message;
+pub(crate) mod mode;
+pub(crate) mod operations;
 pub(crate) mod persistence;
 pub mod protocol;
 pub mod reconcile;
@@ -16,6 +22,7 @@ pub mod sources;
 pub mod spec;
 pub(crate) mod state;
 pub mod status;
+pub(crate) mod tasks;
 pub mod time;
 pub mod timing;
 pub mod workload;

@@ -6,17 +6,19 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::sync::Arc;
 
-use bargee::domain::ids::{CommitId, ListId, OperationId, PullId, RequestId, StoreId, TaskId, Uid};
+use bargee::domain::ids::{
+    CommitId, EngineKind, ListId, OperationId, PullId, RequestId, StoreId, TaskId, Uid,
+};
 use bargee::domain::protocol::commit::{Commit, CommitError};
 use bargee::domain::protocol::effect::Effect;
 use bargee::domain::protocol::event::Event;
 use bargee::domain::protocol::operation::{Operation, OperationKind};
 use bargee::domain::protocol::request::Request;
 use bargee::domain::protocol::scan::ManifestDirPath;
-use bargee::domain::reconciler::capacity::Capacity;
 use bargee::domain::reconciler::{InitialState, Reconciler};
 use bargee::domain::record::journal_entry::{Entry, Seq};
 use bargee::domain::record::managed_images::ManagedImages;
+use bargee::domain::resources::Capacity;
 use bargee::domain::runtime::probe::ProbeTarget;
 use bargee::domain::status::condition::ConditionType;
 use bargee::domain::status::node::NodeStatus;
@@ -96,7 +98,7 @@ impl World {
             timing: Timing::DEFAULT,
             capacity: Capacity { cpus: (0..64).collect(), memory_bytes: 1 << 40 },
             node: NODE.to_owned(),
-            engine: "docker",
+            engine: Some(EngineKind::Docker),
             store: StoreId::new(STORE_ID),
             store_complete: durable.complete,
             known_engine: durable.engine_id.clone(),

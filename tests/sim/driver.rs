@@ -220,7 +220,10 @@ impl World {
             _ => 0,
         };
         let fresh = (0..count).map(|_| self.new_uid()).collect();
-        self.step_reconciler(Event::Directory(Box::new(Scan { result: found, new_uids: fresh })));
+        self.step_reconciler(Event::SourceSnapshot(
+            Source::Directory,
+            Box::new(Scan { result: found, new_uids: fresh }),
+        ));
     }
 
     // --- changes made outside the agent ---

@@ -35,7 +35,7 @@ pub fn event(event: &Event) -> String {
                 .collect();
             format!("container list {}: {containers:?}", id.0)
         }
-        Event::Directory(scan) => format!("directory {:?}", scan.result),
+        Event::SourceSnapshot(_, scan) => format!("directory {:?}", scan.result),
         other => format!("{other:?}"),
     }
 }

@@ -84,7 +84,7 @@ pub fn cause(event: &Event) -> &'static str {
         | Event::ImagePulled(..)
         | Event::PullDone(..) => "pull",
         Event::ImageRemoved(_) => "request",
-        Event::Directory(_) | Event::DirectoryMoved(_) => "directory",
+        Event::SourceSnapshot(..) | Event::DirectoryMoved(_) => "directory",
         Event::Identity(_) | Event::Migration(_) => "engine",
         Event::ProcessGone(..) => "process",
         Event::ProbeResult(..) => "health",

@@ -1,4 +1,279 @@
-//! Validates dependencies between workloads.
+//! Enforces dependencies between workloads. This module delays starts; its submodules order
+//! removals, updates and drains, and find cycles and conditions that can never be met.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::domain::ids::{Uid, WorkloadKey};
+use crate::domain::reconcile::plan::{self, Decision, DependencyGate};
+use crate::domain::record::Desired;
+use crate::domain::spec::dependency::{Dependency, OnUpdate, UnmetDependency};
+use crate::domain::state::Cx;
+use crate::domain::status::state::State;
+use crate::domain::workload::dependency_state::Readiness;
+use crate::domain::workload::{Slot, Workload};
+use removal::{blocked_dependencies, needs_dependencies, will_start};
+use update::awaited_updates;
 
 pub mod cycle;
+mod removal;
 pub(crate) mod unsatisfiable;
+mod update;
+
+pub(crate) use removal::assign_drain_ranks;
+pub(crate) use update::release_affected_dependents;
+
+/// An index of the dependencies between workloads, so that a change costs only as much as the edges
+/// it touches.
+#[derive(Debug, Default)]
+pub(crate) struct DependencyGraph {
+    /// The workloads that depend on each key, whether or not a workload with that key exists. Only
+    /// current manifests count, not those of older revisions.
+    dependents: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
+}
+
+impl DependencyGraph {
+    fn dependents_of(&self, key: &WorkloadKey) -> impl Iterator<Item = &Uid> {
+        self.dependents.get(key).into_iter().flatten()
+    }
+
+    /// Adds a new or changed workload to the dependency index. Marks its dependencies as due, because
+    /// their readiness is only tracked while they have dependents.
+    pub(crate) fn index(&mut self, cx: &mut Cx, uid: &Uid) {
+        let Some(workload) = cx.workloads.get(uid) else { return };
+        for key in workload.record().manifest.spec.depends_on.keys() {
+            self.dependents.entry(key.clone()).or_default().insert(uid.clone());
+        }
+        let mut due = dependencies_of(cx, workload);
+        // A blocked removal of an older workload with the same key must not keep the new one
+        // waiting, so plan it again.
+        due.extend(cx.workloads.being_removed(workload.key()).map(Workload::uid).cloned());
+        due.iter().for_each(|other| cx.workloads.mark(other));
+    }
+
+    /// Removes a workload from the dependency index before it is deleted or its spec changes. Marks
+    /// as due the workloads whose stop or removal it may have blocked.
+    pub(crate) fn unindex(&mut self, cx: &mut Cx, uid: &Uid) {
+        let Some(workload) = cx.workloads.get(uid) else { return };
+        let blocked = blocked_dependencies(cx, workload);
+        for key in workload.record().manifest.spec.depends_on.keys() {
+            if self.dependents.get_mut(key).is_some_and(|uids| uids.remove(uid) && uids.is_empty())
+            {
+                self.dependents.remove(key);
+            }
+        }
+        blocked.iter().for_each(|other| cx.workloads.mark(other));
+    }
+
+    /// Returns how the workload's dependencies and dependents currently restrict it.
+    pub(crate) fn gate(&self, cx: &Cx, workload: &Workload) -> DependencyGate {
+        match workload.record().desired {
+            Desired::Running if !workload.dependencies.stopped_for.is_empty() => {
+                DependencyGate::StopForDependencyUpdate
+            }
+            Desired::Running if unmet_dependencies(cx, workload).next().is_some() => {
+                DependencyGate::WaitingForDependency
+            }
+            Desired::Stopped | Desired::Deleted if self.is_blocked_by_dependents(cx, workload) => {
+                DependencyGate::WaitingForDependents
+            }
+            _ => DependencyGate::Open,
+        }
+    }
+
+    /// Records whether the workload's old revision should keep being restarted while its new
+    /// revision waits for dependencies.
+    pub(crate) fn update_old_revision_active(&self, cx: &mut Cx, uid: &Uid) {
+        let now = cx.now();
+        let Some(workload) = cx.workloads.get_mut(uid) else { return };
+        workload.dependencies.wait_expires_at =
+            workload.dependencies.wait_expires_at.filter(|at| *at > now);
+        if workload.operation.in_flight.is_some() {
+            return;
+        }
+        workload.dependencies.old_revision_active = false;
+        let is_eligible = workload.is_on_old_revision()
+            && !workload.dependencies.waits_after_dependency_update()
+            && !workload.has_finished()
+            && !workload.is_alive()
+            && workload.needs_update()
+            && !workload.rebuild_pending();
+        if is_eligible && let Some(workload) = cx.workloads.get(uid) {
+            let is_active = will_start(cx, workload)
+                && self.gate(cx, workload) == DependencyGate::WaitingForDependency;
+            cx.update(uid, |workload, _| workload.dependencies.old_revision_active = is_active);
+        }
+    }
+
+    /// Returns true if the workload's dependents allow it to execute `decision` now. Also records
+    /// that the workload was admitted to start, so that its later restarts do not wait for
+    /// dependencies again.
+    pub(crate) fn allows(&self, cx: &mut Cx, uid: &Uid, decision: &Decision) -> bool {
+        if !self.stop_dependents_for_update(cx, uid, decision) {
+            return false;
+        }
+        let Some(workload) = cx.workloads.get_mut(uid) else { return false };
+        if plan::begins_new_run(workload, decision) {
+            workload.dependencies.unmet.clear();
+        }
+        if workload.record().desired != Desired::Running {
+            workload.dependencies.blocking_dependents.clear();
+        }
+        // A workload that was stopped for a dependency's update is not admitted yet. It must wait
+        // before it starts again.
+        if plan::leads_to_start(workload, decision) && workload.dependencies.stopped_for.is_empty()
+        {
+            let current = workload.record().current.as_ref();
+            let is_desired_revision = *decision != Decision::Start(Slot::Current)
+                || current.is_some_and(|current| current.spec_hash == workload.desired_hash);
+            if is_desired_revision {
+                workload.dependencies.admit(workload.record().generation);
+            }
+            workload.dependencies.wait_expires_at = None;
+        }
+        true
+    }
+
+    /// Records which workloads this workload is waiting for, for its status. `is_waiting` is true
+    /// if it has work to do but is blocked by dependencies or dependents.
+    pub(crate) fn record_waits(
+        &self,
+        cx: &mut Cx,
+        uid: &Uid,
+        is_waiting: bool,
+        engine_ready: bool,
+    ) {
+        let Some(workload) = cx.workloads.get(uid) else { return };
+        let is_state_known = workload.operation.in_flight.is_none() && engine_ready;
+        let is_stopped_for_update = !workload.dependencies.stopped_for.is_empty()
+            && !workload.is_alive()
+            && will_start(cx, workload);
+        if !is_waiting && !workload.pull.active && !is_state_known && !is_stopped_for_update {
+            // Keep the recorded waits until the in-flight operation has finished and the engine is
+            // ready.
+            return;
+        }
+        let wants_start = workload.record().desired == Desired::Running
+            && (is_waiting || workload.pull.active || is_stopped_for_update);
+        let waits_for = match wants_start {
+            true if workload.dependencies.stopped_for.is_empty() => {
+                unmet_dependencies(cx, workload).collect()
+            }
+            true => awaited_updates(cx, workload),
+            false => Vec::new(),
+        };
+        let blockers =
+            if is_waiting { self.find_blocking_dependents(cx, workload) } else { Vec::new() };
+        let should_run = workload.record().desired == Desired::Running;
+        // While the update itself waits for dependencies, its dependents are not kept stopped for
+        // it.
+        let is_updating = waits_for.is_empty()
+            && (is_waiting && should_run
+                || workload.dependencies.awaits_start_slot
+                || workload.is_being_replaced());
+        cx.update(uid, |workload, _| {
+            (workload.dependencies.unmet, workload.dependencies.blocking_dependents) =
+                (waits_for, blockers)
+        });
+        if is_state_known && !is_updating {
+            release_affected_dependents(cx, uid);
+        }
+    }
+
+    /// Recomputes the workload's readiness as its dependents see it. If it changed, marks the
+    /// workloads that wait on it as due.
+    pub(crate) fn notify_dependents(&self, cx: &mut Cx, uid: &Uid) {
+        let Some(workload) = cx.workloads.get(uid) else { return };
+        let Some(status) = &workload.status else { return };
+        let is_running = status.state == State::RunningOk;
+        let is_desired_revision =
+            workload.record().observed_generation == workload.record().generation;
+        let key = workload.key();
+        let has_no_edges = workload.record().manifest.spec.depends_on.is_empty()
+            && self.dependents_of(key).next().is_none();
+        if has_no_edges {
+            return;
+        }
+        let readiness = Readiness::new(
+            workload,
+            status,
+            needs_dependencies(cx, workload),
+            may_wait_indefinitely(cx, workload),
+        );
+        let previous = workload.dependencies.readiness;
+        cx.update(uid, |workload, _| {
+            workload.dependencies.readiness = readiness;
+            if is_running {
+                let current = workload.record().current.as_ref();
+                workload.dependencies.last_running_revision =
+                    current.map(|current| current.spec_hash.clone());
+            }
+            if is_running && is_desired_revision {
+                workload.dependencies.admit(workload.record().generation);
+            }
+        });
+        let Some(workload) = cx.workloads.get(uid).filter(|_| readiness != previous) else {
+            return;
+        };
+        let key = workload.key();
+        let blocking_changed =
+            readiness.update_blocking_flags() != previous.update_blocking_flags();
+        let updating_dependencies =
+            workload.dependencies.affected_by.iter().filter(|_| blocking_changed);
+        let mut to_mark: Vec<Uid> = updating_dependencies.cloned().collect();
+        let dependents = self.dependents_of(key).filter_map(|uid| cx.workloads.get(uid));
+        let waiting = dependents.filter(|workload| !workload.dependencies.unmet.is_empty());
+        to_mark.extend(waiting.map(|workload| workload.uid().clone()));
+        to_mark.extend(blocked_dependencies(cx, workload));
+        to_mark.iter().for_each(|other| cx.workloads.mark(other));
+    }
+}
+
+/// Returns the existing workloads that `workload` depends on, including those being removed.
+fn dependencies_of(cx: &Cx, workload: &Workload) -> Vec<Uid> {
+    let keys = workload.record().manifest.spec.depends_on.keys();
+    let removed = keys.clone().flat_map(|key| cx.workloads.being_removed(key));
+    let active = keys.filter_map(|key| cx.workloads.by_key(key));
+    removed.chain(active).map(Workload::uid).cloned().collect()
+}
+
+/// Returns the dependency conditions that currently keep the workload from starting.
+fn unmet_dependencies<'a>(
+    cx: &'a Cx,
+    workload: &'a Workload,
+) -> impl Iterator<Item = UnmetDependency> + 'a {
+    let is_waiting = workload.record().desired == Desired::Running && !workload.is_admitted();
+    let all = workload.record().manifest.spec.depends_on.iter().filter(move |_| is_waiting);
+    all.filter_map(|(key, dependency)| check_dependency(cx, workload, key, *dependency))
+}
+
+fn check_dependency(
+    cx: &Cx,
+    workload: &Workload,
+    key: &WorkloadKey,
+    dependency: Dependency,
+) -> Option<UnmetDependency> {
+    let Dependency { condition, on_update } = dependency;
+    let other = cx.workloads.by_key(key);
+    let readiness = other.map(|other| other.dependencies.readiness).unwrap_or_default();
+    // If a running workload and its dependency are both being updated, wait for the
+    // dependency's update, so that the workload is replaced only once.
+    let updates_together =
+        on_update != OnUpdate::Ignore && readiness.update_pending && workload.is_alive();
+    let is_replaced = updates_together && readiness.meets(condition);
+    let is_met = readiness.meets(condition) && !is_replaced;
+    (!is_met).then(|| UnmetDependency {
+        key: key.clone(),
+        condition,
+        is_being_replaced: is_replaced,
+    })
+}
+
+/// Returns true if the workload waits for a dependency that no pending update will satisfy, so
+/// that the wait may never end.
+fn may_wait_indefinitely(cx: &Cx, workload: &Workload) -> bool {
+    workload.dependencies.unmet.iter().any(|unmet| {
+        let other = cx.workloads.by_key(&unmet.key);
+        !unmet.is_being_replaced
+            && !other.is_some_and(|other| other.dependencies.readiness.update_pending)
+    })
+}

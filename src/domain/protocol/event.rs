@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::domain::ids::{
     CommitId, ContainerId, EngineId, EngineKind, ImageId, ListId, OperationId, PullId, RequestId,
-    StoreId, Uid,
+    Source, StoreId, Uid,
 };
 use crate::domain::protocol::commit::CommitError;
 use crate::domain::protocol::operation::OperationResult;
@@ -70,8 +70,8 @@ pub enum Event {
     PullDone(PullId, Result<(), EngineError>),
     /// A migration to another container engine reported progress.
     Migration(MigrationProgress),
-    /// A scan of the manifests directory found changes.
-    Directory(Box<Scan>),
+    /// A workload source reported everything that it currently defines.
+    SourceSnapshot(Source, Box<Scan>),
     /// The config now names a different manifests directory. It is treated like a directory found
     /// at agent startup.
     DirectoryMoved(ManifestDirPath),

@@ -93,6 +93,11 @@ pub enum WorkloadAction {
 }
 
 impl WorkloadAction {
+    /// Returns true if the action deletes the workload.
+    pub(crate) fn is_removal(&self) -> bool {
+        matches!(self, Self::Remove | Self::RemoveNow)
+    }
+
     /// Returns the action's name as shown in tasks.
     pub fn as_str(&self) -> &'static str {
         match self {
@@ -102,6 +107,22 @@ impl WorkloadAction {
             Self::Rebuild => "rebuild",
             Self::Kill(_) => "kill",
             Self::Remove | Self::RemoveNow => "rm",
+        }
+    }
+}
+
+impl Source {
+    /// Returns true if an API client may perform `action` on a workload of this source.
+    pub(crate) fn allows(self, action: &WorkloadAction) -> bool {
+        self.is_editable() || !action.is_removal()
+    }
+
+    /// Returns true if an API client may change or delete what this source defines. Other sources
+    /// would undo such a change the next time they are synced.
+    pub(crate) fn is_editable(self) -> bool {
+        match self {
+            Self::Local => true,
+            Self::Directory => false,
         }
     }
 }

@@ -1,13 +1,13 @@
-//! Tracks commits to the store: why each was made, what to do when it finishes, and when to write
-//! changed workload records.
+//! Routes the result of each store commit to the component that made it, and flushes changed
+//! workload records.
 
 use super::Reconciler;
-use crate::domain::ids::{CommitId, OperationId, Uid};
+use crate::domain::ids::{CommitId, Uid};
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::CommitError;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::status::condition::ConditionType;
-use crate::domain::workload::{Dispatch, InFlight, InFlightKind};
+use crate::domain::workload::InFlightKind;
 
 impl Reconciler {
     pub(super) fn on_committed(&mut self, commit: CommitId, result: Result<(), CommitError>) {
@@ -19,16 +19,11 @@ impl Reconciler {
         } else if self.cx.out.conditions.clear(ConditionType::StoreWriteFailed) {
             self.cx.out.info("store writes have recovered");
         }
-        self.on_journal_commit_done(commit, result.is_ok());
+        self.journal.on_committed(&mut self.cx, commit, result.is_ok());
         match commit_kind {
-            CommitKind::DesiredState => self.on_changes_committed(commit, result),
+            CommitKind::DesiredState => self.on_changes_committed(result),
             CommitKind::BeforeOperation(uid, operation) => {
-                if result.is_err() {
-                    self.cancel_operation(&uid, operation);
-                } else if let Some(in_flight) = self.in_flight_mut(&uid, operation) {
-                    in_flight.dispatch = Dispatch::Sent;
-                }
-                self.cx.workloads.mark(&uid);
+                self.operations.on_write_ahead_done(&mut self.cx, &uid, operation, result.is_ok());
             }
             CommitKind::ObservedState(uids) if result.is_err() => {
                 uids.iter().for_each(|uid| self.cx.rewrite_record(uid));
@@ -36,82 +31,28 @@ impl Reconciler {
             CommitKind::DeleteRecord(uid) => self.on_record_deleted(&uid, result.is_ok()),
             CommitKind::ObservedState(_) | CommitKind::Bookkeeping => {}
             CommitKind::OrphanRemoval(name, id) if result.is_ok() => {
-                self.on_orphan_removal_journaled(name, id)
+                self.journal.schedule_orphan_cleanup(name, Some(id), false, self.cx.now())
             }
             // The journal entry was not written. The next full compare finds the orphaned container
             // again.
             CommitKind::OrphanRemoval(..) => {}
             CommitKind::DropEntry(request_id, seq) => {
-                self.on_entry_dropped(request_id, seq, result)
+                self.journal.on_entry_dropped(&mut self.cx, request_id, seq, result)
             }
-            CommitKind::EngineId => self.on_engine_id_persisted(result.is_ok()),
-            CommitKind::EngineKind => self.on_engine_kind_persisted(result.is_ok()),
+            CommitKind::EngineId => self.engine.on_id_persisted(result.is_ok()),
+            CommitKind::EngineKind => self.engine.on_kind_persisted(result.is_ok()),
             CommitKind::MarkComplete => self.cx.store.set_complete(result.is_ok()),
             CommitKind::Quiesce(request_id, quiesce) => {
-                self.on_quiesce_written(request_id, quiesce, result)
+                self.with_possible_resume(|Self { cx, mode, tasks, .. }| {
+                    mode.on_quiesce_written(cx, tasks, request_id, quiesce, result)
+                })
             }
         }
-    }
-
-    fn in_flight_mut(&mut self, uid: &Uid, operation: OperationId) -> Option<&mut InFlight> {
-        let in_flight = self.cx.workloads.get_mut(uid)?.operation.in_flight.as_mut()?;
-        (in_flight.id == operation).then_some(in_flight)
-    }
-
-    /// Lets a container start proceed without its commit if it has waited too long for the store.
-    pub(super) fn release_overdue_start(&mut self, uid: &Uid) {
-        let now = self.cx.now();
-        let Some(in_flight) = self
-            .cx
-            .workloads
-            .get_mut(uid)
-            .and_then(|workload| workload.operation.in_flight.as_mut())
-        else {
-            return;
-        };
-        if matches!(in_flight.dispatch, Dispatch::AfterCommitOr(at) if at <= now) {
-            in_flight.dispatch = Dispatch::Sent;
-            self.cx.out.emit(Effect::Release(in_flight.id));
-        }
-    }
-
-    /// Cancels an engine operation whose write-ahead commit failed. The operation was never sent,
-    /// and the workload is planned again later.
-    fn cancel_operation(&mut self, uid: &Uid, operation: OperationId) {
-        if self
-            .in_flight_mut(uid, operation)
-            .is_none_or(|in_flight| in_flight.dispatch == Dispatch::Sent)
-        {
-            // The operation did not wait for its commit and may have finished already. Only the
-            // record has to be written again.
-            if let Some(workload) = self.cx.workloads.get_mut(uid) {
-                workload.persist.dirty = true;
-            }
-            return;
-        }
-        self.operations.remove(&operation);
-        self.start_limiter.end(operation);
-        self.release_slow_slot(operation);
-        let retry_at = self.cx.retry_at();
-        if let Some(workload) = self.cx.workloads.get_mut(uid) {
-            let in_flight = workload.operation.in_flight.take();
-            let is_stop = in_flight.is_some_and(|f| matches!(f.kind, InFlightKind::Signal(_)));
-            if is_stop && !workload.stop.is_repeated {
-                // The stop signal was never sent, so clear the stop request. An exit from now on is
-                // the container's own, and a container that becomes healthy before the retry is not
-                // stopped.
-                workload.committed_record_mut().requests.stop = None;
-            }
-            workload.stop.deadline = None;
-            workload.persist.dirty = true;
-            workload.operation.retry_at = Some(retry_at);
-        }
-        self.cx.workloads.mark(uid);
     }
 
     fn on_record_deleted(&mut self, uid: &Uid, deleted: bool) {
         if deleted {
-            self.end_tasks_of_removed(uid);
+            self.tasks.end_all_of_removed(&mut self.cx, uid);
             return self.remove(uid);
         }
         let retry_at = self.cx.retry_at();
@@ -138,7 +79,12 @@ impl Reconciler {
             !workload.persist.commit_pending
         });
         if !uids.is_empty() {
-            self.commit_records(CommitKind::ObservedState(uids.clone()), &uids, None);
+            self.journal.commit_records(
+                &mut self.cx,
+                CommitKind::ObservedState(uids.clone()),
+                &uids,
+                None,
+            );
         }
     }
 

@@ -1,29 +1,24 @@
 //! Executes the planner's decision for a workload: updates its record and sends at most one engine
 //! operation.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Reconciler;
-use super::drain::Drain;
-use super::journal::WriteAhead;
-use crate::domain::ids::{ContainerName, EngineKind, ImageId, Uid, WorkloadKey};
+use crate::domain::ids::{ImageId, Uid};
+use crate::domain::journal::WriteAhead;
+use crate::domain::operations::new_container;
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::operation::{
-    AppNetwork, ContainerRef, NewContainer, Operation, OperationKind, Signal,
+    ContainerRef, NewContainer, Operation, OperationKind, Signal,
 };
 use crate::domain::reconcile::plan::Decision;
 use crate::domain::record::container::{ContainerRecord, StopRequest};
 use crate::domain::record::journal_entry::Intent;
 use crate::domain::record::{Desired, WorkloadRecord};
-use crate::domain::runtime::container::{Observation, app_network_name, label};
-use crate::domain::runtime::inventory::volume_prefix;
-use crate::domain::runtime::redact::secret_names;
-use crate::domain::spec::hash::{is_comparable, spec_hash};
-use crate::domain::spec::workload::{Network, WorkloadManifest};
+use crate::domain::runtime::container::Observation;
+use crate::domain::spec::hash::is_comparable;
 use crate::domain::status::task::TaskState;
-use crate::domain::workload::timeouts::LastTimeout;
 use crate::domain::workload::{BlockedOn, Dispatch, InFlight, InFlightKind, Slot, Workload};
 use crate::limits;
 
@@ -35,7 +30,7 @@ impl Reconciler {
             Decision::Block(blocked_on) => {
                 self.cx.update(uid, |workload, _| workload.blocked_on = Some(blocked_on))
             }
-            Decision::Pull => self.begin_pull(uid),
+            Decision::Pull => self.images.begin_pull(&mut self.cx, &mut self.tasks, uid),
             Decision::Preflight => self.check_update(uid),
             Decision::Create => self.create(uid),
             Decision::Start(slot) => self.start(uid, slot),
@@ -77,8 +72,8 @@ impl Reconciler {
         }
     }
 
-    /// Sends an engine operation for a workload. If `write_ahead` requires a commit, the operation
-    /// runs only after that commit is durable.
+    /// Sends an engine operation for a workload. If `write_ahead` requires a commit, the operation runs
+    /// only after that commit is durable.
     fn send_operation(
         &mut self,
         uid: &Uid,
@@ -86,37 +81,17 @@ impl Reconciler {
         op: OperationKind,
         write_ahead: WriteAhead,
     ) {
-        let id = self.cx.out.next_operation_id();
-        let activity_seq = self.cx.workloads.advance_activity_seq();
-        let dispatch = match (&write_ahead, kind) {
-            (WriteAhead::Nothing, _) => Dispatch::Sent,
-            (_, InFlightKind::Start(_)) => {
-                Dispatch::AfterCommitOr(self.cx.deadline_in(limits::START_COMMIT_WAIT_MS))
-            }
-            _ => Dispatch::AfterCommit,
+        let Some(id) = self.operations.begin(&mut self.cx, uid, kind, &op, &write_ahead) else {
+            return;
         };
-        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
-        let limits = op.resource_update().cloned();
-        workload.operation.in_flight =
-            Some(InFlight { id, kind, dispatch, resource_update: limits });
-        workload.observed.last_activity_seq = activity_seq;
-        if !matches!(workload.blocked_on, Some(BlockedOn::HostPath(_))) {
-            workload.blocked_on = None;
-        }
-        if workload.operation.last_timeout != LastTimeout::None {
-            self.slow_operation = Some(id);
-        }
-        self.start_limiter.begin(id, kind, workload);
         let commit_kind = CommitKind::BeforeOperation(uid.clone(), id);
+        let commit = |intent| self.journal.commit_records(&mut self.cx, commit_kind, [uid], intent);
         let after = match write_ahead {
             WriteAhead::Nothing => None,
-            WriteAhead::Record => Some(self.commit_records(commit_kind, [uid], None)),
-            WriteAhead::Intent(intent) => {
-                Some(self.commit_records(commit_kind, [uid], Some(intent)))
-            }
+            WriteAhead::Record => Some(commit(None)),
+            WriteAhead::Intent(intent) => Some(commit(Some(intent))),
         };
-        self.operations.insert(id, uid.clone());
-        self.start_tasks(uid);
+        self.tasks.start(&mut self.cx, uid);
         self.cx.out.emit(Effect::Run(Operation { id, after, kind: op }));
     }
 
@@ -128,7 +103,7 @@ impl Reconciler {
         };
         let op = OperationKind::Inspect(container_ref(container_record));
         let name = container_record.name.clone();
-        self.start_replay_timer(&name);
+        self.journal.start_replay_timer(&mut self.cx, &name);
         self.send_operation(uid, InFlightKind::Inspect(slot), op, WriteAhead::Nothing);
     }
 
@@ -150,7 +125,7 @@ impl Reconciler {
             return self.send_operation(uid, InFlightKind::CheckPaths, op, WriteAhead::Nothing);
         }
         if workload.record().next.is_none() {
-            let name = self.name_generator.next_name(&workload.key().name);
+            let name = self.operations.next_container_name(workload.key());
             workload.committed_record_mut().next = Some(workload.new_container_record(name));
             // The name was just generated, so no container can have it yet.
             workload.set_observation(Slot::Next, Observation::Absent);
@@ -190,7 +165,11 @@ impl Reconciler {
             (true, true) => WriteAhead::Nothing,
         };
         let image_id = image_id.map(ImageId::new);
-        let new = NewContainer { image_id, ports_to_check, ..self.new_container(&record, name) };
+        let new = NewContainer {
+            image_id,
+            ports_to_check,
+            ..new_container(&self.cx, &record, name, self.engine.kind())
+        };
         let op = OperationKind::Create(Box::new(new));
         self.send_operation(uid, InFlightKind::Create, op, write_ahead);
     }
@@ -240,10 +219,11 @@ impl Reconciler {
     /// resulting exit is never mistaken for a crash.
     fn stop(&mut self, uid: &Uid, slot: Slot) {
         let now = self.cx.now();
-        let drain = self.drain.as_ref();
+
         let context = self.cx.env.context();
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
-        let unhealthy = drain.is_none() && slot == Slot::Current && workload.stop_is_for_health();
+        let unhealthy =
+            !self.mode.is_draining() && slot == Slot::Current && workload.stop_is_for_health();
         if unhealthy {
             workload.record_unhealthy_stop(context);
         }
@@ -252,8 +232,9 @@ impl Reconciler {
         let started_at_ns = details.started_at_ns;
         let stop_request = StopRequest { container: id.clone(), started_at_ns, unhealthy };
         let stop_spec = &workload.record().manifest.spec.stop;
-        let signal = stop_signal(drain, stop_spec.signal.as_ref().or(details.stop_signal.as_ref()));
-        let grace = drain.map_or(stop_spec.grace, |drain| drain.grace(stop_spec.grace));
+        let signal =
+            self.mode.stop_signal(stop_spec.signal.as_ref().or(details.stop_signal.as_ref()));
+        let grace = self.mode.stop_grace(stop_spec.grace);
         workload.stop.deadline = Some(now + grace);
         workload.stop.is_repeated = workload.stop_is_recorded(slot);
         workload.committed_record_mut().requests.stop = Some(stop_request);
@@ -271,13 +252,13 @@ impl Reconciler {
     /// workload's current container.
     fn stop_extra_container(&mut self, uid: &Uid, slot: Slot) {
         let now = self.cx.now();
-        let drain = self.drain.as_ref();
+
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some(details) = workload.observation(slot).details() else { return };
         let id = details.id.clone();
-        let signal = stop_signal(drain, details.stop_signal.as_ref());
+        let signal = self.mode.stop_signal(details.stop_signal.as_ref());
         let grace = workload.record().manifest.spec.stop.grace;
-        let deadline = Some(now + drain.map_or(grace, |drain| drain.grace(grace)));
+        let deadline = Some(now + self.mode.stop_grace(grace));
         match slot {
             Slot::Previous => workload.stop.previous_deadline = deadline,
             _ => workload.cleanup.retired_deadline = deadline,
@@ -332,7 +313,7 @@ impl Reconciler {
             }
             None => {
                 let text = format!("{} is not running", workload.record().manifest.key);
-                self.end_task(task, TaskState::Failed, text);
+                self.tasks.end(&mut self.cx, task, TaskState::Failed, text);
             }
         }
     }
@@ -372,7 +353,7 @@ impl Reconciler {
                 container,
             }),
         };
-        self.start_replay_timer(&container_record.name);
+        self.journal.start_replay_timer(&mut self.cx, &container_record.name);
         self.send_operation(
             uid,
             InFlightKind::Remove,
@@ -383,15 +364,12 @@ impl Reconciler {
 
     fn remove_network(&mut self, uid: &Uid) {
         let Some(workload) = self.cx.workloads.get(uid) else { return };
-        let application = workload.key().application.clone();
-        let name = app_network_name(&self.cx.env.store, &application);
-        self.networks_being_removed.insert(application);
-        let op = OperationKind::RemoveNetwork(name);
+        let op = self.gc.begin_network_removal(&self.cx, &workload.key().application);
         self.send_operation(uid, InFlightKind::RemoveNetwork, op, WriteAhead::Nothing);
     }
 
     fn delete_record(&mut self, uid: &Uid) {
-        let commit = self.commit_deletion(uid);
+        let commit = self.journal.commit_deletion(&mut self.cx, uid);
         let operation = self.cx.out.next_operation_id();
 
         self.cx.update(uid, |workload, _| {
@@ -405,101 +383,8 @@ impl Reconciler {
             });
         });
     }
-
-    // --- container configuration ---
-
-    fn network_labels(&self, key: &WorkloadKey) -> BTreeMap<String, String> {
-        [
-            (label::STORE.to_owned(), self.cx.env.store.to_string()),
-            (label::NODE.to_owned(), self.cx.env.node.clone()),
-            (label::APPLICATION.to_owned(), key.application.to_string()),
-        ]
-        .into_iter()
-        .collect()
-    }
-
-    fn new_container(&self, record: &WorkloadRecord, name: ContainerName) -> NewContainer {
-        let manifest = &record.manifest;
-        let key = &manifest.key;
-        let (network_name, labels) = match &manifest.spec.network {
-            Network::Bridge => {
-                let name = app_network_name(&self.cx.env.store, &key.application);
-                (Some(name), Some(self.network_labels(key)))
-            }
-            Network::Named(name) => (Some(name.clone()), None),
-            Network::Host | Network::None => (None, None),
-        };
-        let network = network_name.map(|name| AppNetwork {
-            name,
-            labels,
-            aliases: vec![key.name.to_string(), format!("{}.{}", key.name, key.application)],
-        });
-        let mut labels = self.labels(record, &name);
-        labels.extend(secret_names(&manifest.spec).map(|names| (label::SECRETS.to_owned(), names)));
-        NewContainer {
-            labels,
-            env: self.environment(record, manifest),
-            name,
-            manifest: manifest.clone(),
-            image_id: None,
-            network,
-            volume_prefix: volume_prefix(&key.application),
-            ports_to_check: Vec::new(),
-        }
-    }
-
-    fn labels(&self, record: &WorkloadRecord, name: &ContainerName) -> BTreeMap<String, String> {
-        let key = &record.manifest.key;
-        let hash = spec_hash(&record.manifest);
-        let mut labels = record.manifest.labels.clone();
-        labels.extend(
-            [
-                (label::UID, record.uid.to_string()),
-                (label::APPLICATION, key.application.to_string()),
-                (label::NAME, key.name.to_string()),
-                (label::INSTANCE, name.to_string()),
-                (label::GENERATION, record.generation.to_string()),
-                (label::SPEC_HASH, hash.to_string()),
-                (label::STORE, self.cx.env.store.to_string()),
-                (label::NODE, self.cx.env.node.clone()),
-                (label::SOURCE, record.source.as_str().to_owned()),
-            ]
-            .map(|(name, value)| (name.to_owned(), value)),
-        );
-        labels
-    }
-
-    fn environment(
-        &self,
-        record: &WorkloadRecord,
-        manifest: &WorkloadManifest,
-    ) -> BTreeMap<String, String> {
-        let key = &manifest.key;
-        let engine = self.engine_identity.engine_kind().map_or("", EngineKind::as_str);
-        let mut env = manifest.spec.env.clone();
-        env.extend(
-            [
-                ("BARGEE_UID", record.uid.to_string()),
-                ("BARGEE_NAME", key.name.to_string()),
-                ("BARGEE_APPLICATION", key.application.to_string()),
-                ("BARGEE_NODE", self.cx.env.node.clone()),
-                ("BARGEE_SOURCE", record.source.as_str().to_owned()),
-                ("BARGEE_ENGINE", engine.to_owned()),
-            ]
-            .map(|(name, value)| (name.to_owned(), value)),
-        );
-        env
-    }
 }
 
 fn container_ref(container: &ContainerRecord) -> ContainerRef {
     ContainerRef::new(container.id.as_ref(), &container.name)
-}
-
-/// Returns the signal that stops a container: the `configured` one, unless a drain has timed out.
-fn stop_signal(drain: Option<&Drain>, configured: Option<&String>) -> Signal {
-    if drain.is_some_and(Drain::is_timed_out) {
-        return Signal::Kill;
-    }
-    configured.map(|name| Signal::from_name(name)).unwrap_or_default()
 }

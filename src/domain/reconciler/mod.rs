@@ -4,69 +4,57 @@
 //! Each event (a request, a commit result, an operation result, a container list or an engine
 //! event) marks the workloads it may affect as due. One pass then plans each due workload, executes
 //! the decision, and publishes any change in its status.
+//!
+//! The state and the logic live in components, such as the journal and the image manager, whose
+//! fields are private. This module routes each event to them and fixes the order of their calls,
+//! which is also the order of the effects.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use rustc_hash::FxHashMap;
-
-use crate::domain::ids::{
-    BootId, DnsLabel, EngineId, EngineKind, ListId, NameGenerator, OperationId, RequestId, StoreId,
-    Uid, WorkloadKey,
-};
+use crate::domain::admission::Admission;
+use crate::domain::dependencies::{DependencyGraph, release_affected_dependents};
+use crate::domain::engine::EngineMonitor;
+use crate::domain::gc::GarbageCollector;
+use crate::domain::ids::{BootId, EngineId, EngineKind, StoreId, Uid, WorkloadKey};
+use crate::domain::images::ImageManager;
+use crate::domain::journal::Journal;
+use crate::domain::mode::NodeMode;
+use crate::domain::operations::Operations;
 use crate::domain::persistence::Persistence;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::event::Event;
-use crate::domain::protocol::request::Request;
 use crate::domain::protocol::scan::ManifestDirPath;
 use crate::domain::record::journal_entry::{Entry, Seq};
 use crate::domain::record::managed_images::ManagedImages;
 use crate::domain::record::migration::EngineMigration;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::resources::{Capacity, ResourceManager};
+use crate::domain::sources::Sources;
+use crate::domain::sources::directory::DirectorySource;
 use crate::domain::spec::registry::Registries;
-use crate::domain::state::{Cx, Env, Outbox, QueueKey, WorkloadTable};
+use crate::domain::state::{Cx, Env, Outbox, WorkloadTable};
 use crate::domain::status::condition::ConditionType;
 use crate::domain::status::node::NodeStatus;
 use crate::domain::status::transition::TransitionReason;
+use crate::domain::tasks::Tasks;
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Timing;
 use crate::domain::workload::Workload;
-use capacity::Capacity;
 
-pub use pass_stats::PassStats;
+pub use pass::PassStats;
 
-pub mod capacity;
 mod clock;
 mod commits;
-mod connection;
-mod deadlines;
-mod deferred_removals;
-mod dependencies;
-mod directory;
-mod drain;
 mod execute;
-mod full_compare;
-mod identity;
-mod images;
-mod journal;
-mod lost_processes;
-mod migration;
-mod networks;
-mod one_off;
+mod mode;
 mod pass;
-mod pass_stats;
 mod probes;
 mod publish;
-mod pulls;
-mod quiesce;
-mod registries;
 mod requests;
-mod resize;
 mod results;
-mod start_limiter;
-mod tasks;
 
 #[cfg(test)]
 mod tests;
@@ -76,8 +64,8 @@ mod tests;
 pub struct InitialState {
     /// The name of this node.
     pub node: String,
-    /// The configured engine kind, or `auto` to use the engine that is detected.
-    pub engine: &'static str,
+    /// The configured engine kind, or `None` to use the engine that is detected.
+    pub engine: Option<EngineKind>,
     /// The ID of the store.
     pub store: StoreId,
     /// True if the store knows every container that was ever created from it.
@@ -121,85 +109,22 @@ pub struct InitialState {
 #[derive(Debug)]
 pub struct Reconciler {
     cx: Cx,
-    name_generator: NameGenerator,
-
-    dependents: dependencies::Dependents,
-    deferred_removals: deferred_removals::DeferredRemovals,
-    lost_processes: lost_processes::LostProcesses,
-    start_limiter: start_limiter::StartLimiter,
-
-    engine: EngineConnection,
-    engine_identity: identity::EngineIdentity,
-    migration: migration::MigrationState,
-    journal: journal::Journal,
-    pulls: pulls::Pulls,
-    /// The applications whose network is being removed.
-    networks_being_removed: BTreeSet<DnsLabel>,
-    unused_networks: networks::UnusedNetworks,
-    /// The in-flight operation of a workload whose engine calls have been timing out. Only one such
-    /// operation runs at a time.
-    slow_operation: Option<OperationId>,
-    operations: FxHashMap<OperationId, Uid>,
-    pending_commit: Option<requests::PendingCommit>,
-    queued_requests: VecDeque<(RequestId, Request)>,
-    capacity: Capacity,
-    /// True if some workloads currently have exclusive CPUs.
-    has_exclusive_cpus: bool,
-    /// The workloads whose new resource limits the engine rejected, and whose previous limits must
-    /// be restored.
-    rejected_resizes: BTreeSet<Uid>,
-    tasks: tasks::Tasks,
-    directory: directory::DirectorySource,
-    registries: registries::RegistryState,
-    managed_images: Arc<ManagedImages>,
-    /// Set while reconciliation is quiesced, that is, paused by the user.
-    quiesced: Option<Quiesce>,
-    drain: Option<drain::Drain>,
+    admission: Admission,
+    dependencies: DependencyGraph,
+    engine: EngineMonitor,
+    gc: GarbageCollector,
+    images: ImageManager,
+    journal: Journal,
+    mode: NodeMode,
+    operations: Operations,
+    resources: ResourceManager,
+    sources: Sources,
+    tasks: Tasks,
+    /// The node status that was last published.
     status: Arc<NodeStatus>,
     pass_stats: PassStats,
     /// The reason attached to state transitions caused by the event being handled.
     transition_reason: TransitionReason,
-}
-
-/// The state of the connection to the container engine: reachability, event stream, and the
-/// schedule of container list calls.
-#[derive(Debug, Default)]
-struct EngineConnection {
-    up: bool,
-    info: super::runtime::capabilities::EngineInfo,
-    /// True once the engine has reported its `info` since the agent started.
-    has_info: bool,
-    error: String,
-    unreachable_since: Option<BootInstant>,
-    stream_up: bool,
-    /// When the event stream was opened.
-    stream_since: BootInstant,
-    /// True if a start made by the agent did not appear on the event stream. The stream is then
-    /// treated as down until it delivers an event again; merely reopening it is not enough.
-    stream_unreliable: bool,
-    /// True if the event stream was lost in an engine outage. Exits first seen in the next
-    /// container list then count as interruptions.
-    missed_events: bool,
-    listed: bool,
-    /// The container list call in flight, and the value of `activity_seq` when it was sent.
-    list_in_flight: Option<(ListId, u64)>,
-    next_list_at: Option<BootInstant>,
-    last_list_id: u64,
-    /// The stores of other agents that are running on this host.
-    peer_agents: BTreeSet<StoreId>,
-    /// This node's containers that no record of this store knows, by workload key.
-    unclaimed: BTreeMap<WorkloadKey, super::runtime::container::ContainerSummary>,
-}
-
-impl EngineConnection {
-    /// Returns the state of an engine that has not been contacted yet.
-    fn not_yet_connected(since: BootInstant) -> Self {
-        Self {
-            unreachable_since: Some(since),
-            error: "not connected yet".to_owned(),
-            ..Self::default()
-        }
-    }
 }
 
 impl Reconciler {
@@ -212,36 +137,24 @@ impl Reconciler {
         store.set_complete(initial.store_complete);
         let mut reconciler = Self {
             cx: Cx { env, workloads: WorkloadTable::default(), store, out: Outbox::default() },
-            name_generator: NameGenerator::new(initial.seed),
-            dependents: dependencies::Dependents::default(),
-            deferred_removals: deferred_removals::DeferredRemovals::default(),
-            lost_processes: lost_processes::LostProcesses::default(),
-            start_limiter: start_limiter::StartLimiter::default(),
-            engine: EngineConnection::not_yet_connected(now.instant),
-            engine_identity: identity::EngineIdentity::new(
+            admission: Admission::default(),
+            dependencies: DependencyGraph::default(),
+            engine: EngineMonitor::new(
+                now.instant,
                 initial.known_engine,
                 initial.known_engine_kind,
                 initial.engine,
+                initial.migration,
             ),
-            migration: migration::MigrationState::new(initial.migration),
-            journal: journal::Journal::new(initial.token, initial.next_seq),
-            pulls: pulls::Pulls::default(),
-            networks_being_removed: BTreeSet::new(),
-            unused_networks: networks::UnusedNetworks::default(),
-            slow_operation: None,
-            operations: FxHashMap::default(),
-            pending_commit: None,
-            queued_requests: VecDeque::new(),
-            capacity: initial.capacity,
-            has_exclusive_cpus: false,
-            rejected_resizes: BTreeSet::new(),
-            tasks: tasks::Tasks::default(),
-            directory: directory::DirectorySource::new(initial.manifests),
-            registries: registries::RegistryState::new(initial.registries),
-            managed_images: Arc::new(initial.pulled),
-            quiesced: None,
-            drain: None,
-            status: Arc::new(NodeStatus::default()),
+            gc: GarbageCollector::default(),
+            images: ImageManager::new(initial.registries, initial.pulled),
+            journal: Journal::new(initial.token, initial.next_seq),
+            mode: NodeMode::default(),
+            operations: Operations::new(initial.seed),
+            resources: ResourceManager::new(initial.capacity),
+            sources: Sources { directory: DirectorySource::new(initial.manifests) },
+            tasks: Tasks::default(),
+            status: Arc::default(),
             pass_stats: PassStats::default(),
             transition_reason: TransitionReason::AgentStart,
         };
@@ -254,9 +167,10 @@ impl Reconciler {
             reconciler.cx.out.warn(text);
         }
         reconciler.restore_workloads(records);
-        reconciler.assign_cpus();
-        reconciler.restore_quiesce(initial.quiesce);
-        reconciler.start_replay(initial.entries);
+        let Self { cx, engine, journal, mode, resources, .. } = &mut reconciler;
+        resources.assign_cpus(cx);
+        mode.restore_quiesce(cx, initial.quiesce);
+        journal.start_replay(cx, engine.is_ready(), initial.entries);
         reconciler.run_pass();
         reconciler.sync_engine_identity();
         reconciler.publish_status();
@@ -271,7 +185,7 @@ impl Reconciler {
             let context = self.cx.env.context();
             workload.restore(context);
             workload.reschedule_update_after_boot(context);
-            self.restore_engine_wait(&mut workload);
+            self.engine.restore_wait(&mut self.cx, &mut workload);
             self.insert(workload);
         }
     }
@@ -280,67 +194,123 @@ impl Reconciler {
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Effect> {
         self.update_clock(now);
         self.cx.workloads.advance_activity_seq();
-        self.transition_reason = event.transition_reason(self.pending_commit.is_some());
+        self.transition_reason = event.transition_reason(!self.admission.is_idle());
         match event {
             Event::Deadline => {}
             Event::Stopping => self.on_stopping(),
             Event::Drain(per_container) => self.on_drain(per_container),
             Event::Request(request_id, request) => self.on_request(request_id, request),
             Event::Committed(commit, result) => self.on_committed(commit, result),
-            Event::StreamUp(info) => self.on_stream_up(info),
-            Event::StreamDown(error) => self.on_stream_down(&error),
-            Event::StreamLost => self.on_stream_lost(),
-            Event::Migration(news) => self.on_migration_progress(news),
-            Event::Identity(id) => self.engine_identity.set_reported_id(id),
-            Event::Container(event) => self.on_container_event(&event),
-            Event::ProcessGone(id, pid) => self.on_process_gone(&id, pid),
+            Event::StreamUp(info) => self.engine.on_stream_up(&mut self.cx, info),
+            Event::StreamDown(error) => self.engine.on_stream_down(&mut self.cx, &error),
+            Event::StreamLost => self.engine.on_stream_lost(),
+            Event::Migration(news) => self.engine.on_migration_progress(&mut self.cx, news),
+            Event::Identity(id) => self.engine.set_reported_id(id),
+            Event::Container(event) => self.engine.on_container_event(&mut self.cx, &event),
+            Event::ProcessGone(id, pid) => self.engine.on_process_gone(&mut self.cx, &id, pid),
             Event::ProbeResult(uid, judged) => self.on_probe_result(uid, judged),
-            Event::PeerAgents(stores) => self.engine.peer_agents = stores,
-            Event::ListDone(list, result) => self.on_container_list(list, result),
+            Event::PeerAgents(stores) => self.engine.set_peer_agents(stores),
+            Event::ListDone(list, result) => {
+                let orphans =
+                    self.engine.on_container_list(&mut self.cx, &self.journal, list, result);
+                orphans.into_iter().for_each(|orphans| self.gc.defer_orphans(orphans));
+            }
             Event::OperationDone(operation, result) => self.on_operation_done(operation, result),
-            Event::PullProgress(pull, progress) => self.on_pull_progress(pull, progress),
-            Event::PullSyncing(pull) => self.on_pull_syncing(pull),
-            Event::ImagePulled(pull, id) => self.on_image_pulled(pull, id.as_str()),
-            Event::ImageRemoved(id) => self.on_image_removed(id.as_str()),
-            Event::PullDone(pull, result) => self.on_pull_done(pull, &result),
-            Event::Directory(scan) => self.on_directory_scan(*scan),
+            Event::PullProgress(pull, progress) => {
+                self.images.on_pull_progress(&mut self.cx, &mut self.tasks, pull, progress)
+            }
+            Event::PullSyncing(pull) => {
+                self.images.on_pull_syncing(&mut self.cx, &mut self.tasks, pull)
+            }
+            Event::ImagePulled(pull, id) => {
+                self.images.on_image_pulled(&mut self.cx, pull, id.as_str())
+            }
+            Event::ImageRemoved(id) => self.images.on_image_removed(&mut self.cx, id.as_str()),
+            Event::PullDone(pull, result) => {
+                self.images.on_pull_done(&mut self.cx, &mut self.tasks, pull, &result)
+            }
+            Event::SourceSnapshot(source, scan) => self.sources.on_snapshot(source, *scan),
             Event::DirectoryMoved(location) => {
-                self.directory = directory::DirectorySource::new(location)
+                self.sources.directory = DirectorySource::new(location)
             }
         }
         self.process_expired_deadlines();
-        self.expire_engine_waits();
         self.run_pass();
         self.advance_drain();
         self.sync_engine_identity();
         self.run_journal_work();
         self.undo_rejected_resizes();
-        self.sync_directory();
+        self.sync_sources();
         self.flush();
         self.publish_status();
 
         self.cx.out.take_effects()
     }
 
+    /// Returns when the reconciler needs an `Event::Deadline` if no other event arrives first.
+    pub fn next_deadline(&self) -> Option<BootInstant> {
+        let deadlines = [
+            self.cx.workloads.next_deadline(),
+            self.cx.store.next_deadline(),
+            self.engine.next_deadline(),
+            self.images.next_deadline(),
+            self.journal.next_deadline(self.can_clean_up()),
+            self.mode.next_deadline(),
+            self.operations.next_deadline(),
+            self.sources.next_deadline().filter(|_| self.can_commit_changes()),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    fn process_expired_deadlines(&mut self) {
+        self.cx.workloads.mark_expired(self.cx.now());
+        self.images.fail_stalled_pulls(&mut self.cx, &mut self.tasks);
+        self.with_possible_resume(|Self { cx, mode, .. }| mode.end_quiesce_if_expired(cx));
+        self.engine.check_list_deadline(&mut self.cx);
+        self.engine.expire_waits(&mut self.cx);
+    }
+
+    fn sync_engine_identity(&mut self) {
+        let Self { cx, engine, images, .. } = self;
+        engine.sync_identity(cx, |cx, migrated| images.replace_managed(cx, migrated));
+    }
+
+    /// Returns true if containers and networks that belong to no workload may be removed now.
+    fn can_clean_up(&self) -> bool {
+        self.engine.is_ready() && !self.cx.env.suspended
+    }
+
+    /// Runs all journal work that is due: retries, orphan and network cleanup, and the replay check.
+    fn run_journal_work(&mut self) {
+        self.journal.retry_failed_writes(&mut self.cx);
+        if self.can_clean_up() {
+            self.journal.run_orphan_cleanup(&mut self.cx);
+            if !self.journal.is_removing_orphans() {
+                self.gc.remove_unused_networks(&mut self.cx);
+            }
+        }
+        self.journal.check_replay(&mut self.cx, self.engine.is_ready());
+    }
+
     /// Adds a workload to the table and the dependency index, and marks it as due.
     fn insert(&mut self, mut workload: Workload) {
-        workload.set_capabilities(self.engine.info.capabilities);
+        workload.set_capabilities(self.engine.capabilities());
         let uid = workload.uid().clone();
         self.cx.workloads.insert(workload);
-        self.index_dependencies(&uid);
+        self.dependencies.index(&mut self.cx, &uid);
     }
 
     /// Removes a workload from every component after its record was deleted from the store.
     fn remove(&mut self, uid: &Uid) {
-        self.unindex_dependencies(uid);
-        self.release_affected_dependents(uid);
+        self.dependencies.unindex(&mut self.cx, uid);
+        release_affected_dependents(&mut self.cx, uid);
         let Some(workload) = self.cx.workloads.remove(uid) else { return };
-        self.start_limiter.remove(&QueueKey::of(&workload));
-        self.leave_pull(uid);
-        self.remove_from_drain(&workload);
-        self.engine_identity.stop_waiting(uid);
+        self.operations.stop_waiting(&workload);
+        self.images.leave_pull(&mut self.cx, &mut self.tasks, uid);
+        self.mode.remove_from_drain(&workload);
+        self.engine.stop_waiting(uid);
         self.cx.store.cancel_flush(uid);
-        self.assign_cpus();
+        self.resources.assign_cpus(&mut self.cx);
         if workload.probe.target.is_some() {
             self.cx.out.emit(Effect::Probe(uid.clone(), None));
         }

@@ -1,16 +1,38 @@
 //! The reconcile pass: plans each due workload until nothing is left to do for it, then publishes
 //! its status.
 
+use std::mem;
+
 use super::Reconciler;
 use crate::domain::ids::Uid;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::reconcile::plan::{self, Decision, PlanContext};
 use crate::domain::record::Desired;
 use crate::domain::workload::Workload;
-use crate::domain::workload::timeouts::LastTimeout;
 use crate::limits;
 
+/// The work done by reconcile passes since the counters were last read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct PassStats {
+    /// The number of workloads that were reconciled because they were due.
+    pub due: u64,
+    /// The number of decisions that were executed.
+    pub actions: u64,
+}
+
 impl Reconciler {
+    /// Returns the statistics of the reconcile passes since the last call, and resets them.
+    pub fn take_pass_stats(&mut self) -> PassStats {
+        mem::take(&mut self.pass_stats)
+    }
+
+    /// Schedules the workload to be reconciled again at the next time when a timer could change its
+    /// plan.
+    pub(super) fn schedule_requeue(&mut self, uid: &Uid) {
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
+        self.cx.workloads.set_requeue(uid, plan::requeue_at(workload, self.cx.env.context()));
+    }
+
     pub(super) fn run_pass(&mut self) {
         // Bound the loop, in case a bug makes workloads mark each other as due forever. Workloads
         // that are still due are then handled with the next event.
@@ -26,16 +48,33 @@ impl Reconciler {
             }
             // Admit waiting starts only after all due workloads, because a due workload may come
             // earlier in the start order.
-            let Some(queue_key) = self.start_limiter.next(self.cx.now()) else { break };
-            self.reconcile_in_order(queue_key.uid);
+            let Some(uid) = self.operations.next_start(self.cx.now()) else { break };
+            self.reconcile_in_order(uid);
         }
-        self.run_deferred_removals();
+        for queue_key in self.gc.begin_sweep() {
+            self.reconcile_workload(&queue_key.uid);
+        }
+        if let Some(orphans) = self.gc.end_sweep() {
+            self.journal.sweep_orphans(&mut self.cx, &orphans);
+        }
+    }
+
+    /// Reconciles `uid` after any of its dependencies that are due, so that its start is decided on
+    /// their current state.
+    fn reconcile_in_order(&mut self, uid: Uid) {
+        let mut path = vec![uid];
+        while let Some(uid) = path.pop() {
+            match self.cx.workloads.pop_due_dependency(&uid) {
+                Some(dependency) => path.extend([uid, dependency]),
+                None => self.reconcile_workload(&uid),
+            }
+        }
     }
 
     /// Plans and executes decisions for one workload until nothing is left to do, then schedules
     /// its next timer and publishes its status.
     pub(super) fn reconcile_workload(&mut self, uid: &Uid) {
-        let is_idle = !self.engine_is_ready() || self.cx.env.suspended;
+        let is_idle = !self.engine.is_ready() || self.cx.env.suspended;
         let context = self.cx.env.context();
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         self.pass_stats.due += 1;
@@ -46,14 +85,14 @@ impl Reconciler {
             workload.retry_update(context);
         }
         self.log_workload_changes(uid);
-        self.check_start_event_received(uid);
-        self.release_overdue_start(uid);
-        self.abandon_overdue_output_read(uid);
-        self.adopt(uid, false);
-        self.leave_pull_if_unneeded(uid);
-        self.apply_pull_error(uid);
-        self.update_old_revision_active(uid);
-        self.detect_rejected_resize(uid);
+        self.engine.check_start_event_received(&mut self.cx, uid);
+        self.operations.release_overdue_start(&mut self.cx, uid);
+        self.operations.abandon_overdue_output_read(&mut self.cx, uid);
+        self.engine.adopt(&mut self.cx, uid, false);
+        self.images.leave_pull_if_unneeded(&mut self.cx, &mut self.tasks, uid);
+        self.images.apply_pull_error(&mut self.cx, uid);
+        self.dependencies.update_old_revision_active(&mut self.cx, uid);
+        self.resources.detect_rejected_resize(&mut self.cx, uid);
         // Each iteration either changes the record in preparation for an engine operation or sends
         // one. The bound only turns an endless loop into a logged bug.
         let mut is_waiting = false;
@@ -61,8 +100,8 @@ impl Reconciler {
             let Some(workload) = self.cx.workloads.get(uid) else { return };
             let decision = plan::plan(workload, &self.plan_context(workload));
             if decision == Decision::Nothing
-                || self.must_wait_for_slow_slot(workload)
-                || self.deferred_removals.try_defer(workload, &decision)
+                || self.operations.must_wait_for_slow_slot(workload)
+                || self.gc.try_defer(workload, &decision)
             {
                 break;
             }
@@ -79,8 +118,13 @@ impl Reconciler {
                 break;
             }
             let starts = plan::leads_to_start(workload, &decision);
-            is_waiting = self.drain.is_none() && !self.dependencies_allow(uid, &decision);
-            if is_waiting || self.drain.is_none() && starts && !self.try_acquire_start_slot(uid) {
+            is_waiting =
+                !self.mode.is_draining() && !self.dependencies.allows(&mut self.cx, uid, &decision);
+            if is_waiting
+                || !self.mode.is_draining()
+                    && starts
+                    && !self.operations.try_acquire_start_slot(&mut self.cx, uid)
+            {
                 break;
             }
             self.pass_stats.actions += 1;
@@ -89,15 +133,15 @@ impl Reconciler {
         if is_waiting {
             self.clean_up_while_waiting(uid);
         }
-        self.record_dependency_waits(uid, is_waiting);
+        self.dependencies.record_waits(&mut self.cx, uid, is_waiting, self.engine.is_ready());
         self.schedule_requeue(uid);
-        self.resolve_finished_entries(uid);
+        self.journal.resolve_finished_entries(&mut self.cx, uid);
         self.cx.queue_flush_if_dirty(uid);
         self.sync_probe_target(uid);
         self.publish(uid);
-        self.notify_dependents(uid);
-        self.update_tasks(uid);
-        self.update_drain_progress(uid);
+        self.dependencies.notify_dependents(&mut self.cx, uid);
+        self.tasks.end_completed(&mut self.cx, uid);
+        self.mode.update_drain_progress(&mut self.cx, uid);
         self.auto_remove_one_off(uid);
     }
 
@@ -132,29 +176,17 @@ impl Reconciler {
                 record.desired != Desired::Deleted || record.containers().next().is_some();
             is_in_use && other.uid() != workload.uid()
         };
-        let claim = self.engine.unclaimed.get(key).filter(|_| !self.cx.store.is_complete());
+
         PlanContext {
             context: self.cx.env.context(),
-            engine_ready: self.engine_is_ready(),
+            engine_ready: self.engine.is_ready(),
             old_workload_exists: is_active && self.cx.workloads.being_removed(key).next().is_some(),
-            network_being_removed: self.networks_being_removed.contains(&key.application),
-            foreign_container: claim.map(|listed| listed.labels.container_name.as_str()),
+            network_being_removed: self.gc.is_removing_network(&key.application),
+            foreign_container: self.engine.foreign_container(&self.cx, key),
             last_of_application: !is_active
                 && !self.cx.workloads.of_application(&key.application).any(needs_network),
-            mode: self.mode(workload),
-            dependency_gate: self.dependency_gate(workload),
+            mode: self.mode.mode_for(workload),
+            dependency_gate: self.dependencies.gate(&self.cx, workload),
         }
-    }
-
-    /// Returns true if the engine is reachable and its containers have been listed since it last
-    /// reconnected or was replaced.
-    pub(super) fn engine_is_ready(&self) -> bool {
-        self.engine.up && self.engine.listed && self.engine_identity.is_verified()
-    }
-
-    /// Returns true if the workload must wait because its engine calls have been timing out. All
-    /// such workloads share a single operation slot.
-    fn must_wait_for_slow_slot(&self, workload: &Workload) -> bool {
-        workload.operation.last_timeout != LastTimeout::None && self.slow_operation.is_some()
     }
 }

@@ -3,6 +3,7 @@
 //! only a hint and triggers an inspect.
 
 use super::Reconciler;
+use crate::domain::engine::connection::handle_container_event;
 use crate::domain::ids::Uid;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
@@ -27,11 +28,10 @@ impl Reconciler {
         let id = result.container.clone();
         workload.probe.result = Some(result);
         if !is_unchanged {
-            self.handle_container_event(&ContainerEvent {
-                id,
-                uid,
-                action: ContainerAction::Changed,
-            });
+            handle_container_event(
+                &mut self.cx,
+                &ContainerEvent { id, uid, action: ContainerAction::Changed },
+            );
         }
     }
 }

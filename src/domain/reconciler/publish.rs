@@ -7,7 +7,6 @@ use crate::domain::ids::Uid;
 use crate::domain::message::Message;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::reconcile::status_builder;
-use crate::domain::status::condition::ConditionType;
 use crate::domain::status::node::NodeStatus;
 use crate::domain::status::state::State;
 use crate::domain::status::transition::{Transition, TransitionReason};
@@ -18,7 +17,7 @@ use crate::limits::TRANSITION_INFO_BYTES;
 impl Reconciler {
     pub(super) fn publish(&mut self, uid: &Uid) {
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
-        let pull = self.pulls.progress(uid);
+        let pull = self.images.pull_progress(uid);
         let context = self.cx.env.context();
         let status = status_builder::build_status(workload, context, pull);
         let before = workload.status.as_ref();
@@ -80,45 +79,21 @@ impl Reconciler {
     }
 
     pub(super) fn publish_status(&mut self) {
-        self.update_foreign_condition();
+        self.engine.update_foreign_condition(&mut self.cx);
         let status = NodeStatus {
-            engine_up: self.engine.up,
-            engine: self.engine.info.clone(),
-            engine_kind: self.engine_identity.engine_kind(),
-            abandoned_volumes: self.migration.confirmed_volumes(),
-            old_engines: self.migration.previous_engines(),
-            engine_error: self.engine.error.clone(),
-            unreachable_since: self.engine.unreachable_since,
-            stream_up: self.engine.stream_up && !self.engine.stream_unreliable,
-            listed: self.engine.listed,
-            recovering: self.replay_progress(),
+            recovering: self.journal.replay_progress(),
             journal: self.journal.counts(),
             tasks: self.tasks.open_count(),
-            quiesced: self.quiesced.clone(),
-            registries: self.registries.statuses(),
-            managed_images: self.managed_images.clone(),
-            manifests: self.directory.status(),
+            quiesced: self.mode.quiesced().cloned(),
+            registries: self.images.registry_statuses(),
+            managed_images: self.images.managed(),
+            manifests: self.sources.directory.status(),
             conditions: self.cx.out.conditions.clone(),
+            ..self.engine.status()
         };
         if *self.status != status {
             self.status = Arc::new(status);
             self.cx.out.emit(Effect::PublishStatus(self.status.clone()));
-        }
-    }
-
-    /// Reports the containers that a new store does not know as a node condition.
-    fn update_foreign_condition(&mut self) {
-        if !self.cx.store.is_complete() && !self.engine.unclaimed.is_empty() {
-            let names = self.engine.unclaimed.values().map(|l| l.labels.container_name.as_str());
-            let text = format!(
-                "the store is new or has lost data, and these containers are unknown to it: {}; \
-                 they are left untouched until you deploy a workload with the same name and \
-                 spec, adopt them with `bargee adopt`, or remove them directly on the engine",
-                names.collect::<Vec<_>>().join(", ")
-            );
-            self.cx.set_condition(ConditionType::ForeignContainers, text);
-        } else {
-            self.cx.out.conditions.clear(ConditionType::ForeignContainers);
         }
     }
 }

@@ -4,6 +4,7 @@
 use std::mem;
 
 use super::Reconciler;
+use crate::domain::engine::full_compare::resolve_untracked_after_inspect;
 use crate::domain::ids::{ContainerId, OperationId, Uid};
 use crate::domain::protocol::operation::OperationResult;
 use crate::domain::record::resources::ResourceUpdate;
@@ -11,7 +12,6 @@ use crate::domain::runtime::container::{ContainerDetails, ContainerState, Observ
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::workload::PullPolicy;
 use crate::domain::status::task::TaskState;
-use crate::domain::workload::timeouts::LastTimeout;
 use crate::domain::workload::{BlockedOn, InFlight, InFlightKind, Slot};
 use crate::limits;
 
@@ -21,30 +21,24 @@ impl Reconciler {
         operation: OperationId,
         result: Result<OperationResult, EngineError>,
     ) {
-        if self.on_orphan_operation_done(operation, &result)
-            || self.on_unused_network_removal_done(operation, &result)
+        // Every operation belongs to one component, and the others ignore its result.
+        if let Some(application) = self.journal.on_operation_done(&mut self.cx, operation, &result)
         {
+            self.gc.note_possibly_unused_network(application);
+        }
+        if self.gc.on_operation_done(&mut self.cx, operation, &result) {
             return;
         }
-        let Some(uid) = self.operations.remove(&operation) else { return };
-        self.start_limiter.end(operation);
-        let activity_seq = self.cx.workloads.activity_seq();
-        let Some(workload) = self.cx.workloads.get_mut(&uid) else { return };
-        if workload.operation.in_flight.as_ref().is_none_or(|in_flight| in_flight.id != operation) {
+        let timed_out = matches!(&result, Err(error) if error.kind == EngineErrorKind::Timeout);
+        let Some((uid, in_flight)) = self.operations.finish(&mut self.cx, operation, timed_out)
+        else {
             return;
-        }
-        let Some(in_flight) = workload.operation.in_flight.take() else { return };
-        workload.observed.last_activity_seq = activity_seq;
-        let timed_out = matches!(&result, Err(fault) if fault.kind == EngineErrorKind::Timeout);
-        workload.operation.last_timeout =
-            workload.operation.last_timeout.after(in_flight.kind, timed_out);
-        self.release_slow_slot(operation);
-        self.cx.workloads.mark(&uid);
+        };
         match result {
             Ok(outcome) => self.on_operation_succeeded(&uid, in_flight, outcome),
             Err(error) => {
                 if error.kind == EngineErrorKind::Unreachable {
-                    self.schedule_relist();
+                    self.engine.schedule_relist(&mut self.cx);
                 }
                 self.on_operation_failed(&uid, &in_flight, &error);
             }
@@ -52,49 +46,22 @@ impl Reconciler {
         self.cx.update(&uid, |workload, _| workload.apply_deferred_events());
     }
 
-    /// Stops waiting for the log output of a failed update once the read's deadline has passed. A
-    /// result that arrives later is ignored.
-    pub(super) fn abandon_overdue_output_read(&mut self, uid: &Uid) {
-        let now = self.cx.now();
-        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
-        let Some(&InFlight { id: operation, kind, .. }) = workload.operation.in_flight.as_ref()
-        else {
-            return;
-        };
-        if matches!(kind, InFlightKind::ReadOutput(until) if until <= now) {
-            workload.operation.in_flight = None;
-            workload.store_failure_output("");
-            self.operations.remove(&operation);
-            self.release_slow_slot(operation);
-        }
-    }
-
-    /// Frees the single operation slot shared by workloads whose engine calls time out, if
-    /// `operation` was using it, and marks those workloads as due.
-    pub(super) fn release_slow_slot(&mut self, operation: OperationId) {
-        if self.slow_operation != Some(operation) {
-            return;
-        }
-        self.slow_operation = None;
-        self.cx.workloads.mark_if(|workload| workload.operation.last_timeout != LastTimeout::None);
-    }
-
     fn on_operation_succeeded(&mut self, uid: &Uid, in_flight: InFlight, outcome: OperationResult) {
         let InFlight { kind, resource_update: limits, .. } = in_flight;
         match (kind, outcome) {
             (InFlightKind::Inspect(slot), OperationResult::Found(details)) => {
                 self.on_container_found(uid, slot, *details);
-                self.resolve_untracked_after_inspect(uid, slot);
+                resolve_untracked_after_inspect(&mut self.cx, &self.journal, uid, slot);
             }
             (InFlightKind::Inspect(slot), OperationResult::NotFound)
-                if self.may_be_on_lost_engine(uid) =>
+                if self.engine.may_be_on_lost_engine(&self.cx, uid) =>
             {
                 self.on_unknown_result(uid, Some(slot));
             }
             (InFlightKind::Inspect(slot), OperationResult::NotFound) => {
                 self.cx.workloads.unindex_container(uid, slot);
                 self.cx.update(uid, |workload, context| workload.observe_absent(slot, context));
-                self.resolve_untracked_after_inspect(uid, slot);
+                resolve_untracked_after_inspect(&mut self.cx, &self.journal, uid, slot);
             }
             (InFlightKind::CheckPaths, OperationResult::HostPathsOk) => {
                 self.cx.update(uid, |workload, _| workload.blocked_on = None)
@@ -117,7 +84,7 @@ impl Reconciler {
                     .update(uid, |workload, _| workload.on_resize_applied(Slot::Current, limits));
             }
             (InFlightKind::Kill(task), OperationResult::Signaled) => {
-                self.end_task(task, TaskState::Done, String::new());
+                self.tasks.end(&mut self.cx, task, TaskState::Done, String::new());
             }
             (InFlightKind::ReadOutput(_), OperationResult::Output(text)) => {
                 self.cx.update(uid, |workload, _| workload.store_failure_output(&text));
@@ -163,9 +130,9 @@ impl Reconciler {
                 }
             });
         }
-        let details = self.lost_processes.override_if_lost(workload, details);
+        let details = self.engine.override_if_lost(workload, details);
         self.cx.workloads.index_container(&details.id, uid);
-        let missed_events = self.engine.missed_events && slot.may_run();
+        let missed_events = self.engine.missed_events() && slot.may_run();
         self.cx.update(uid, |workload, context| {
             // If events were missed, the inspected container may have exited because the engine
             // went down.
@@ -204,7 +171,7 @@ impl Reconciler {
         let before = before.map_or(0, |run| run.started_at_ns);
         let id = details.id.clone();
         if details.state.is_live() || details.started_at_ns != before {
-            self.expect_start_event(uid, &id);
+            self.engine.expect_start_event(&mut self.cx, uid, &id);
             return self.cx.update(uid, |workload, context| {
                 workload.blocked_on = None;
                 workload.observe(slot, details, context);
@@ -226,7 +193,7 @@ impl Reconciler {
     fn on_workload_network_removal_done(&mut self, uid: &Uid) {
         if let Some(workload) = self.cx.workloads.get(uid) {
             let application = workload.key().application.clone();
-            self.finish_network_removal(&application);
+            self.gc.finish_network_removal(&mut self.cx, &application);
         }
     }
 
@@ -250,7 +217,7 @@ impl Reconciler {
                 self.on_resize_error(uid, in_flight.resource_update.as_ref(), error)
             }
             InFlightKind::Kill(task) => {
-                self.end_task(task, TaskState::Failed, error.to_string());
+                self.tasks.end(&mut self.cx, task, TaskState::Failed, error.to_string());
                 self.cx.update(uid, |workload, _| workload.mark_stale(Slot::Current));
             }
             InFlightKind::ReadOutput(_) => {
@@ -288,7 +255,7 @@ impl Reconciler {
         let first =
             self.cx.workloads.get(uid).and_then(|workload| workload.container(Slot::Retired));
         if let Some(name) = first.map(|instance| instance.name.clone()) {
-            self.fail_entry(&name, &error.to_string());
+            self.journal.fail_entry(&mut self.cx, &name, &error.to_string());
         }
     }
 
@@ -353,7 +320,7 @@ impl Reconciler {
         // Engines also report a name conflict while they are still creating the container for a
         // client that is gone, such as a killed agent. A container list finds that container, most
         // likely before the next attempt.
-        self.schedule_relist();
+        self.engine.schedule_relist(&mut self.cx);
     }
 
     fn on_image_not_found(&mut self, uid: &Uid) {
@@ -378,7 +345,7 @@ impl Reconciler {
             // No pull starts while reconciliation is suspended. The next create reports the missing
             // image again.
             (_, false) if self.cx.env.suspended => return,
-            (_, false) => return self.begin_pull(uid),
+            (_, false) => return self.images.begin_pull(&mut self.cx, &mut self.tasks, uid),
         };
         let error =
             EngineError::new(EngineErrorKind::Transient, "find image", spec.image.clone(), text);
@@ -478,12 +445,6 @@ impl Reconciler {
                 }
             }),
         }
-    }
-
-    /// Schedules a container list call within the retry interval (5 s), unless one is due sooner.
-    pub(super) fn schedule_relist(&mut self) {
-        let soon = self.cx.retry_at();
-        self.engine.next_list_at = Some(self.engine.next_list_at.map_or(soon, |at| at.min(soon)));
     }
 }
 

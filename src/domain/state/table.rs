@@ -84,9 +84,9 @@ impl WorkloadTable {
 
     /// Returns the workloads with these UIDs, skipping those that no longer exist.
     pub fn select<'a>(
-        &'a self,
+        &self,
         uids: impl IntoIterator<Item = &'a Uid>,
-    ) -> impl Iterator<Item = &'a Workload> {
+    ) -> impl Iterator<Item = &Workload> {
         uids.into_iter().filter_map(|uid| self.get(uid))
     }
 

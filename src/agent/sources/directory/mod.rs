@@ -11,7 +11,7 @@ use crate::agent::AgentContext;
 use crate::agent::monitor::message::Message;
 use crate::agent::workers::operation::catch_panic;
 use crate::config::{Config, Origin};
-use crate::domain::ids::Uid;
+use crate::domain::ids::{Source, Uid};
 use crate::domain::protocol::event::Event;
 use crate::domain::protocol::scan::{FileState, ManifestDirPath, Scan, ScanResult};
 use crate::limits;
@@ -115,7 +115,7 @@ fn send_scan(context: &AgentContext, result: &ScanResult) -> bool {
         }
     };
     let scan = Box::new(Scan { result: result.clone(), new_uids });
-    context.inbox.send(Message::Event(Event::Directory(scan))).is_ok()
+    context.inbox.send(Message::Event(Event::SourceSnapshot(Source::Directory, scan))).is_ok()
 }
 
 /// Generates one UID for each workload in the valid manifest files, in case that workload is new.

@@ -41,7 +41,10 @@ impl World {
     pub(super) fn report_scan(&mut self, found: ScanResult) {
         let count = self.next_request_id().0 * 100;
         let fresh = (0..20).map(|n| Uid::new(format!("fresh-{}", count + n))).collect();
-        self.feed(Event::Directory(Box::new(Scan { result: found, new_uids: fresh })));
+        self.feed(Event::SourceSnapshot(
+            Source::Directory,
+            Box::new(Scan { result: found, new_uids: fresh }),
+        ));
     }
 
     pub(super) fn scan_files(&mut self, files: &[(&str, FileState)]) {

@@ -352,9 +352,9 @@ fn workloads_with_timed_out_calls_share_one_slot() {
     world.fail_next("create", &[EngineErrorKind::Timeout; 5]);
     world.apply(&many.iter().collect::<Vec<_>>());
     world.hanging_calls.push("inspect");
-    let before = world.reconciler.operations.len();
+    let before = world.reconciler.operations.ids().len();
     world.advance(limits::ENGINE_POLL_INTERVAL_MS);
-    assert_eq!(world.reconciler.operations.len(), before + 1);
+    assert_eq!(world.reconciler.operations.ids().len(), before + 1);
 }
 
 #[test]
@@ -445,7 +445,7 @@ fn stale_list_result_does_not_hide_engine_restart() {
     kill_engine(&mut world);
     world.feed(old);
     assert!(
-        !world.reconciler.engine.up,
+        !world.reconciler.engine.is_up(),
         "a stale list result should not mark the engine as connected"
     );
     revive_engine(&mut world);

@@ -489,7 +489,7 @@ fn engine_kind_is_persisted() {
     }
     // With `engine: auto`, the agent starts with the persisted engine kind.
     let stored = world.store.durable.engine_name;
-    let start = InitialState { engine: "auto", ..initial_state("boot-1", &world.store) };
+    let start = InitialState { engine: None, ..initial_state("boot-1", &world.store) };
     let (_, effects) = Reconciler::new(start, world.clocks());
     let status = effects.iter().find_map(|effect| match effect {
         Effect::PublishStatus(status) => Some(status.engine_kind),

@@ -473,7 +473,7 @@ fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
     world.advance(60_000);
     assert!(
-        world.reconciler.operations.is_empty(),
+        world.reconciler.operations.ids().is_empty(),
         "seed {seed}: operations still in flight: {:?}",
         world.reconciler
     );

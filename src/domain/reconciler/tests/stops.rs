@@ -130,7 +130,7 @@ fn engine_reconnect_resets_timeout_throttling() {
     super::engine::kill_engine(&mut world);
     let unreachable =
         EngineError::new(EngineErrorKind::Unreachable, "call", "", "connection reset");
-    let steps: Vec<_> = world.reconciler.operations.keys().copied().collect();
+    let steps: Vec<_> = world.reconciler.operations.ids();
     steps
         .into_iter()
         .for_each(|step| world.queue(Event::OperationDone(step, Err(unreachable.clone()))));

@@ -1,3 +1,365 @@
-//! The manifests directory as a workload source.
+//! Syncs the desired state with the manifests directory. The `diff` module decides what a scan
+//! means; this module validates the result and reports problems as node conditions.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+
+use crate::domain::admission::{
+    ChangeSet, PendingChange, Proposal, Requester, check_cycles, check_workload_limit,
+    classify_change, find_blocked_removal, find_cycle, plan_registry_change, summarize_changes,
+};
+use crate::domain::dependencies::cycle;
+use crate::domain::engine::OldManifests;
+use crate::domain::ids::{Source, Uid, WorkloadKey, format_names};
+use crate::domain::protocol::request::WorkloadAction;
+use crate::domain::protocol::response::{Change, Rejection, Response};
+use crate::domain::protocol::scan::{
+    DirectoryListing, FileState, ManifestDirPath, Scan, ScanResult,
+};
+use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::spec::registry::{Registries, Registry};
+use crate::domain::state::Cx;
+use crate::domain::status::condition::ConditionType;
+use crate::domain::status::node::ManifestDirStatus;
+use crate::domain::time::BootInstant;
+use crate::domain::workload::Workload;
+use crate::limits;
+use diff::{DirectoryChange, ExistingWorkload, SuspendReason};
 
 pub mod diff;
+
+/// The sync state of the manifests directory.
+#[derive(Debug)]
+pub(crate) struct DirectorySource {
+    location: ManifestDirPath,
+    /// The latest scan of the manifests directory.
+    scan: Option<Arc<Scan>>,
+    /// True if the latest scan has to be evaluated, for the first time or again.
+    due: bool,
+    /// The earliest time to evaluate the scan again after a failed commit.
+    retry_at: Option<BootInstant>,
+    /// True if the manifests directory has contained files since syncing was last suspended.
+    had_files: bool,
+    /// True if the manifests directory has been seen to exist.
+    has_existed: bool,
+    /// True if the user has confirmed that the manifests directory is meant to be missing or
+    /// unreadable.
+    confirmed: bool,
+    /// True if some files were rejected. A change to other workloads or registries may make them
+    /// acceptable.
+    has_rejected_files: bool,
+    status: Option<Arc<ManifestDirStatus>>,
+}
+
+impl DirectorySource {
+    /// Creates the state for a manifests directory that has not been scanned yet.
+    pub(crate) fn new(location: ManifestDirPath) -> Self {
+        Self {
+            location,
+            scan: None,
+            due: false,
+            retry_at: None,
+            had_files: false,
+            has_existed: false,
+            confirmed: false,
+            has_rejected_files: false,
+            status: None,
+        }
+    }
+
+    pub(crate) fn path(&self) -> &str {
+        &self.location.path
+    }
+
+    /// Returns the status of the manifests directory, or `None` if it could not be read.
+    pub(crate) fn status(&self) -> Option<Arc<ManifestDirStatus>> {
+        self.status.clone()
+    }
+
+    /// Requests another evaluation of the latest scan if it had rejected files. Called when a key,
+    /// a dependency or a registry that may have caused a rejection has changed.
+    pub(crate) fn request_rescan(&mut self) {
+        self.due |= self.has_rejected_files;
+    }
+
+    pub(crate) fn build_status(&self, listing: &DirectoryListing) -> Arc<ManifestDirStatus> {
+        let changing = listing.files.values().filter(|content| **content == FileState::Changing);
+        let first = listing.ignored.iter().take(limits::MAX_MANIFEST_NAMES_LISTED);
+        Arc::new(ManifestDirStatus {
+            path: self.location.path.clone(),
+            files: listing.files.len(),
+            changing: changing.count(),
+            ignored: first.cloned().collect(),
+            ignored_count: listing.ignored.len(),
+        })
+    }
+
+    /// Returns true if the suspended sync should be reported as a node condition. A default
+    /// manifests directory that has never existed is not reported.
+    fn should_report(&self, suspend_reason: &SuspendReason, managed_count: usize) -> bool {
+        match suspend_reason {
+            _ if managed_count > 0 => true,
+            _ if self.confirmed => false,
+            SuspendReason::Missing => self.has_existed || !self.location.is_default,
+            _ => true,
+        }
+    }
+
+    pub(super) fn on_scan(&mut self, scan: Scan) {
+        self.status = None;
+        if let ScanResult::Present(listing) = &scan.result {
+            self.has_existed = true;
+            self.confirmed = false;
+            self.status = Some(self.build_status(listing));
+        }
+        self.scan = Some(Arc::new(scan));
+        self.due = true;
+    }
+
+    pub(super) fn retry(&mut self, cx: &Cx) {
+        self.due = true;
+        self.retry_at = Some(cx.retry_at());
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<BootInstant> {
+        self.retry_at.filter(|_| self.due)
+    }
+
+    /// Evaluates the latest scan if that is due, and returns the resulting changes if there are any.
+    pub(super) fn sync(
+        &mut self,
+        cx: &mut Cx,
+        registries: &Registries,
+        old_manifests: OldManifests,
+    ) -> Option<ChangeSet> {
+        if !self.due || self.retry_at.is_some_and(|at| at > cx.now()) {
+            return None;
+        }
+        (self.due, self.retry_at) = (false, None);
+        let scan = self.scan.clone()?;
+        let suspend_reason = self.evaluate_suspend_reason(cx, registries, &scan);
+        self.update_suspended_condition(cx, registries, &scan, suspend_reason.as_ref());
+        let (None, ScanResult::Present(listing)) = (suspend_reason, &scan.result) else {
+            return None;
+        };
+        let changes = self.plan_changes(cx, registries, old_manifests, listing, &scan.new_uids);
+        let summary = format!("manifests directory: {}", summarize_changes(cx, &changes));
+        let requester = Requester::Source { source: Source::Directory, summary };
+        (!changes.is_empty()).then_some(ChangeSet { changes, requester })
+    }
+
+    /// Accepts the current state of the manifests directory although syncing was suspended. Returns
+    /// `None` if no suspension was reported.
+    pub(crate) fn confirm(
+        &mut self,
+        cx: &mut Cx,
+        registries: &Registries,
+        old_manifests: OldManifests,
+    ) -> Option<Proposal> {
+        let scan = self.scan.clone()?;
+        let reason = self.evaluate_suspend_reason(cx, registries, &scan)?;
+        if !self.should_report(&reason, object_names(cx, registries).len()) {
+            return None;
+        }
+        let empty = DirectoryListing::default();
+        let listing =
+            if let ScanResult::Present(listing) = &scan.result { listing } else { &empty };
+        let changes = self.plan_changes(cx, registries, old_manifests, listing, &scan.new_uids);
+        let text =
+            format!("{} {reason}: confirmed; {}", self.path(), summarize_changes(cx, &changes));
+        // Only schedule another evaluation. The condition stays set until the store has committed
+        // the changes.
+        (self.confirmed, self.due) = (true, true);
+        Some(Proposal::new(changes, Response::Done(text)))
+    }
+
+    fn evaluate_suspend_reason(
+        &mut self,
+        cx: &mut Cx,
+        registries: &Registries,
+        scan: &Scan,
+    ) -> Option<SuspendReason> {
+        let origins = directory_records(cx).filter_map(|record| record.origin.as_ref());
+        let registry_origins =
+            directory_registries(registries).filter_map(|registry| registry.origin.as_ref());
+        let origins = origins.chain(registry_origins);
+        let suspend_reason = diff::suspend_reason(&scan.result, origins, self.had_files);
+        match (&suspend_reason, &scan.result) {
+            (None, ScanResult::Present(listing)) => self.had_files |= !listing.files.is_empty(),
+            _ => self.had_files = false,
+        }
+        suspend_reason
+    }
+
+    /// Computes the changes to the desired state that follow from a trusted scan of the manifests
+    /// directory, and reports the rejected files.
+    fn plan_changes(
+        &mut self,
+        cx: &mut Cx,
+        registries: &Registries,
+        old_manifests: OldManifests,
+        listing: &DirectoryListing,
+        new_uids: &[Uid],
+    ) -> Vec<PendingChange> {
+        let owners = cx.workloads.active().map(Workload::record).map(|record| {
+            let (uid, origin) = (&record.uid, record.origin.as_ref());
+            (&record.manifest.key, ExistingWorkload { uid, source: record.source, origin })
+        });
+        let owners: BTreeMap<&WorkloadKey, ExistingWorkload> = owners.collect();
+        let path = &self.location.path;
+        let all = listing;
+        let mut listing = Cow::Borrowed(all);
+        let (plan, mut changes) = loop {
+            let registries = registries;
+            let new_uids = diff::uids_for_remaining(all, &listing, new_uids);
+            let mut plan = diff::plan_sync(path, &listing, &new_uids, &owners, registries);
+            let mut changes = Vec::new();
+            for change in mem::take(&mut plan.changes) {
+                add_changes(cx, old_manifests, change, &mut changes);
+            }
+            // Reject only the files whose changes create a dependency cycle, then plan again
+            // without them.
+            let cycle_keys = find_cycle(cx, &changes).unwrap_or_default();
+            let is_changed =
+                |key: &&WorkloadKey| changes.iter().any(|change| change.applies_manifest_for(key));
+            let cycle_members: Vec<&WorkloadKey> = cycle_keys.iter().filter(is_changed).collect();
+            let rejected = diff::reject_cycle_files(
+                path,
+                &listing,
+                &cycle_members,
+                &cycle::describe(&cycle_keys),
+            );
+            if rejected.is_empty() {
+                break (plan, changes);
+            }
+            listing.to_mut().files.extend(rejected);
+        };
+        self.has_rejected_files = !plan.rejected.is_empty();
+        let mut message = diff::summarize_rejected(&plan.rejected);
+        let validation = plan_registry_change(registries, plan.registries).and_then(|change| {
+            changes.extend(change);
+            check_workload_limit(cx, &changes)?;
+            check_cycles(cx, &changes)
+        });
+        if let Err(Rejection::Conflict(text) | Rejection::Manifest(text)) = validation {
+            changes.clear();
+            message = format!(
+                "{}: {text}; no changes from the directory were applied",
+                self.location.path
+            );
+        }
+        if !message.is_empty() {
+            message.push_str("; anything previously applied from these files is unchanged");
+        }
+        update_condition(cx, ConditionType::ManifestsRejected, message);
+        changes
+    }
+
+    fn update_suspended_condition(
+        &self,
+        cx: &mut Cx,
+        registries: &Registries,
+        scan: &Scan,
+        suspend_reason: Option<&SuspendReason>,
+    ) {
+        let keys = object_names(cx, registries);
+        let path = &self.location.path;
+        let reported = suspend_reason.filter(|found| self.should_report(found, keys.len()));
+        let until = match &scan.result {
+            ScanResult::Present(_) => "it is restored",
+            _ => "it is available again",
+        };
+        let text = match reported {
+            None => String::new(),
+            Some(found) if keys.is_empty() => {
+                format!("{path} {found}; syncing is suspended until {until}")
+            }
+            Some(found) => format!(
+                "{path} {found}; keeping everything applied from it ({}) unchanged until \
+                 {until}, or until you accept the change with `bargee confirm`",
+                format_names(&keys)
+            ),
+        };
+        update_condition(cx, ConditionType::ManifestSyncSuspended, text);
+        if suspend_reason.is_some() {
+            cx.out.conditions.clear(ConditionType::ManifestsRejected);
+        }
+    }
+}
+
+fn directory_registries(all: &Registries) -> impl Iterator<Item = &Registry> {
+    all.values().filter(|registry| registry.source == Source::Directory)
+}
+
+fn directory_records(cx: &Cx) -> impl Iterator<Item = &WorkloadRecord> {
+    let records = cx.workloads.active().map(Workload::record);
+    records.filter(|record| record.source == Source::Directory)
+}
+
+/// Returns the display names of all workloads and registries that come from the manifests
+/// directory.
+fn object_names(cx: &Cx, registries: &Registries) -> Vec<String> {
+    let workloads = directory_records(cx).map(|record| record.manifest.key.to_string());
+    let registries =
+        directory_registries(registries).map(|registry| format!("registry {}", registry.name));
+    workloads.chain(registries).collect()
+}
+
+fn add_changes(
+    cx: &Cx,
+    old_manifests: OldManifests,
+    change: DirectoryChange,
+    changes: &mut Vec<PendingChange>,
+) {
+    match change {
+        DirectoryChange::Move(uid, origin) => changes.push(PendingChange::SetOrigin(uid, origin)),
+        DirectoryChange::Remove(uid) => {
+            changes.push(PendingChange::Action(uid, WorkloadAction::Remove))
+        }
+        DirectoryChange::Apply { existing: owner, new_uid, manifest, origin } => {
+            let existing = owner.and_then(|uid| cx.workloads.get(&uid));
+            let blocked_removal = || find_blocked_removal(cx, &manifest.key, Source::Directory);
+            let Some(workload) = existing.or_else(blocked_removal) else {
+                let wall_ms = cx.env.now.wall_ms;
+                let record = WorkloadRecord::new(new_uid, Source::Directory, manifest, wall_ms);
+                let record = WorkloadRecord { origin: Some(origin), ..record };
+                return changes.push(PendingChange::Insert(Box::new(record)));
+            };
+            let uid = workload.uid();
+            if workload.record().desired == Desired::Deleted {
+                changes.push(PendingChange::CancelRemoval(uid.clone()));
+            }
+            let current = &workload.record().manifest;
+            let with_current_digests = manifest.with_secret_digests_from(current);
+            // Ignore secret digests in this comparison. A changed secret file takes effect when
+            // the manifest changes, not whenever the manifest is reread, such as after an agent
+            // restart.
+            if classify_change(workload, &with_current_digests).1 != Change::Unchanged {
+                changes.push(PendingChange::UpdateSpec(uid.clone(), manifest, old_manifests));
+            }
+            if workload.record().origin.as_ref() != Some(&origin) {
+                changes.push(PendingChange::SetOrigin(uid.clone(), origin));
+            }
+        }
+    }
+}
+
+/// Sets a node condition of the manifests directory, or clears it if `text` is empty. Logs one
+/// line for each change.
+fn update_condition(cx: &mut Cx, kind: ConditionType, text: String) {
+    let previous = cx.out.conditions.message(kind);
+    if text.is_empty() {
+        if cx.out.conditions.clear(kind) {
+            let message = match kind {
+                ConditionType::ManifestSyncSuspended => "manifests directory: syncing resumed",
+                _ => "manifests directory: all files are valid again",
+            };
+            cx.out.info(message);
+        }
+    } else if previous != Some(&text) {
+        cx.out.warn(text.clone());
+        cx.set_condition(kind, text);
+    }
+}

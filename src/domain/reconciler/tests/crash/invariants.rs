@@ -110,8 +110,9 @@ fn inconsistencies(world: &World) -> Vec<String> {
                 .push(format!("stored record {row:?} differs from in-memory record {in_memory:?}"));
         }
     }
-    if !world.reconciler.operations.is_empty() {
-        violations.push(format!("operations still in flight: {:?}", world.reconciler.operations));
+    if !world.reconciler.operations.ids().is_empty() {
+        violations
+            .push(format!("operations still in flight: {:?}", world.reconciler.operations.ids()));
     }
     violations.extend(
         world

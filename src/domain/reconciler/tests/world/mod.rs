@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::sync::Arc;
 
-use super::super::capacity::Capacity;
 use super::super::{InitialState, Reconciler};
 use crate::domain::ids::{
-    BootId, CommitId, ListId, OperationId, PullId, RequestId, StoreId, TaskId, Uid,
+    BootId, CommitId, EngineKind, ListId, OperationId, PullId, RequestId, StoreId, TaskId, Uid,
 };
 use crate::domain::protocol::commit::{Commit, CommitError};
 use crate::domain::protocol::effect::Effect;
@@ -18,6 +17,7 @@ use crate::domain::protocol::response::Response;
 use crate::domain::protocol::scan::ManifestDirPath;
 use crate::domain::record::journal_entry::{Entry, Seq};
 use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::resources::Capacity;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::runtime::probe::ProbeTarget;
 use crate::domain::status::node::NodeStatus;
@@ -128,7 +128,7 @@ pub fn initial_state(boot: &str, store: &Store) -> InitialState {
         token: store.token.clone(),
         entries: store.durable.entries.values().cloned().collect(),
         next_seq: Seq(store.durable.last_seq + 1),
-        engine: "docker",
+        engine: Some(EngineKind::Docker),
         store: StoreId::new("0123456789abcdef"),
         store_complete: store.durable.is_complete,
         capacity: Capacity { cpus: (0..64).collect(), memory_bytes: 1 << 30 },
@@ -342,7 +342,7 @@ impl World {
             }
         }
         let at = self.clocks();
-        let was_quiesced = self.reconciler.quiesced.is_some();
+        let was_quiesced = self.reconciler.mode.quiesced().is_some();
         let effects = self.reconciler.step(at, event);
         self.assert_suspension_respected(was_quiesced, &effects);
         for operation in released {

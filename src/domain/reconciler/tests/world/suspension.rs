@@ -8,11 +8,11 @@ impl World {
     /// Panics if `effects` contain an engine call that is forbidden while the reconciler is
     /// quiesced or draining.
     pub fn assert_suspension_respected(&self, was_quiesced: bool, effects: &[Effect]) {
-        if was_quiesced && self.reconciler.quiesced.is_some() {
+        if was_quiesced && self.reconciler.mode.quiesced().is_some() {
             let forbidden = effects.iter().find(|effect| is_forbidden_while_quiesced(effect));
             assert!(forbidden.is_none(), "engine call while quiesced: {forbidden:?}");
         }
-        if self.reconciler.drain.is_some() {
+        if self.reconciler.mode.is_draining() {
             let begun = effects.iter().find(|effect| is_forbidden_while_draining(effect));
             assert!(begun.is_none(), "new work started during a drain: {begun:?}");
         }

@@ -1,0 +1,213 @@
+//! Describes changes to the desired state, and applies them to workload records.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::domain::engine::OldManifests;
+use crate::domain::ids::{Origin, Uid, WorkloadKey, format_names};
+use crate::domain::message::Message;
+use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::request::WorkloadAction;
+use crate::domain::protocol::response::Change;
+use crate::domain::record::container::NextStart;
+use crate::domain::record::{Backoff, Desired, WorkloadRecord};
+use crate::domain::spec::hash::spec_hash;
+use crate::domain::spec::registry::Registries;
+use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::state::Cx;
+use crate::domain::workload::Workload;
+
+/// One change to the desired state. It is applied in memory only after it has been committed.
+#[derive(Debug)]
+pub(crate) enum PendingChange {
+    Insert(Box<WorkloadRecord>),
+    UpdateSpec(Uid, Arc<WorkloadManifest>, OldManifests),
+    /// Sets new resource limits. The previous manifest is restored if the engine rejects them.
+    SetResources(Uid, Arc<WorkloadManifest>),
+    /// Restores the given manifest, which was in effect before a resize that the engine rejected.
+    UndoResize(Uid, Arc<WorkloadManifest>),
+    /// Updates the workload's origin: its manifest moved to another file, or the manifests
+    /// directory moved.
+    SetOrigin(Uid, Origin),
+    Action(Uid, WorkloadAction),
+    /// Cancels the workload's removal, which is still waiting for its dependents.
+    CancelRemoval(Uid),
+    /// Accepts the current engine: the workload stops waiting for the engine that held its
+    /// containers.
+    AcceptEngine(Uid),
+    /// Replaces the full set of configured registries.
+    Registries(Arc<Registries>),
+}
+
+impl PendingChange {
+    /// Returns the existing workload that this change affects, or `None` for a new workload or a
+    /// registry change.
+    pub(crate) fn uid(&self) -> Option<&Uid> {
+        match self {
+            Self::Insert(_) | Self::Registries(_) => None,
+            Self::UpdateSpec(uid, ..)
+            | Self::SetResources(uid, _)
+            | Self::UndoResize(uid, _)
+            | Self::SetOrigin(uid, _)
+            | Self::Action(uid, _)
+            | Self::CancelRemoval(uid)
+            | Self::AcceptEngine(uid) => Some(uid),
+        }
+    }
+
+    /// Returns the write of a change that affects no existing workload.
+    pub(super) fn own_write(&self) -> Option<Write> {
+        match self {
+            Self::Insert(record) => Some(Write::Insert(Arc::new((**record).clone()))),
+            Self::Registries(all) => Some(Write::Registries(all.clone())),
+            _ => None,
+        }
+    }
+
+    /// Returns true if this change applies a new manifest for `key`.
+    pub(crate) fn applies_manifest_for(&self, key: &WorkloadKey) -> bool {
+        match self {
+            Self::Insert(record) => record.manifest.key == *key,
+            Self::UpdateSpec(_, manifest, _) => manifest.key == *key,
+            _ => false,
+        }
+    }
+}
+
+/// Describes changes to the desired state in one line, for a log message or a response.
+pub(crate) fn summarize_changes(cx: &Cx, changes: &[PendingChange]) -> String {
+    let key = |uid: &Uid| cx.workloads.get(uid).map(|workload| workload.key().to_string());
+    let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for change in changes {
+        let (label, key) = match change {
+            PendingChange::Insert(record) => ("created", Some(record.manifest.key.to_string())),
+            PendingChange::UpdateSpec(uid, ..) | PendingChange::SetResources(uid, _) => {
+                ("changed", key(uid))
+            }
+            PendingChange::UndoResize(uid, _) => ("reverted", key(uid)),
+            PendingChange::SetOrigin(uid, _) => ("moved", key(uid)),
+            PendingChange::Action(uid, _) => ("removed", key(uid)),
+            PendingChange::CancelRemoval(uid) => ("kept", key(uid)),
+            PendingChange::AcceptEngine(uid) => ("recreated", key(uid)),
+            PendingChange::Registries(_) => ("registries changed", None),
+        };
+        groups.entry(label).or_default().extend(key);
+    }
+    if groups.is_empty() {
+        return "no workload changes".to_owned();
+    }
+    let groups = groups.iter().map(|(label, keys)| match keys.as_slice() {
+        [] => (*label).to_owned(),
+        keys => format!("{label} {}", format_names(keys)),
+    });
+    groups.collect::<Vec<_>>().join("; ")
+}
+
+/// Returns the generation that the workload would have after applying `manifest`, and the kind of
+/// change that this makes.
+pub(crate) fn classify_change(workload: &Workload, manifest: &WorkloadManifest) -> (u64, Change) {
+    if same_manifest(&workload.record().manifest, manifest) {
+        return (workload.record().generation, Change::Unchanged);
+    }
+    let same_hash = spec_hash(manifest) == workload.desired_hash;
+    let change = if same_hash { Change::UpdatedInPlace } else { Change::Replaced };
+    (next_generation(workload.record()), change)
+}
+
+fn same_manifest(a: &WorkloadManifest, b: &WorkloadManifest) -> bool {
+    a.labels == b.labels && a.spec == b.spec
+}
+
+/// Returns a generation higher than both the record's and the current container's, so that the new
+/// spec always counts as newer.
+pub(super) fn next_generation(record: &WorkloadRecord) -> u64 {
+    let container_generation = record.current.as_ref().map_or(0, |current| current.generation);
+    record.generation.max(container_generation) + 1
+}
+
+pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange) {
+    match change {
+        PendingChange::Insert(_) | PendingChange::Registries(_) => {}
+        PendingChange::SetOrigin(_, origin) => record.origin = Some(origin.clone()),
+        PendingChange::AcceptEngine(_) => record.engine_lost_since = None,
+        PendingChange::CancelRemoval(_) => set_desired_running(record),
+        PendingChange::UpdateSpec(_, manifest, versions) => {
+            record.preserve_revisions(manifest, *versions == OldManifests::Kept);
+            set_manifest(record, manifest);
+            record.one_off = None;
+        }
+        PendingChange::SetResources(_, manifest) => {
+            // After several resizes in a row that the engine has not applied yet, keep the manifest
+            // from before the first one.
+            let before =
+                record.pre_resize_manifest.take().unwrap_or_else(|| record.manifest.clone());
+            set_manifest(record, manifest);
+            record.pre_resize_manifest = Some(before);
+        }
+        PendingChange::UndoResize(_, manifest) => set_manifest(record, manifest),
+        PendingChange::Action(_, action) => match action {
+            WorkloadAction::Start => set_desired_running(record),
+            WorkloadAction::Restart => {
+                set_desired_running(record);
+                record.requests.restart.requested += 1;
+            }
+            WorkloadAction::Rebuild => {
+                // A rebuild is not a start request: a workload that has exited stays that way if
+                // the rebuild fails.
+                record.desired = Desired::Running;
+                record.runs.next_start = NextStart::Fresh;
+                reset_backoff(record);
+                reset_one_off_timeout(record);
+                record.requests.rebuild.requested += 1;
+                record.runs.restart_count = 0;
+                record.errors.failed_update = None;
+            }
+            WorkloadAction::Stop => {
+                record.desired = Desired::Stopped;
+                record.requests.rebuild.complete();
+                reset_backoff(record);
+            }
+            WorkloadAction::Remove => record.desired = Desired::Deleted,
+            WorkloadAction::RemoveNow => {
+                record.desired = Desired::Deleted;
+                record.removal_unblocked = true;
+            }
+            WorkloadAction::Kill(_) => {}
+        },
+    }
+}
+
+fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
+    record.generation = next_generation(record);
+    record.manifest = manifest.clone();
+    record.pre_resize_manifest = None;
+    if let Some(current) = &mut record.current {
+        // The resize backoff applied to the old limits, so clear it for the new spec.
+        current.resources.retry_at = None;
+    }
+    record.errors.failed_update = None;
+    record.errors.current = Message::default();
+    reset_backoff(record);
+}
+
+fn set_desired_running(record: &mut WorkloadRecord) {
+    record.desired = Desired::Running;
+    record.runs.next_start = NextStart::Fresh;
+    reset_backoff(record);
+    reset_one_off_timeout(record);
+    if let Some(exit) = &mut record.runs.last_exit {
+        exit.start_requested = true;
+    }
+}
+
+/// Clears a one-off run's timed-out flag, so that its next run gets the full timeout again.
+fn reset_one_off_timeout(record: &mut WorkloadRecord) {
+    if let Some(one_off) = &mut record.one_off {
+        one_off.timed_out = false;
+    }
+}
+
+fn reset_backoff(record: &mut WorkloadRecord) {
+    record.backoff = Backoff::default();
+    record.runs.clear_crash_loop();
+}

@@ -1,0 +1,115 @@
+//! Checks that a set of changes leaves a valid desired state, whichever source it comes from.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::change::PendingChange;
+use crate::domain::dependencies::cycle;
+use crate::domain::ids::{DnsLabel, Source, Uid, WorkloadKey};
+use crate::domain::protocol::request::WorkloadAction;
+use crate::domain::protocol::response::Rejection;
+use crate::domain::spec::registry::Registries;
+use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::state::Cx;
+use crate::domain::workload::Workload;
+use crate::limits;
+
+/// Rejects `changes` if the new workloads would exceed the node's workload limit.
+pub(crate) fn check_workload_limit(cx: &Cx, changes: &[PendingChange]) -> Result<(), Rejection> {
+    let added = changes.iter().filter(|c| matches!(c, PendingChange::Insert(_))).count();
+    if cx.workloads.len() + added > limits::MAX_WORKLOADS {
+        let max = limits::MAX_WORKLOADS;
+        return Err(Rejection::Conflict(format!("a node can have at most {max} workloads")));
+    }
+    Ok(())
+}
+
+/// Rejects `changes` if they would create a dependency cycle, across workloads of all sources.
+pub(crate) fn check_cycles(cx: &Cx, changes: &[PendingChange]) -> Result<(), Rejection> {
+    match find_cycle(cx, changes) {
+        Some(cycle_keys) => Err(Rejection::Manifest(cycle::describe(&cycle_keys))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the workloads of a dependency cycle that would exist after `changes`, if there is
+/// one.
+pub(crate) fn find_cycle(cx: &Cx, changes: &[PendingChange]) -> Option<Vec<WorkloadKey>> {
+    let mut new: BTreeMap<&WorkloadKey, Option<&WorkloadManifest>> = BTreeMap::new();
+    for change in changes {
+        let manifest_of =
+            |uid: &Uid| cx.workloads.get(uid).map(|workload| &*workload.record().manifest);
+        match change {
+            PendingChange::Insert(record) => {
+                new.insert(&record.manifest.key, Some(&record.manifest));
+            }
+            PendingChange::UpdateSpec(_, manifest, _) => {
+                new.insert(&manifest.key, Some(manifest));
+            }
+            PendingChange::CancelRemoval(uid) => {
+                if let Some(manifest) = manifest_of(uid) {
+                    new.entry(&manifest.key).or_insert(Some(manifest));
+                }
+            }
+            PendingChange::Action(uid, WorkloadAction::Remove) => {
+                if let Some(manifest) = manifest_of(uid) {
+                    new.entry(&manifest.key).or_insert(None);
+                }
+            }
+            _ => {}
+        }
+    }
+    let depends_on = |key: &WorkloadKey| {
+        let manifest = new.get(key).copied().unwrap_or_else(|| {
+            let workload = cx.workloads.by_key(key)?;
+            Some(&*workload.record().manifest)
+        });
+        manifest.map(|manifest| &manifest.spec.depends_on)
+    };
+    cycle::find(new.keys().copied(), depends_on)
+}
+
+/// Returns the workload with this key and source whose removal is still blocked by its
+/// dependents. Such a removal can still be canceled.
+pub(crate) fn find_blocked_removal<'a>(
+    cx: &'a Cx,
+    key: &WorkloadKey,
+    source: Source,
+) -> Option<&'a Workload> {
+    let removed = cx.workloads.being_removed(key);
+    let mut waiting = removed.filter(|workload| {
+        !workload.record().removal_unblocked
+            && !workload.dependencies.blocking_dependents.is_empty()
+    });
+    waiting.find(|workload| workload.record().source == source)
+}
+
+/// Validates `all` and returns the change that makes it the set of configured registries, or
+/// `None` if it already is.
+pub(crate) fn plan_registry_change(
+    registries: &Registries,
+    all: Registries,
+) -> Result<Option<PendingChange>, Rejection> {
+    validate_registries(&all)?;
+    let has_changed = all != *registries;
+    Ok(has_changed.then(|| PendingChange::Registries(Arc::new(all))))
+}
+
+/// Checks that there are not too many registries and that no host is configured under two names.
+fn validate_registries(all: &Registries) -> Result<(), Rejection> {
+    if all.len() > limits::MAX_REGISTRIES {
+        let text = format!("a node can have at most {} registries", limits::MAX_REGISTRIES);
+        return Err(Rejection::Conflict(text));
+    }
+    let mut names: BTreeMap<&str, &DnsLabel> = BTreeMap::new();
+    for registry in all.values() {
+        if let Some(other) = names.insert(&registry.host, &registry.name) {
+            let (host, first, second) = (&registry.host, other.as_str(), registry.name.as_str());
+            return Err(Rejection::Conflict(format!(
+                "{host} would be configured twice, by registries {first} and {second}; remove \
+                 one with `bargee registry rm {first}`"
+            )));
+        }
+    }
+    Ok(())
+}

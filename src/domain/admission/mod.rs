@@ -1,0 +1,157 @@
+//! Admits changes to the desired state, such as apply, start and stop. Each is validated, committed
+//! to the store, and only then applied in memory and published.
+//!
+//! Only one such commit is in flight at a time. Other requests wait in a bounded queue, so that
+//! each one is validated against the current state.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use crate::domain::ids::{RequestId, Source, Uid};
+use crate::domain::mode::draining_rejection;
+use crate::domain::persistence::CommitKind;
+use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::request::Request;
+use crate::domain::protocol::response::{Rejection, Response};
+use crate::domain::state::Cx;
+use crate::limits;
+
+mod change;
+mod checks;
+mod validator;
+
+pub(crate) use change::{PendingChange, change_record, classify_change, summarize_changes};
+pub(crate) use checks::{
+    check_cycles, check_workload_limit, find_blocked_removal, find_cycle, plan_registry_change,
+};
+pub(crate) use validator::Validator;
+
+/// The validated changes that follow from an API request, and the reply once they are durable.
+#[derive(Debug)]
+pub(crate) struct Proposal {
+    pub changes: Vec<PendingChange>,
+    pub reply: Reply,
+}
+
+impl Proposal {
+    pub fn new(changes: Vec<PendingChange>, response: Response) -> Self {
+        Self { changes, reply: Reply::Response(response) }
+    }
+}
+
+impl From<Response> for Proposal {
+    fn from(response: Response) -> Self {
+        Self::new(Vec::new(), response)
+    }
+}
+
+/// The reply to an API request whose changes are durable.
+#[derive(Debug)]
+pub(crate) enum Reply {
+    Response(Response),
+    /// Open a task for the action on this workload, and respond with the task's ID.
+    Task {
+        uid: Uid,
+        /// The task's message on success, if there is no more specific one.
+        done_message: String,
+    },
+}
+
+/// Who asked for a change to the desired state, and so has to learn the outcome of its commit.
+#[derive(Debug)]
+pub(crate) enum Requester {
+    /// An API client, which gets the reply on success and a rejection on failure.
+    Api(RequestId, Reply),
+    /// A workload source, which is told to retry on failure. The summary is logged on success.
+    Source { source: Source, summary: String },
+    /// The agent itself, which finds the same work again if the commit fails. The summary is logged
+    /// on success.
+    Internal { summary: String },
+}
+
+/// Changes to the desired state that are committed in one transaction.
+#[derive(Debug)]
+pub(crate) struct ChangeSet {
+    pub changes: Vec<PendingChange>,
+    pub requester: Requester,
+}
+
+/// The change to the desired state that is being committed, and the requests waiting behind it.
+#[derive(Debug, Default)]
+pub(crate) struct Admission {
+    in_flight: Option<ChangeSet>,
+    queue: VecDeque<(RequestId, Request)>,
+}
+
+impl Admission {
+    /// Returns true if no change to the desired state is being committed.
+    pub fn is_idle(&self) -> bool {
+        self.in_flight.is_none()
+    }
+
+    /// Queues a request behind the commit in flight, or rejects it if the queue is full.
+    pub fn enqueue(&mut self, cx: &mut Cx, request_id: RequestId, request: Request) {
+        if self.queue.len() >= limits::REQUEST_QUEUE {
+            let text = "too many changes are waiting for the store; retry in a few seconds";
+            return cx.out.reject(request_id, Rejection::Busy(text.to_owned()));
+        }
+        self.queue.push_back((request_id, request));
+    }
+
+    /// Takes the next queued request, unless a commit is in flight.
+    pub fn next_request(&mut self) -> Option<(RequestId, Request)> {
+        if self.is_idle() { self.queue.pop_front() } else { None }
+    }
+
+    /// Rejects all queued requests, because the agent has started to drain.
+    pub fn reject_queued(&mut self, cx: &mut Cx) {
+        for (request_id, _) in self.queue.drain(..) {
+            cx.out.reject(request_id, draining_rejection());
+        }
+    }
+
+    /// Commits the changes of an API request, or responds immediately if there are none.
+    pub fn submit(&mut self, cx: &mut Cx, request_id: RequestId, proposal: Proposal) {
+        let Proposal { changes, reply } = proposal;
+        match reply {
+            Reply::Response(response) if changes.is_empty() => cx.out.respond(request_id, response),
+            _ => {
+                self.commit(cx, ChangeSet { changes, requester: Requester::Api(request_id, reply) })
+            }
+        }
+    }
+
+    /// Commits changes to the desired state. The affected workloads are frozen until the commit
+    /// finishes, because an engine operation or a status write in between would be based on the old
+    /// state.
+    pub fn commit(&mut self, cx: &mut Cx, change_set: ChangeSet) {
+        let mut writes = Vec::with_capacity(change_set.changes.len());
+        let mut positions: BTreeMap<&Uid, usize> = BTreeMap::new();
+        for change in &change_set.changes {
+            writes.extend(change.own_write());
+            let Some(uid) = change.uid() else { continue };
+            let Some(workload) = cx.workloads.get_mut(uid) else { continue };
+            workload.persist.commit_pending = true;
+            // Several changes to one workload share one write of its record.
+            let position = *positions.entry(uid).or_insert_with(|| {
+                writes.push(Write::Update(Arc::new(workload.record().clone())));
+                writes.len() - 1
+            });
+            if let Write::Update(record) = &mut writes[position] {
+                change_record(Arc::make_mut(record), change);
+            }
+        }
+        cx.commit(CommitKind::DesiredState, writes);
+        self.in_flight = Some(change_set);
+    }
+
+    /// Unfreezes the workloads of the commit that has finished, and returns its changes.
+    pub fn on_committed(&mut self, cx: &mut Cx) -> Option<ChangeSet> {
+        let change_set = self.in_flight.take()?;
+        for uid in change_set.changes.iter().filter_map(PendingChange::uid) {
+            cx.update(uid, |workload, _| workload.persist.commit_pending = false);
+            cx.workloads.mark(uid);
+        }
+        Some(change_set)
+    }
+}

@@ -1,0 +1,322 @@
+//! Turns API requests into changes to the desired state, or rejects them. Nothing here modifies the
+//! agent's state.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::change::{PendingChange, classify_change, next_generation};
+use super::checks::{
+    check_cycles, check_workload_limit, find_blocked_removal, plan_registry_change,
+};
+use super::{Proposal, Reply};
+use crate::domain::dependencies::DependencyGraph;
+use crate::domain::engine::OldManifests;
+use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey, format_names};
+use crate::domain::mode::NodeMode;
+use crate::domain::protocol::request::{Apply, WorkloadAction};
+use crate::domain::protocol::response::{Applied, AppliedRegistry, Change, Rejection, Response};
+use crate::domain::record::one_off::OneOffRun;
+use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::resources::ResourceManager;
+use crate::domain::spec::registry::{Registries, Registry};
+use crate::domain::spec::workload::{RestartPolicy, WorkloadManifest};
+use crate::domain::state::Cx;
+use crate::domain::tasks::Tasks;
+use crate::domain::workload::Workload;
+
+/// A read-only view of everything that decides whether an API request is acceptable.
+pub(crate) struct Validator<'a> {
+    pub cx: &'a Cx,
+    pub tasks: &'a Tasks,
+    pub mode: &'a NodeMode,
+    pub dependencies: &'a DependencyGraph,
+    pub resources: &'a ResourceManager,
+    pub registries: &'a Registries,
+    pub old_manifests: OldManifests,
+    /// The directory that holds the manifest files, for error messages.
+    pub manifests_dir: &'a str,
+}
+
+impl Validator<'_> {
+    /// Plans an apply of workload and registry manifests. A dry run has a response but no changes.
+    pub(crate) fn apply(&self, apply: Apply) -> Result<Proposal, Rejection> {
+        let mut changes = Vec::new();
+        let mut applied = Vec::new();
+        let pruned = if apply.prune { self.workloads_to_prune(&apply) } else { Vec::new() };
+        for (manifest, new_uid) in apply.manifests.into_iter().zip(apply.uids) {
+            let key = manifest.key.clone();
+            let existing = self
+                .cx
+                .workloads
+                .by_key(&key)
+                .or_else(|| find_blocked_removal(self.cx, &key, apply.source));
+            let Some(workload) = existing else {
+                let record =
+                    WorkloadRecord::new(new_uid, apply.source, manifest, self.cx.env.now.wall_ms);
+                let uid = record.uid.clone();
+                applied.push(Applied { key, uid, generation: 1, change: Change::Created });
+                changes.push(PendingChange::Insert(Box::new(record)));
+                continue;
+            };
+            let record = workload.record();
+            if record.source != apply.source {
+                return Err(Rejection::Conflict(self.source_conflict_message(record)));
+            }
+            let uid = record.uid.clone();
+            let (generation, mut change) = match classify_change(workload, &manifest) {
+                // Applying a manifest to a one-off run turns it into a regular workload, even if
+                // the spec is unchanged.
+                (_, Change::Unchanged) if record.one_off.is_some() => {
+                    (next_generation(record), Change::UpdatedInPlace)
+                }
+                other => other,
+            };
+            if change != Change::Unchanged {
+                changes.push(PendingChange::UpdateSpec(uid.clone(), manifest, self.old_manifests));
+            }
+            if record.desired == Desired::Deleted {
+                changes.push(PendingChange::CancelRemoval(uid.clone()));
+                change = if change == Change::Unchanged { Change::Started } else { change };
+            }
+            if apply.start && record.desired == Desired::Stopped {
+                changes.push(PendingChange::Action(uid.clone(), WorkloadAction::Start));
+                change = if change == Change::Unchanged { Change::Started } else { change };
+            }
+            applied.push(Applied { key, uid, generation, change });
+        }
+        for Applied { uid, .. } in &pruned {
+            changes.push(PendingChange::Action(uid.clone(), WorkloadAction::Remove));
+        }
+        applied.extend(pruned);
+        let (registries, change) = self.merge_registries(apply.registries)?;
+        changes.extend(change);
+        check_workload_limit(self.cx, &changes)?;
+        check_cycles(self.cx, &changes)?;
+        self.check_capacity(&changes, apply.overcommit)?;
+        if apply.dry_run {
+            changes.clear();
+        }
+        Ok(Proposal::new(changes, Response::Applied(applied, registries)))
+    }
+
+    /// Returns the workloads that `--prune` removes: those with the same source and applications as
+    /// the applied manifests that are missing from them. One-off runs are never pruned, because
+    /// they never came from a file.
+    fn workloads_to_prune(&self, apply: &Apply) -> Vec<Applied> {
+        let kept: BTreeSet<&WorkloadKey> =
+            apply.manifests.iter().map(|manifest| &manifest.key).collect();
+        let applications: BTreeSet<&DnsLabel> = kept.iter().map(|key| &key.application).collect();
+        let is_pruned = |record: &&WorkloadRecord| {
+            let key = &record.manifest.key;
+            let is_missing = applications.contains(&key.application) && !kept.contains(key);
+            is_missing && record.source == apply.source && record.one_off.is_none()
+        };
+        let pruned = self.cx.workloads.active().map(Workload::record).filter(is_pruned);
+        pruned
+            .map(|record| Applied {
+                key: record.manifest.key.clone(),
+                uid: record.uid.clone(),
+                generation: record.generation,
+                change: Change::Removed,
+            })
+            .collect()
+    }
+
+    /// Creates a one-off run. The request is idempotent, because a client that missed the response
+    /// retries with the same `uid`.
+    pub(crate) fn run(
+        &self,
+        manifest: Arc<WorkloadManifest>,
+        uid: Uid,
+        one_off: OneOffRun,
+    ) -> Result<Proposal, Rejection> {
+        let key = manifest.key.clone();
+        if manifest.spec.restart.policy != RestartPolicy::Never {
+            let text = format!("{key}: a one-off run requires restart.policy: never");
+            return Err(Rejection::Manifest(text));
+        }
+        let owner = self.cx.workloads.by_key(&key).map(Workload::uid);
+        let is_retry = owner == Some(&uid);
+        if !is_retry && (owner.is_some() || self.cx.workloads.contains(&uid)) {
+            let text = format!("{key} already exists; remove it first or choose another name");
+            return Err(Rejection::Conflict(text));
+        }
+        let change = if is_retry { Change::Unchanged } else { Change::Created };
+        let applied = Applied { key, uid: uid.clone(), generation: 1, change };
+        let response = Response::Applied(vec![applied], Vec::new());
+        if is_retry {
+            return Ok(response.into());
+        }
+        let record = WorkloadRecord::new(uid, Source::Local, manifest, self.cx.env.now.wall_ms);
+        let record = WorkloadRecord { one_off: Some(one_off), ..record };
+        let changes = vec![PendingChange::Insert(Box::new(record))];
+        check_workload_limit(self.cx, &changes)?;
+        check_cycles(self.cx, &changes)?;
+        self.check_capacity(&changes, false)?;
+        Ok(Proposal::new(changes, response))
+    }
+
+    /// Plans a change of only the resource limits of a workload at `expected_generation`.
+    pub(crate) fn set_resources(
+        &self,
+        uid: Uid,
+        expected_generation: u64,
+        manifest: Arc<WorkloadManifest>,
+    ) -> Result<Proposal, Rejection> {
+        let Some(workload) = self.cx.workloads.get(&uid) else {
+            return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
+        };
+        let key = manifest.key.clone();
+        if workload.record().desired == Desired::Deleted {
+            return Err(Rejection::Conflict(format!("{key} is being removed")));
+        }
+        if !workload.record().source.is_editable() {
+            return Err(Rejection::Conflict(self.source_conflict_message(workload.record())));
+        }
+        if workload.record().generation != expected_generation {
+            let text = format!("{key} was modified concurrently; try again");
+            return Err(Rejection::Conflict(text));
+        }
+        if workload
+            .record()
+            .current
+            .as_ref()
+            .is_some_and(|current| current.spec_hash != workload.desired_hash)
+        {
+            let text = format!(
+                "{key} is not running its desired spec, because an update is in progress or has \
+                 failed; set its limits after the update, or deploy them in its manifest"
+            );
+            return Err(Rejection::Conflict(text));
+        }
+        // Keep the existing secret digests. A secret file may have changed, but this request must
+        // change only the limits.
+        let manifest =
+            Arc::new(manifest.with_secret_digests_from(&workload.record().manifest).into_owned());
+        let (generation, change) = classify_change(workload, &manifest);
+        let applied = Applied { key, uid: uid.clone(), generation, change };
+        let response = Response::Applied(vec![applied], Vec::new());
+        if change == Change::Unchanged {
+            return Ok(response.into());
+        }
+        let changes = vec![PendingChange::SetResources(uid, manifest)];
+        self.check_capacity(&changes, false)?;
+        Ok(Proposal::new(changes, response))
+    }
+
+    /// Plans an action on one workload. With `cascade`, the action also applies to the dependents
+    /// that need the workload to be running.
+    pub fn action(
+        &self,
+        action: &WorkloadAction,
+        uid: &Uid,
+        cascade: bool,
+    ) -> Result<Proposal, Rejection> {
+        let mut all =
+            if cascade { self.dependencies.all_dependents(self.cx, uid) } else { Vec::new() };
+        let keys = self.cx.workloads.select(&all).map(|workload| workload.key().to_string());
+        let done_message = match keys.collect::<Vec<_>>().as_slice() {
+            [] => String::new(),
+            keys => format!("including dependents {}", format_names(keys)),
+        };
+        all.push(uid.clone());
+        all.iter().try_for_each(|uid| self.check_action_allowed(action, uid))?;
+        self.tasks.check_limit_for_action(action, uid)?;
+        let changes =
+            all.into_iter().map(|uid| PendingChange::Action(uid, action.clone())).collect();
+        Ok(Proposal { changes, reply: Reply::Task { uid: uid.clone(), done_message } })
+    }
+
+    /// Checks that `action` is currently allowed for the workload.
+    fn check_action_allowed(&self, action: &WorkloadAction, uid: &Uid) -> Result<(), Rejection> {
+        let Some(workload) = self.cx.workloads.get(uid) else {
+            return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
+        };
+        let key = workload.key();
+
+        if workload.record().desired == Desired::Deleted && !action.is_removal() {
+            return Err(Rejection::Conflict(format!("{key} is being removed")));
+        }
+        if !workload.record().source.allows(action) {
+            return Err(Rejection::Conflict(self.source_conflict_message(workload.record())));
+        }
+        if matches!(action, WorkloadAction::Kill(_)) && workload.stop.pending_kill.is_some() {
+            return Err(Rejection::Busy(format!("{key}: another signal is already pending")));
+        }
+        self.mode.check_signal_not_quiesced(self.cx, action)
+    }
+
+    /// Builds the error message for a request to change a workload that another source manages.
+    /// Each workload key belongs to exactly one source.
+    fn source_conflict_message(&self, record: &WorkloadRecord) -> String {
+        let (key, source) = (&record.manifest.key, record.source.as_str());
+        match &record.origin {
+            Some(Origin { file, .. }) => format!(
+                "{key} is managed by source {source}, in {}/{file}; change it there, or remove \
+                 it from that file first",
+                self.manifests_dir
+            ),
+            None => format!("{key} is managed by source {source}"),
+        }
+    }
+
+    /// Handles a user's request to remove a registry.
+    pub(crate) fn remove_registry(&self, name: &DnsLabel) -> Result<Proposal, Rejection> {
+        let mut all = self.registries.clone();
+        let Some(registry) = all.remove(name) else {
+            let name = name.as_str();
+            return Err(Rejection::NotFound(format!("registry {name} not found")));
+        };
+        if !registry.source.is_editable() {
+            return Err(source_conflict(&registry));
+        }
+        let (name, host) = (name.as_str(), &registry.host);
+        let text = format!("removed registry {name}; pulls from {host} no longer use credentials");
+        let change = PendingChange::Registries(Arc::new(all));
+        Ok(Proposal::new(vec![change], Response::Done(text)))
+    }
+
+    /// Merges applied registry manifests into the configured registries. Returns the outcome for
+    /// each, and the change to commit, which is `None` if nothing changes.
+    fn merge_registries(
+        &self,
+        manifests: Vec<Registry>,
+    ) -> Result<(Vec<AppliedRegistry>, Option<PendingChange>), Rejection> {
+        let mut all = self.registries.clone();
+        let mut applied = Vec::new();
+        for registry in manifests {
+            let change = match all.get(&registry.name) {
+                None => Change::Created,
+                Some(existing) if *existing == registry => Change::Unchanged,
+                Some(existing) if existing.source != registry.source => {
+                    return Err(source_conflict(existing));
+                }
+                Some(_) => Change::UpdatedInPlace,
+            };
+            applied.push(AppliedRegistry { name: registry.name.clone(), change });
+            all.insert(registry.name.clone(), registry);
+        }
+        Ok((applied, plan_registry_change(self.registries, all)?))
+    }
+
+    /// Checks that the node has enough CPUs and memory for the desired state after `changes`.
+    fn check_capacity(&self, changes: &[PendingChange], overcommit: bool) -> Result<(), Rejection> {
+        let manifests = changes.iter().filter_map(|change| match change {
+            PendingChange::Insert(record) => Some((&record.uid, Some(&record.manifest))),
+            PendingChange::UpdateSpec(uid, manifest, _)
+            | PendingChange::SetResources(uid, manifest) => Some((uid, Some(manifest))),
+            PendingChange::Action(uid, action) if action.is_removal() => Some((uid, None)),
+            _ => None,
+        });
+        self.resources.check_capacity(self.cx, manifests, overcommit)
+    }
+}
+
+fn source_conflict(existing: &Registry) -> Rejection {
+    let (name, source) = (existing.name.as_str(), existing.source.as_str());
+    let file = existing.origin.as_ref().map(|origin| format!(", in {}", origin.file));
+    let file = file.unwrap_or_default();
+    Rejection::Conflict(format!(
+        "registry {name} is managed by source {source}{file}; change it there"
+    ))
+}

@@ -1,0 +1,137 @@
+//! Makes dependents stop before their dependencies: in a removal, in a cascading stop, and in a
+//! drain.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{DependencyGraph, dependencies_of};
+use crate::domain::ids::{Uid, WorkloadKey};
+use crate::domain::record::Desired;
+use crate::domain::state::Cx;
+use crate::domain::workload::Workload;
+use crate::domain::workload::dependency_state::DrainRank;
+
+impl DependencyGraph {
+    /// Returns true if the workload's removal or cascading stop must wait for its dependents.
+    pub(super) fn is_blocked_by_dependents(&self, cx: &Cx, workload: &Workload) -> bool {
+        let has_successor = cx.workloads.by_key(workload.key()).is_some();
+        let is_waiting = match workload.record().desired {
+            Desired::Running => false,
+            Desired::Stopped => workload.dependencies.stops_after_dependents,
+            Desired::Deleted => !workload.record().removal_unblocked && !has_successor,
+        };
+        is_waiting && workload.is_alive() && !self.find_blocking_dependents(cx, workload).is_empty()
+    }
+
+    /// Returns the keys of the dependents that block the workload's update, stop or removal.
+    pub(super) fn find_blocking_dependents(
+        &self,
+        cx: &Cx,
+        workload: &Workload,
+    ) -> Vec<WorkloadKey> {
+        let key = workload.key();
+        if workload.record().desired == Desired::Running {
+            let affected = cx.workloads.select(&workload.dependencies.affected_dependents);
+            let blocking = affected.filter(|other| needs_dependencies(cx, other));
+            return blocking.map(|other| other.key().clone()).collect();
+        }
+        let others = self.dependents_of(key).filter_map(|uid| cx.workloads.get(uid));
+        let blocking = others.filter(|other| {
+            let edge = other.record().manifest.spec.depends_on.get(key);
+            let should_run = other.record().desired == Desired::Running;
+            let blocks = match workload.record().desired {
+                // A cascading stop waits only for the dependents that are being stopped too.
+                Desired::Stopped => other.is_alive() && !should_run,
+                _ => needs_dependencies(cx, other),
+            };
+            edge.is_some_and(|edge| edge.condition.requires_running()) && blocks
+        });
+        blocking.map(|other| other.key().clone()).collect()
+    }
+
+    /// Returns the workloads that need `uid` to be running, directly or transitively.
+    pub(crate) fn all_dependents(&self, cx: &Cx, uid: &Uid) -> Vec<Uid> {
+        let mut found = BTreeSet::from([uid.clone()]);
+        let mut order = Vec::new();
+        let mut stack = vec![uid.clone()];
+        while let Some(workload) = stack.pop().and_then(|uid| cx.workloads.get(&uid)) {
+            let key = workload.key();
+            for uid in self.dependents_of(key) {
+                let Some(other) = cx.workloads.get(uid) else { continue };
+                let edge = other.record().manifest.spec.depends_on.get(key);
+                let needs_running = edge.is_some_and(|edge| edge.condition.requires_running());
+                // Follow dependents that are being removed, because their removal may be waiting
+                // for their own dependents. Skip dependents that have finished or stopped, because
+                // they do not need the dependency anymore.
+                let should_run = other.record().desired == Desired::Running;
+                let is_unaffected = match other.record().desired {
+                    Desired::Running => {
+                        let is_active = other.is_alive() || will_start(cx, other);
+                        !is_active && !other.is_engine_lost()
+                    }
+                    Desired::Stopped => true,
+                    Desired::Deleted => false,
+                };
+                if needs_running && !is_unaffected && found.insert(uid.clone()) {
+                    if should_run {
+                        order.push(uid.clone());
+                    }
+                    stack.push(uid.clone());
+                }
+            }
+        }
+        order
+    }
+}
+
+/// Returns true if the workload needs its dependencies now: it is running, or is about to
+/// restart without waiting for them.
+pub(super) fn needs_dependencies(cx: &Cx, workload: &Workload) -> bool {
+    workload.is_alive() || workload.is_admitted() && will_start(cx, workload)
+}
+
+/// Returns true if the workload is going to be started or retried.
+pub(super) fn will_start(cx: &Cx, workload: &Workload) -> bool {
+    // Without a current container, the last exit may belong to an older revision, so it does
+    // not mean the workload has finished.
+    let is_done = workload.has_finished() && workload.record().current.is_some();
+    let stays_down =
+        is_done || workload.retries_exhausted() || workload.gave_up_on_crash_loop(cx.env.context());
+    let is_eligible = workload.needs_update() || !stays_down;
+    workload.record().desired == Desired::Running && is_eligible && !workload.is_engine_lost()
+}
+
+/// Returns the dependencies of `workload` whose stop or removal is blocked by dependents.
+pub(super) fn blocked_dependencies(cx: &Cx, workload: &Workload) -> Vec<Uid> {
+    let is_blocked = |other: &Workload| !other.dependencies.blocking_dependents.is_empty();
+    let mut all = dependencies_of(cx, workload);
+    all.retain(|uid| cx.workloads.get(uid).is_some_and(is_blocked));
+    all
+}
+
+/// Assigns each workload its rank in the drain's stop order.
+pub(crate) fn assign_drain_ranks(cx: &mut Cx) {
+    cx.workloads.iter_mut().for_each(|workload| workload.dependencies.drain_rank = None);
+    let mut dependents: BTreeMap<Uid, usize> = BTreeMap::new();
+    for workload in cx.workloads.iter() {
+        dependents.entry(workload.uid().clone()).or_default();
+        for other in dependencies_of(cx, workload) {
+            *dependents.entry(other).or_default() += 1;
+        }
+    }
+    let leaves = dependents.iter().filter(|(_, count)| **count == 0);
+    let mut stack: Vec<Uid> = leaves.map(|(uid, _)| uid.clone()).collect();
+    while let Some(workload) = stack.pop().and_then(|uid| cx.workloads.get(&uid)) {
+        let after = DrainRank::in_drain(workload).after();
+        for other in dependencies_of(cx, workload) {
+            cx.update(&other, |workload, _| {
+                workload.dependencies.drain_rank = Some(DrainRank::in_drain(workload).max(after))
+            });
+            if let Some(count) = dependents.get_mut(&other) {
+                *count -= 1;
+                if *count == 0 {
+                    stack.push(other);
+                }
+            }
+        }
+    }
+}

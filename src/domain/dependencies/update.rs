@@ -1,0 +1,212 @@
+//! Coordinates the update of a workload that others depend on. Dependents that request it are
+//! stopped before the update, outermost first, and are started again afterward.
+
+use std::collections::BTreeSet;
+use std::mem;
+
+use super::DependencyGraph;
+use super::removal::{needs_dependencies, will_start};
+use crate::domain::ids::Uid;
+use crate::domain::reconcile::plan::Decision;
+use crate::domain::record::Desired;
+use crate::domain::spec::dependency::{Condition, OnUpdate, UnmetDependency};
+use crate::domain::spec::workload::RestartPolicy;
+use crate::domain::state::Cx;
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::workload::{Slot, Workload};
+use crate::limits;
+
+/// Returns true if `decision` takes down the workload's current revision for an update, so that
+/// dependents must be handled first according to their `onUpdate` setting.
+fn replaces_running_revision(workload: &Workload, decision: &Decision) -> bool {
+    let is_replacement = matches!(
+        decision,
+        Decision::Stop(Slot::Current) | Decision::Start(Slot::Next) | Decision::RetireForUpdate
+    );
+    // Do not wait for dependents in urgent cases. A container that has exited is of no use to them.
+    // A container that goes down regardless (restart, rebuild or failed health check) is back
+    // soonest without waiting. A rollback must not be delayed either.
+    let has_exited = !workload.may_be_running(Slot::Current);
+    let is_requested =
+        workload.rebuild_pending() || workload.record().requests.restart.is_pending();
+    let is_urgent = has_exited
+        || is_requested
+        || workload.must_stop_for_health()
+        || workload.previous_matches_desired();
+    let is_update = workload.needs_update() && workload.record().desired == Desired::Running;
+    is_replacement && is_update && !is_urgent
+}
+
+/// The dependents that must stop or finish before a workload can be updated.
+#[derive(Default)]
+struct AffectedDependents {
+    all: BTreeSet<Uid>,
+    /// True if the update must wait for a dependent that it may not stop, until that dependent
+    /// exits or the user stops it.
+    must_wait: bool,
+    /// The earliest time at which the update stops waiting for one of the dependents.
+    until: Option<BootInstant>,
+}
+
+impl DependencyGraph {
+    /// Returns true if no dependent blocks `decision`. Otherwise marks the blocking dependents that
+    /// may be stopped, so that they stop for the update.
+    pub(super) fn stop_dependents_for_update(
+        &self,
+        cx: &mut Cx,
+        uid: &Uid,
+        decision: &Decision,
+    ) -> bool {
+        let Some(workload) = cx.workloads.get(uid) else { return false };
+        if !replaces_running_revision(workload, decision) {
+            return true;
+        }
+        let previous = workload.dependencies.affected_dependents.clone();
+        let AffectedDependents { all, must_wait, until } = self.find_affected_dependents(cx, uid);
+        let alive = |uid: &&Uid| cx.workloads.get(uid).is_some_and(|workload| workload.is_alive());
+        let running: BTreeSet<Uid> = all.iter().filter(alive).cloned().collect();
+        // Release the dependents that no longer depend on this workload. If the update must wait
+        // for some dependent, release all of them, so that they are not down during that wait.
+        previous
+            .iter()
+            .filter(|o| must_wait || !all.contains(o))
+            .for_each(|o| release_from_update(cx, o, uid));
+        for other in previous.symmetric_difference(&all) {
+            cx.update(other, |workload, _| {
+                if !workload.dependencies.affected_by.remove(uid) {
+                    workload.dependencies.affected_by.insert(uid.clone());
+                }
+            });
+        }
+        let may_stop = all
+            .iter()
+            .filter(|other| !must_wait && !self.has_running_dependent(cx, other, &running));
+        let to_stop: Vec<Uid> =
+            may_stop.filter(|other| !is_stopped_for_update_of(cx, other, uid)).cloned().collect();
+        for other in &to_stop {
+            cx.update(other, |workload, _| {
+                workload.dependencies.stopped_for.insert(uid.clone());
+            });
+            cx.workloads.mark(other);
+        }
+        cx.update(uid, |workload, _| {
+            (
+                workload.dependencies.affected_dependents,
+                workload.dependencies.dependents_wait_deadline,
+            ) = (all, until)
+        });
+        running.is_empty() && !must_wait
+    }
+
+    /// Returns true if one of the `running` workloads depends on `uid` and therefore has to be
+    /// stopped first.
+    fn has_running_dependent(&self, cx: &Cx, uid: &Uid, running: &BTreeSet<Uid>) -> bool {
+        let Some(workload) = cx.workloads.get(uid) else { return false };
+        self.dependents_of(workload.key()).any(|other| running.contains(other))
+    }
+
+    /// Finds all direct and transitive dependents that must stop or finish before `uid` is updated.
+    fn find_affected_dependents(&self, cx: &Cx, uid: &Uid) -> AffectedDependents {
+        let mut found = AffectedDependents::default();
+        let mut stack = vec![uid.clone()];
+        while let Some(uid) = stack.pop() {
+            let Some(key) = cx.workloads.get(&uid).map(|workload| workload.key()) else {
+                continue;
+            };
+            for other in self.dependents_of(key) {
+                let Some(workload) = cx.workloads.get(other) else { continue };
+                let Some(edge) = workload.record().manifest.spec.depends_on.get(key) else {
+                    continue;
+                };
+                let is_blocked = workload.record().desired != Desired::Running
+                    && !workload.dependencies.blocking_dependents.is_empty();
+                if is_blocked || !workload.is_alive() && !will_start(cx, workload) {
+                    // Skip a dependent that is not running and will not start, since neither it nor
+                    // its own dependents use the workload. Also skip one whose own stop or removal
+                    // is blocked by its dependents; it is not stopped for any other reason.
+                    continue;
+                }
+                let restarts = match edge.on_update {
+                    OnUpdate::Ignore => continue,
+                    OnUpdate::Restart => true,
+                    // The dependent is about to be replaced anyway, so it can be stopped.
+                    OnUpdate::Wait => workload.dependencies.readiness.update_pending,
+                };
+                // A dependent with its own pending update is not stopped until that update is
+                // ready, so that it is stopped only once.
+                let (is_job, until) = is_running_job(cx, workload);
+                found.until = found.until.into_iter().chain(until).min();
+                let should_run = workload.record().desired == Desired::Running;
+                found.must_wait |= match restarts && should_run {
+                    true => is_job || workload.dependencies.readiness.preparing_update,
+                    false => needs_dependencies(cx, workload),
+                };
+                if found.all.insert(other.clone()) && restarts {
+                    stack.push(other.clone());
+                }
+            }
+        }
+        found
+    }
+}
+
+fn is_stopped_for_update_of(cx: &Cx, uid: &Uid, other: &Uid) -> bool {
+    cx.workloads.get(uid).is_some_and(|workload| workload.dependencies.stopped_for.contains(other))
+}
+
+/// Returns whether the workload is a running job, which would have to start over if it were
+/// stopped for an update, and until when. A workload that restarts only on failure may also be
+/// a service, so it counts as a job only for its first 10 minutes.
+fn is_running_job(cx: &Cx, workload: &Workload) -> (bool, Option<BootInstant>) {
+    let policy = workload.record().manifest.spec.restart.policy;
+    if policy == RestartPolicy::Always
+        || workload.dependencies.readiness.update_pending
+        || !workload.is_alive()
+    {
+        return (false, None);
+    }
+    if policy == RestartPolicy::Never {
+        return (true, None);
+    }
+    let since = workload.running_since(cx.env.context()).unwrap_or(cx.now());
+    let until = since + Millis(limits::JOB_MS);
+    if until > cx.now() { (true, Some(until)) } else { (false, None) }
+}
+
+/// Releases the dependents that were stopped for this workload's update, because the update has
+/// finished or is postponed. Each starts again when its dependencies are met, or after a
+/// minute.
+pub(crate) fn release_affected_dependents(cx: &mut Cx, uid: &Uid) {
+    let Some(workload) = cx.workloads.get_mut(uid) else { return };
+    let affected = mem::take(&mut workload.dependencies.affected_dependents);
+    for other in affected {
+        cx.update(&other, |workload, _| {
+            workload.dependencies.affected_by.remove(uid);
+        });
+        release_from_update(cx, &other, uid);
+    }
+}
+
+/// Records that workload `uid` no longer has to stay stopped for the update of workload
+/// `other`.
+fn release_from_update(cx: &mut Cx, uid: &Uid, other: &Uid) {
+    let wait_expires_at = cx.deadline_in(limits::DEPENDENTS_WAIT_MS);
+    let Some(workload) = cx.workloads.get_mut(uid) else { return };
+    if workload.dependencies.stopped_for.remove(other)
+        && workload.dependencies.stopped_for.is_empty()
+    {
+        workload.dependencies.wait_expires_at = Some(wait_expires_at);
+        cx.workloads.mark(uid);
+    }
+}
+
+/// Returns the updates for which `workload` is stopped, as unmet dependencies for its status.
+pub(super) fn awaited_updates(cx: &Cx, workload: &Workload) -> Vec<UnmetDependency> {
+    let updated = cx.workloads.select(&workload.dependencies.stopped_for);
+    let unmet = updated.map(|other| UnmetDependency {
+        key: other.key().clone(),
+        condition: Condition::Running,
+        is_being_replaced: true,
+    });
+    unmet.collect()
+}

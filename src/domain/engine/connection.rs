@@ -1,0 +1,228 @@
+//! Handles the engine's event stream and schedules container lists. Container events are hints that
+//! a workload needs inspecting, and the state of the stream shows whether the engine is reachable.
+
+use std::mem;
+
+use super::EngineMonitor;
+use super::lost_processes::recheck_lost;
+use crate::domain::ids::{ContainerId, ListId, Uid};
+use crate::domain::protocol::effect::Effect;
+use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
+use crate::domain::record::container::ContainerRecord;
+use crate::domain::runtime::capabilities::EngineInfo;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::state::Cx;
+use crate::domain::status::condition::ConditionType;
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::workload::Slot;
+use crate::domain::workload::timeouts::LastTimeout;
+use crate::limits;
+
+impl EngineMonitor {
+    pub(crate) fn on_stream_up(&mut self, cx: &mut Cx, info: EngineInfo) {
+        self.identity.invalidate();
+        self.stream_up = true;
+        self.stream_since = cx.now();
+        // The engine's capabilities were unknown during the outage. With live restore, the outage
+        // did not stop any container.
+        self.missed_events &= !info.capabilities.live_restore;
+        self.identity.set_reported_kind(&info.name);
+        let capabilities = info.capabilities;
+        self.info = info;
+        self.has_info = true;
+        cx.workloads.iter_mut().for_each(|workload| workload.set_capabilities(capabilities));
+        // Only a container list can show what happened before the event stream was opened.
+        self.next_list_at = Some(cx.now());
+        self.list_in_flight = None;
+        recheck_lost(cx);
+    }
+
+    pub(crate) fn on_stream_down(&mut self, cx: &mut Cx, error: &EngineError) {
+        let is_unreachable =
+            matches!(error.kind, EngineErrorKind::Unreachable | EngineErrorKind::Timeout);
+        // An unreachable engine without live restore may have stopped its containers, whether or
+        // not this agent saw it go down. If only the event stream was lost, exits are treated as
+        // real. Otherwise a flapping stream would rerun a finished job again and again.
+        self.missed_events |= is_unreachable && !self.info.capabilities.live_restore;
+        self.stream_up = false;
+        // Discard the container list in flight, because it cannot show what happened after the
+        // stream was lost.
+        self.list_in_flight = None;
+        if is_unreachable {
+            self.set_unreachable(cx, error);
+            // No polling is needed, because the event watcher's reconnect attempts detect when the
+            // engine is back.
+            self.next_list_at = None;
+        } else {
+            let text = format!("the engine's event stream is down, polling instead: {error}");
+            cx.warn_condition(ConditionType::EventStreamDegraded, text);
+            if self.identity.is_verified() {
+                self.schedule_relist(cx);
+            } else {
+                self.next_list_at = Some(cx.now());
+            }
+        }
+    }
+
+    pub(crate) fn on_stream_lost(&mut self) {
+        // A stream that could not even be opened says nothing new about the engine's identity.
+        if self.stream_up {
+            self.identity.invalidate();
+            self.list_in_flight = None;
+        }
+    }
+
+    /// Marks the engine as unreachable. Logs once, and not again until it has reconnected.
+    pub(super) fn set_unreachable(&mut self, cx: &mut Cx, error: &EngineError) {
+        if self.up || !self.listed && self.error != error.message {
+            cx.out.warn(format!("container engine is unreachable, retrying every 5s: {error}"));
+        }
+        self.identity.invalidate();
+        self.up = false;
+        self.error.clone_from(&error.message);
+        self.unreachable_since.get_or_insert(cx.now());
+    }
+
+    pub(super) fn set_connected(&mut self, cx: &mut Cx) {
+        if self.up {
+            return;
+        }
+        let info = &self.info;
+        let text = format!(
+            "connected to container engine {} {} (API {})",
+            info.name, info.version, info.api_version
+        );
+        cx.out.info(text);
+        self.up = true;
+        self.error.clear();
+        self.unreachable_since = None;
+        // The engine is back, so cancel the retry delays that its outage caused.
+        for workload in cx.workloads.iter_mut() {
+            workload.operation.retry_at = None;
+            workload.operation.unknown_results = 0;
+            workload.operation.last_timeout = LastTimeout::None;
+        }
+        cx.workloads.mark_all();
+    }
+
+    pub(crate) fn on_container_event(&mut self, cx: &mut Cx, event: &ContainerEvent) {
+        if mem::take(&mut self.stream_unreliable) {
+            // The event stream delivers events again. List the containers once more to catch up on
+            // the events it missed.
+            self.next_list_at = Some(cx.now());
+        }
+        handle_container_event(cx, event);
+    }
+
+    /// Sets a deadline by which the agent's own start of a container must appear on the event
+    /// stream. A missed deadline marks the stream as unreliable.
+    pub(crate) fn expect_start_event(&self, cx: &mut Cx, uid: &Uid, id: &ContainerId) {
+        let deadline = cx.deadline_in(limits::START_EVENT_MS);
+        let stream_up = self.stream_up;
+        let Some(workload) = cx.workloads.get_mut(uid) else { return };
+        let already_received = mem::take(&mut workload.observed.start_event_received);
+        workload.observed.start_expected =
+            (stream_up && !already_received).then(|| (id.clone(), deadline));
+    }
+
+    pub(crate) fn check_start_event_received(&mut self, cx: &mut Cx, uid: &Uid) {
+        let now = cx.now();
+        let Some(workload) = cx.workloads.get_mut(uid) else { return };
+        let Some((_, deadline)) =
+            workload.observed.start_expected.take_if(|(_, deadline)| *deadline <= now)
+        else {
+            return;
+        };
+        // An event stream that was opened after the start could not have reported it.
+        let was_open = self.stream_since + Millis(limits::START_EVENT_MS) <= deadline;
+        if self.stream_up && was_open && !self.stream_unreliable {
+            self.stream_unreliable = true;
+            let text = "a container start did not appear on the engine's event stream within 5 s, \
+                     polling instead";
+            cx.warn_condition(ConditionType::EventStreamDegraded, text.to_owned());
+            self.next_list_at = Some(now);
+            cx.out.emit(Effect::ReopenStream);
+        }
+    }
+
+    /// Requests a container list when one is due: once a minute, or every 5 s while the event
+    /// stream is down or unreliable.
+    pub(crate) fn check_list_deadline(&mut self, cx: &mut Cx) {
+        let due = self.next_list_at.is_some_and(|at| at <= cx.now());
+        if !due || self.list_in_flight.is_some() {
+            return;
+        }
+        self.last_list_id += 1;
+        let id = ListId(self.last_list_id);
+        self.list_in_flight = Some((id, cx.workloads.activity_seq()));
+        if !self.identity.is_verified() {
+            cx.out.emit(Effect::Identify);
+        }
+        cx.out.emit(Effect::List(id));
+    }
+
+    pub(super) fn next_list_time(&self, cx: &Cx, failed: bool) -> Option<BootInstant> {
+        let must_poll = failed || !self.stream_up || self.stream_unreliable;
+        let interval = if must_poll { cx.env.timing.retry } else { cx.env.timing.full_compare };
+        Some(cx.now() + interval)
+    }
+
+    /// Schedules a container list call within the retry interval (5 s), unless one is due sooner.
+    pub(crate) fn schedule_relist(&mut self, cx: &mut Cx) {
+        let soon = cx.retry_at();
+        self.next_list_at = Some(self.next_list_at.map_or(soon, |at| at.min(soon)));
+    }
+
+    /// Requests a new container list now, unless the engine is unreachable.
+    pub fn relist_if_up(&mut self, cx: &Cx) {
+        if self.up {
+            self.list_in_flight = None;
+            self.next_list_at = Some(cx.now());
+        }
+    }
+}
+
+/// Handles a hint that a container has changed: flags it for inspection and marks its workload
+/// as due.
+pub(crate) fn handle_container_event(cx: &mut Cx, event: &ContainerEvent) {
+    let known = cx.workloads.container_owners().get(&event.id).or_else(|| {
+        // The container's ID is not indexed until its create call returns, so fall back to the
+        // workload UID in the event.
+        cx.workloads.contains(&event.uid).then_some(&event.uid)
+    });
+    let Some(uid) = known.cloned() else { return };
+    let activity_seq = cx.workloads.activity_seq();
+    let Some(workload) = cx.workloads.get_mut(&uid) else { return };
+    workload.observed.last_activity_seq = activity_seq;
+    if event.action == ContainerAction::Started && workload.consume_own_start_event(&event.id) {
+        return;
+    }
+    if workload.operation.in_flight.is_some()
+        && !workload.observed.events_during_op.contains(&event.id)
+    {
+        workload.observed.events_during_op.push(event.id.clone());
+    }
+    let is_event_container = |i: &ContainerRecord| i.id.as_ref() == Some(&event.id);
+    let matters = match event.action {
+        ContainerAction::Died | ContainerAction::Removed => {
+            !workload.cleanup.running_retired.is_empty()
+        }
+        // A retired container that starts running blocks the start of the workload's other
+        // containers.
+        ContainerAction::Started => true,
+        ContainerAction::OutOfMemory | ContainerAction::Changed => false,
+    };
+    if matters && workload.record().retired.iter().any(is_event_container) {
+        workload.retry_removals();
+        return cx.workloads.mark(&uid);
+    }
+    let Some(slot) = workload.slot_of(&event.id) else { return };
+    workload.operation.retry_at = None;
+    if slot == Slot::Retired && event.action == ContainerAction::Removed {
+        workload.pop_retired_if_idle();
+        cx.workloads.forget_container(&event.id);
+    } else {
+        workload.mark_stale(slot);
+    }
+    cx.workloads.mark(&uid);
+}

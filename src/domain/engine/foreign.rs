@@ -1,0 +1,145 @@
+//! Handles foreign containers: those of this node that another store created. While the store is
+//! new, a workload may adopt such a container instead of creating a second one.
+
+use std::collections::BTreeSet;
+
+use super::EngineMonitor;
+use super::full_compare::record_from_summary;
+use crate::domain::ids::{ContainerName, StoreId, Uid, WorkloadKey};
+use crate::domain::persistence::CommitKind;
+use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::response::{Rejection, Response};
+use crate::domain::record::Desired;
+use crate::domain::runtime::container::Observation;
+use crate::domain::spec::hash::is_comparable;
+use crate::domain::state::Cx;
+use crate::domain::status::condition::ConditionType;
+use crate::domain::workload::{Slot, Workload};
+
+impl EngineMonitor {
+    /// Records the stores of the other live agents on this host, whose containers are ignored.
+    pub fn set_peer_agents(&mut self, stores: BTreeSet<StoreId>) {
+        self.peer_agents = stores;
+    }
+
+    /// Returns the name of the foreign container that keeps a workload with this key from starting.
+    pub fn foreign_container(&self, cx: &Cx, key: &WorkloadKey) -> Option<&str> {
+        let found = self.unclaimed.get(key).filter(|_| !cx.store.is_complete())?;
+        Some(found.labels.container_name.as_str())
+    }
+
+    /// Marks a new store as complete once this node has no more containers that its records do not
+    /// know.
+    pub(super) fn mark_store_complete_if_possible(&self, cx: &mut Cx) {
+        if cx.store.is_complete() || !self.unclaimed.is_empty() {
+            return;
+        }
+        cx.store.set_complete(true);
+        cx.commit(CommitKind::MarkComplete, vec![Write::MarkComplete]);
+    }
+
+    /// Returns how many containers of another store are waiting to be adopted by a workload.
+    fn unadopted_count(&self, cx: &Cx) -> usize {
+        if cx.store.is_complete() { 0 } else { self.unclaimed.len() }
+    }
+
+    /// While the store is new, lets a workload adopt a container that another store created with
+    /// the same key and spec. With `force`, which the user requests, the spec may differ. Returns
+    /// the name of the adopted container.
+    pub(crate) fn adopt(&mut self, cx: &mut Cx, uid: &Uid, force: bool) -> Option<ContainerName> {
+        if cx.store.is_complete() || self.unclaimed.is_empty() {
+            return None;
+        }
+        let workload = cx.workloads.get_mut(uid)?;
+        let has_no_container =
+            workload.record().current.is_none() && workload.record().next.is_none();
+        if !has_no_container
+            || workload.record().desired == Desired::Deleted
+            || workload.persist.commit_pending
+        {
+            return None;
+        }
+        let key = workload.key();
+        let found = self.unclaimed.get(key)?;
+        let hash = &found.labels.spec_hash;
+        if !force && (*hash != workload.desired_hash || !is_comparable(hash)) {
+            return None;
+        }
+        let (key, mut instance) = (key.clone(), record_from_summary(found));
+        if force {
+            // The user wants this store's spec to win, even if the other store had reached a higher
+            // generation.
+            instance.generation = instance.generation.min(workload.record().generation);
+        }
+        let name = instance.name.clone();
+        let id = found.id.clone();
+        self.unclaimed.remove(&key);
+        let text = format!("{key}: adopting container {} from another store", instance.name);
+        workload.committed_record_mut().current = Some(instance);
+        workload.set_observation(Slot::Current, Observation::Unknown);
+        workload.blocked_on = None;
+        workload.persist.dirty = true;
+        cx.workloads.index_container(&id, uid);
+        cx.out.info(text);
+        Some(name)
+    }
+
+    /// Adopts containers that another store created, even if their spec differs from the
+    /// workload's.
+    pub(crate) fn handle_adopt(
+        &mut self,
+        cx: &mut Cx,
+        uid: Option<Uid>,
+    ) -> Result<Response, Rejection> {
+        let uids: Vec<Uid> = match uid {
+            Some(uid) if !cx.workloads.contains(&uid) => {
+                return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
+            }
+            Some(uid) => vec![uid],
+            None => cx.workloads.active().map(Workload::uid).cloned().collect(),
+        };
+        let mut adopted = Vec::new();
+        for uid in uids {
+            if let Some(name) = self.adopt(cx, &uid, true) {
+                adopted.push(name.to_string());
+                cx.workloads.mark(&uid);
+            }
+        }
+        let mut text = match adopted.len() {
+            0 => "nothing was adopted".to_owned(),
+            1 => format!(
+                "adopted {}; it will be updated if it differs from its manifest",
+                adopted[0]
+            ),
+            n => format!(
+                "adopted {n} containers ({}); they will be updated if they differ from their \
+                 manifests",
+                adopted.join(", ")
+            ),
+        };
+        let unadopted = self.unadopted_count(cx);
+        if unadopted > 0 {
+            text.push_str(&format!(
+                "; unknown containers without a matching workload: {unadopted}; deploy a \
+                 workload with the same name, or remove the container directly on the engine"
+            ));
+        }
+        Ok(Response::Done(text))
+    }
+
+    /// Reports the containers that a new store does not know as a node condition.
+    pub(crate) fn update_foreign_condition(&self, cx: &mut Cx) {
+        if !cx.store.is_complete() && !self.unclaimed.is_empty() {
+            let names = self.unclaimed.values().map(|l| l.labels.container_name.as_str());
+            let text = format!(
+                "the store is new or has lost data, and these containers are unknown to it: {}; \
+                 they are left untouched until you deploy a workload with the same name and \
+                 spec, adopt them with `bargee adopt`, or remove them directly on the engine",
+                names.collect::<Vec<_>>().join(", ")
+            );
+            cx.set_condition(ConditionType::ForeignContainers, text);
+        } else {
+            cx.out.conditions.clear(ConditionType::ForeignContainers);
+        }
+    }
+}

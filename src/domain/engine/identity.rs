@@ -1,0 +1,363 @@
+//! Detects that the container engine was replaced, for example because its disk was not mounted in
+//! time, its data root changed, or it was reinstalled. The original containers and volumes may come
+//! back, so they are not recreated immediately.
+
+use std::collections::BTreeSet;
+use std::mem;
+
+use super::EngineMonitor;
+use super::full_compare::summary_matches;
+use crate::domain::ids::{EngineId, EngineKind, Uid, format_names};
+use crate::domain::persistence::CommitKind;
+use crate::domain::protocol::commit::Write;
+use crate::domain::record::Desired;
+use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::runtime::container::ContainerSummary;
+use crate::domain::state::Cx;
+use crate::domain::status::condition::ConditionType;
+use crate::domain::time::BootInstant;
+use crate::domain::workload::Workload;
+use crate::limits;
+
+/// Tracks whether the responding engine is the one that holds this store's containers.
+#[derive(Debug, Default)]
+pub(super) struct EngineIdentity {
+    /// The ID of the engine that holds this store's containers.
+    known_id: Option<EngineId>,
+    /// The kind of engine: Docker, Podman or containerd.
+    kind: Option<EngineKind>,
+    /// True if the store has the current engine kind.
+    kind_persisted: bool,
+    /// True if the engine kind has to be written to the store, because an engine responded and the
+    /// stored kind is out of date.
+    kind_needs_write: bool,
+    /// True if the store has `known_id`.
+    id_persisted: bool,
+    /// The ID reported by the engine that is currently responding.
+    reported_id: Option<EngineId>,
+    /// True if a container list has been checked since the engine last could have been replaced.
+    verified: bool,
+    /// The workloads that are waiting for their original engine to return.
+    waiting: BTreeSet<Uid>,
+    /// The earliest time at which one of the waiting workloads gives up on its original engine.
+    wait_deadline: Option<BootInstant>,
+    /// True if the set of waiting workloads or one of their specs has changed, so that the node
+    /// condition must be updated.
+    changed: bool,
+    /// True if the engine ID may have changed since it was last compared with the stored one.
+    id_needs_check: bool,
+}
+
+impl EngineIdentity {
+    /// Creates the state from the engine ID and kind in the store. A configured engine kind takes
+    /// precedence over the stored one.
+    pub(crate) fn new(
+        known_id: Option<EngineId>,
+        known_kind: Option<EngineKind>,
+        configured: Option<EngineKind>,
+    ) -> Self {
+        let kind = configured.or(known_kind);
+        let (id_persisted, kind_persisted) = (known_id.is_some(), known_kind == kind);
+        Self { known_id, id_persisted, kind, kind_persisted, ..Self::default() }
+    }
+
+    /// Records the kind of the engine that responded. An unrecognized name is ignored.
+    pub(super) fn set_reported_kind(&mut self, name: &str) {
+        let Some(kind) = EngineKind::parse(name) else { return };
+        self.kind_persisted &= self.kind == Some(kind);
+        self.kind = Some(kind);
+        self.kind_needs_write = !self.kind_persisted;
+    }
+
+    /// Returns true if the responding engine has been checked against the known one, whether or not
+    /// it turned out to be the same.
+    pub(super) fn is_verified(&self) -> bool {
+        self.verified
+    }
+
+    /// Marks the engine's identity as unverified, because the engine may be replaced from now on.
+    pub(super) fn invalidate(&mut self) {
+        self.verified = false;
+        self.reported_id = None;
+    }
+
+    fn id_differs(&self) -> bool {
+        self.known_id
+            .as_ref()
+            .zip(self.reported_id.as_ref())
+            .is_some_and(|(known, reported)| known != reported)
+    }
+}
+
+impl EngineMonitor {
+    /// Returns the kind of engine that last responded. It is remembered so that manifests can be
+    /// validated against the engine's capabilities while the engine is unreachable.
+    pub fn kind(&self) -> Option<EngineKind> {
+        self.identity.kind
+    }
+
+    /// Records the ID that the responding engine reports.
+    pub(crate) fn set_reported_id(&mut self, id: Option<EngineId>) {
+        self.identity.reported_id = id;
+        // The node condition for the waiting workloads includes the reported engine ID.
+        self.identity.changed |= !self.identity.waiting.is_empty();
+    }
+
+    /// Records that a workload's desired state has changed, which may change how long it waits for
+    /// its original engine.
+    pub(crate) fn on_spec_changed(&mut self, uid: &Uid) {
+        self.identity.changed |= self.identity.waiting.contains(uid);
+    }
+
+    /// Removes a workload from those waiting for their original engine.
+    pub(crate) fn stop_waiting(&mut self, uid: &Uid) {
+        self.identity.changed |= self.identity.waiting.remove(uid);
+    }
+
+    /// Returns the workloads that are waiting for their original engine to return.
+    pub(crate) fn lost_workloads<'a>(&self, cx: &'a Cx) -> Vec<&'a Workload> {
+        let waiting = cx.workloads.select(&self.identity.waiting);
+        waiting.filter(|workload| workload.is_engine_lost()).collect()
+    }
+
+    /// Resumes a workload's wait for its original engine after an agent restart. After a reboot,
+    /// the wait starts over.
+    pub(crate) fn restore_wait(&mut self, cx: &mut Cx, workload: &mut Workload) {
+        let Some(since) = &workload.record().engine_lost_since else { return };
+        if since.boot != cx.env.boot {
+            workload.mark_engine_lost(cx.env.context());
+        }
+        self.identity.waiting.insert(workload.uid().clone());
+        self.identity.changed = true;
+    }
+
+    /// Returns true if the workload's containers may be on a different engine, so that a "not
+    /// found" result proves nothing.
+    pub(crate) fn may_be_on_lost_engine(&self, cx: &Cx, uid: &Uid) -> bool {
+        !self.identity.verified
+            || cx.workloads.get(uid).is_some_and(|workload| workload.is_engine_lost())
+    }
+
+    /// Verifies the engine's identity using the first container list since it could have been
+    /// replaced. If it was replaced, the workloads start waiting for their original engine.
+    pub(super) fn verify_identity(&mut self, cx: &mut Cx, items: &[ContainerSummary]) {
+        if mem::replace(&mut self.identity.verified, true) {
+            return;
+        }
+        self.identity.id_needs_check = true;
+        // Requests that arrived in the meantime were waiting for this verification.
+        cx.workloads.mark_all();
+        let present_uids = workloads_with_containers(cx, items);
+        if present_uids.iter().any(|uid| self.identity.waiting.contains(uid)) {
+            cx.out.info("the original container engine is back with its containers");
+            self.end_wait(cx, |_| true);
+        }
+        let recorded = cx.workloads.iter().filter(|workload| {
+            let record = workload.record();
+            let has_container = record.current.as_ref().is_some_and(|current| current.id.is_some());
+            has_container
+                && record.desired != Desired::Deleted
+                && record.engine_lost_since.is_none()
+        });
+        let recorded: Vec<Uid> = recorded.map(|workload| workload.uid().clone()).collect();
+        let all_missing = !recorded.iter().any(|uid| present_uids.contains(uid));
+        if all_missing && self.is_replaced(cx, &recorded) {
+            for uid in recorded {
+                cx.update(&uid, |workload, context| workload.mark_engine_lost(context));
+                cx.workloads.mark(&uid);
+                self.identity.waiting.insert(uid);
+            }
+            self.identity.changed = true;
+            // Persist this immediately, because any container created on this engine from now on
+            // would make it look like the original one.
+            cx.store.expedite_flush();
+        }
+    }
+
+    /// Returns true if the engine should be considered replaced, given that it has none of the
+    /// containers of the `recorded` workloads.
+    fn is_replaced(&self, cx: &Cx, recorded: &[Uid]) -> bool {
+        let identity = &self.identity;
+        if identity.id_differs() {
+            return !recorded.is_empty();
+        }
+        if self.up {
+            // The engine was reachable all along, so the missing containers were just removed
+            // outside bargee.
+            return false;
+        }
+        // An engine that used to report an ID and no longer does is suspicious, so one missing
+        // container is enough.
+        let id_missing = identity.known_id.is_some() && identity.reported_id.is_none();
+        let threshold = if id_missing { 1 } else { limits::ENGINE_REPLACED_CONTAINERS };
+        // Containers of finished jobs are routinely pruned, so their absence proves nothing.
+        let is_unfinished =
+            |uid: &Uid| cx.workloads.get(uid).is_some_and(|workload| !workload.has_finished());
+        recorded.len() >= threshold && recorded.iter().any(is_unfinished)
+    }
+
+    /// Ends the wait for the original engine for the workloads that match `filter`, marks them as
+    /// due, and returns their keys.
+    fn end_wait(&mut self, cx: &mut Cx, filter: impl Fn(&Workload) -> bool) -> Vec<String> {
+        let mut keys = Vec::new();
+        for uid in self.identity.waiting.clone() {
+            let Some(workload) = cx.workloads.get_mut(&uid).filter(|workload| filter(workload))
+            else {
+                continue;
+            };
+            workload.clear_engine_lost();
+            keys.push(workload.key().to_string());
+            self.stop_waiting(&uid);
+            cx.workloads.mark(&uid);
+        }
+        keys
+    }
+
+    /// Ends the wait for the original engine for workloads whose wait has timed out. Only workloads
+    /// without named volumes time out.
+    pub(crate) fn expire_waits(&mut self, cx: &mut Cx) {
+        let now = cx.now();
+        if !self.is_ready() || self.identity.wait_deadline.is_none_or(|at| at > now) {
+            return;
+        }
+        let keys = self
+            .end_wait(cx, |workload| workload.engine_lost_deadline().is_some_and(|at| at <= now));
+        if !keys.is_empty() {
+            let minutes = limits::ENGINE_REPLACED_MS / 60_000;
+            let keys = format_names(&keys);
+            let text = format!(
+                "the original container engine did not return within {minutes} minutes; \
+                 recreating: {keys}"
+            );
+            cx.out.warn(text);
+        }
+    }
+
+    /// Returns the earliest time at which a workload stops waiting for its original engine.
+    pub(super) fn wait_deadline(&self) -> Option<BootInstant> {
+        self.identity.wait_deadline.filter(|_| self.is_ready())
+    }
+
+    /// Ends a workload's wait for its original engine, after the user's confirmation has been
+    /// committed.
+    pub(crate) fn on_replacement_accepted(&mut self, cx: &mut Cx, uid: &Uid) {
+        cx.update(uid, |workload, _| workload.clear_engine_lost());
+        self.stop_waiting(uid);
+        cx.workloads.mark(uid);
+    }
+
+    /// Updates the node condition for a replaced engine and persists the engine kind. Also persists
+    /// the engine ID, once no workload is waiting for another engine. If the ID has changed,
+    /// `on_new_engine` first receives the images that a migration pulled onto the new engine.
+    pub(crate) fn sync_identity(
+        &mut self,
+        cx: &mut Cx,
+        on_new_engine: impl FnOnce(&mut Cx, &ManagedImages),
+    ) {
+        if mem::take(&mut self.identity.changed) {
+            self.identity.id_needs_check = true;
+            self.update_replaced_condition(cx);
+        }
+        let identity = &mut self.identity;
+        let needs_write = mem::take(&mut identity.kind_needs_write);
+        if let Some(kind) = identity.kind.filter(|_| needs_write) {
+            identity.kind_persisted = true;
+            cx.commit(CommitKind::EngineKind, vec![Write::SetEngineKind(kind)]);
+        }
+        let identity = &mut self.identity;
+        let can_persist =
+            identity.id_needs_check && identity.verified && identity.waiting.is_empty();
+        let Some(reported_id) = identity.reported_id.as_ref().filter(|_| can_persist) else {
+            return;
+        };
+        identity.id_needs_check = false;
+        if identity.known_id.as_ref() != Some(reported_id) || !identity.id_persisted {
+            let id = reported_id.clone();
+            let is_other = identity.known_id.replace(id.clone()).is_some_and(|known| known != id);
+            identity.id_persisted = true;
+            if is_other {
+                let images = self.take_migrated_images(cx);
+                on_new_engine(cx, &images);
+            }
+            cx.commit(CommitKind::EngineId, vec![Write::SetEngineId(id)]);
+        }
+    }
+
+    /// Records whether the engine ID was persisted. A failed write is retried the next time the
+    /// engine's identity is verified.
+    pub(crate) fn on_id_persisted(&mut self, written: bool) {
+        self.identity.id_persisted = written;
+    }
+
+    /// Records whether the engine kind was persisted. A failed write is retried the next time the
+    /// engine connects.
+    pub(crate) fn on_kind_persisted(&mut self, written: bool) {
+        self.identity.kind_persisted = written;
+    }
+
+    fn update_replaced_condition(&mut self, cx: &mut Cx) {
+        let waiting = self.lost_workloads(cx);
+        self.identity.wait_deadline =
+            waiting.iter().filter_map(|workload| workload.engine_lost_deadline()).min();
+        if waiting.is_empty() {
+            if cx.out.conditions.clear(ConditionType::EngineReplaced) {
+                cx.out.info("no workload is waiting for the original container engine anymore");
+            }
+            return;
+        }
+        let keys = |has_volumes: bool| {
+            let matching = waiting
+                .iter()
+                .filter(|workload| workload.engine_lost_deadline().is_none() == has_volumes);
+            matching.map(|workload| workload.key().to_string()).collect::<Vec<_>>()
+        };
+        let text = self.replaced_message(&keys(false), &keys(true));
+        if cx.out.conditions.message(ConditionType::EngineReplaced) != Some(&text) {
+            cx.warn_condition(ConditionType::EngineReplaced, text);
+        }
+    }
+
+    fn replaced_message(&self, without_volumes: &[String], with_volumes: &[String]) -> String {
+        let identity = &self.identity;
+        let mut text = match (&identity.known_id, &identity.reported_id) {
+            (Some(known), Some(reported)) if known != reported => format!(
+                "the container engine was replaced (now {reported}, previously {known}) and has \
+                 none of the workloads' containers"
+            ),
+            _ => {
+                "the container engine has none of the containers that were created on it".to_owned()
+            }
+        };
+        text.push_str("; the workloads resume if the original engine or its disk returns");
+        if !without_volumes.is_empty() {
+            let minutes = limits::ENGINE_REPLACED_MS / 60_000;
+            let keys = format_names(without_volumes);
+            text.push_str(&format!("; recreated automatically after {minutes} min: {keys}"));
+        }
+        if !with_volumes.is_empty() {
+            let keys = format_names(with_volumes);
+            text.push_str(&format!(
+                "; recreated only after `bargee confirm`, because of named volumes: {keys}"
+            ));
+        }
+        text
+    }
+}
+
+/// Returns the workloads that have a container in the list. The new container of an update does
+/// not count, because it may have just been created on a replacement engine.
+fn workloads_with_containers(cx: &Cx, items: &[ContainerSummary]) -> BTreeSet<Uid> {
+    let mut present_uids = BTreeSet::new();
+    for summary in items {
+        let by_label = || {
+            let ours = summary.labels.store == cx.env.store && !summary.misnamed;
+            ours.then_some(&summary.labels.uid)
+        };
+        let uid = cx.workloads.container_owners().get(&summary.id).or_else(by_label);
+        let Some(workload) = uid.and_then(|uid| cx.workloads.get(uid)) else { continue };
+        if workload.record().next.as_ref().is_none_or(|next| !summary_matches(summary, next)) {
+            present_uids.insert(workload.uid().clone());
+        }
+    }
+    present_uids
+}

@@ -1,0 +1,116 @@
+//! Tracks the progress of an engine migration, a deliberate switch to another container engine, and
+//! handles the user's confirmations. The switch itself happens outside the reconciler and restarts
+//! the agent.
+
+use std::collections::BTreeSet;
+use std::mem;
+
+use super::EngineMonitor;
+use crate::domain::ids::{EngineKind, format_names};
+use crate::domain::persistence::CommitKind;
+use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::event::MigrationProgress;
+use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::record::migration::EngineMigration;
+use crate::domain::state::Cx;
+use crate::domain::status::condition::ConditionType;
+
+/// The reconciler's view of the progress of an engine migration.
+#[derive(Debug, Default)]
+pub(super) struct MigrationState {
+    pub(super) persisted: EngineMigration,
+    /// Set while the migration waits for the user's confirmation: the target engine, and the named
+    /// volumes that would be left behind.
+    pending_confirmation: Option<(EngineKind, BTreeSet<String>)>,
+    /// The named volumes that the user has agreed to leave on the old engine.
+    pub(super) confirmed_volumes: BTreeSet<String>,
+}
+
+impl MigrationState {
+    /// Creates the state from the migration data in the store.
+    pub(super) fn new(persisted: EngineMigration) -> Self {
+        Self { persisted, ..Self::default() }
+    }
+}
+
+impl EngineMonitor {
+    /// Returns true if an engine migration is waiting for the user's confirmation.
+    pub fn awaits_migration_confirmation(&self) -> bool {
+        self.migration.pending_confirmation.is_some()
+    }
+
+    pub(crate) fn on_migration_progress(&mut self, cx: &mut Cx, progress: MigrationProgress) {
+        match progress {
+            MigrationProgress::Waiting(text) => {
+                self.migration.pending_confirmation = None;
+                cx.warn_condition(ConditionType::EngineMigrationPending, text);
+            }
+            MigrationProgress::AwaitingConfirmation(text, to, volumes) => {
+                self.migration.pending_confirmation = Some((to, volumes));
+                cx.warn_condition(ConditionType::EngineMigrationPending, text);
+            }
+            MigrationProgress::ImagePulled(id) => {
+                if self.migration.persisted.pulled_images.add(id.as_str()) {
+                    self.persist_migration(cx);
+                }
+            }
+            MigrationProgress::CleanupDone(from) => {
+                self.migration.persisted.old_engines.remove(&from);
+                self.persist_migration(cx);
+                if self.migration.persisted.old_engines.is_empty() {
+                    cx.out.conditions.clear(ConditionType::OldEngineCleanupPending);
+                }
+            }
+            // The user may have canceled the cleanup with `bargee confirm` in the meantime.
+            MigrationProgress::CleanupFailed(_)
+                if self.migration.persisted.old_engines.is_empty() => {}
+            MigrationProgress::CleanupFailed(reason) => {
+                let engines = self.migration.persisted.old_engines.iter();
+                let engines = engines.map(|(from, containers)| {
+                    format!("{} ({})", from.as_str(), format_names(containers))
+                });
+                let engines: Vec<String> = engines.collect();
+                let text = format!(
+                    "containers remain on a previous engine and will be removed when it is \
+                     reachable; run `bargee confirm` to skip the cleanup: {}; {reason}",
+                    engines.join("; ")
+                );
+                cx.warn_condition(ConditionType::OldEngineCleanupPending, text);
+            }
+        }
+    }
+
+    /// Records the user's confirmation that the listed named volumes may stay on the old engine.
+    /// Returns `None` if the migration is not waiting for confirmation.
+    pub(crate) fn confirm_migration(&mut self) -> Option<String> {
+        let (to, volumes) = self.migration.pending_confirmation.take()?;
+        self.migration.confirmed_volumes = volumes;
+        let to = to.as_str();
+        Some(format!("migrating to {to}; named volumes will start empty there"))
+    }
+
+    /// Cancels the cleanup of previous engines and leaves their containers in place. Returns `None`
+    /// if no cleanup is pending.
+    pub(crate) fn skip_old_engine_cleanup(&mut self, cx: &mut Cx) -> Option<String> {
+        cx.out.conditions.clear(ConditionType::OldEngineCleanupPending).then_some(())?;
+        let engines = mem::take(&mut self.migration.persisted.old_engines).into_keys();
+        let engines: Vec<&str> = engines.map(EngineKind::as_str).collect();
+        self.persist_migration(cx);
+        Some(format!("skipped the cleanup of the containers left on {}", engines.join(" and ")))
+    }
+
+    /// Takes the list of images that bargee pulled onto the migration's target engine, which is now
+    /// the active engine.
+    pub(super) fn take_migrated_images(&mut self, cx: &mut Cx) -> ManagedImages {
+        let images = mem::take(&mut self.migration.persisted.pulled_images);
+        if images != ManagedImages::default() {
+            self.persist_migration(cx);
+        }
+        images
+    }
+
+    fn persist_migration(&self, cx: &mut Cx) {
+        let write = Write::SetEngineMigration(self.migration.persisted.clone());
+        cx.commit(CommitKind::Bookkeeping, vec![write]);
+    }
+}

@@ -1,0 +1,95 @@
+//! Holds the configured image registries and the result of the latest pull from each.
+
+use std::collections::BTreeSet;
+use std::mem;
+use std::sync::Arc;
+
+use super::ImageManager;
+use crate::domain::protocol::effect::Effect;
+use crate::domain::record::{BootScopedInstant, Retry};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::image_ref::host_of;
+use crate::domain::spec::registry::{Registries, Registry};
+use crate::domain::state::Cx;
+use crate::domain::status::node::{LastPull, RegistryStatus};
+
+impl ImageManager {
+    pub fn registries(&self) -> &Registries {
+        &self.registries
+    }
+
+    /// Returns the status of each configured registry, for the node status.
+    pub fn registry_statuses(&self) -> Vec<RegistryStatus> {
+        let to_status = |registry: &Registry| RegistryStatus {
+            name: registry.name.clone(),
+            host: registry.host.clone(),
+            source: registry.source,
+            last: self.last_pull.get(&registry.host).copied(),
+        };
+        self.registries.values().map(to_status).collect()
+    }
+
+    /// Activates a committed set of registries. Workloads that are backing off after a failure
+    /// retry immediately if their registry changed, because wrong credentials may have been the
+    /// cause.
+    pub(crate) fn set_registries(&mut self, cx: &mut Cx, configured: Arc<Registries>) {
+        let before = mem::replace(&mut self.registries, configured.clone());
+        let differs = |a: &Registries, b: &Registries| -> BTreeSet<String> {
+            let new = a.iter().filter(|(name, registry)| b.get(*name) != Some(*registry));
+            new.map(|(_, registry)| registry.host.clone()).collect()
+        };
+        let mut changed = differs(&before, &configured);
+        changed.extend(differs(&configured, &before));
+        self.last_pull.retain(|host, _| !changed.contains(host));
+        cx.out.emit(Effect::UseRegistries(configured));
+        retry_pulls_of(cx, &changed);
+    }
+
+    /// Records the result of a pull for the registry of `image`, if that registry is configured.
+    pub(super) fn record_pull_result(
+        &mut self,
+        cx: &mut Cx,
+        image: &str,
+        result: &Result<(), EngineError>,
+    ) {
+        let host = host_of(image);
+        if !self.registries.values().any(|registry| registry.host == host) {
+            return;
+        }
+        let outcome = match result {
+            Ok(()) => "ok",
+            // An unreachable engine or a panic says nothing about the registry.
+            Err(EngineError {
+                kind: EngineErrorKind::Unreachable | EngineErrorKind::Panicked,
+                ..
+            }) => return,
+            Err(error) => {
+                error.kind.pull_error_reason().map_or("failed", |trouble| trouble.as_str())
+            }
+        };
+        let existing = self.last_pull.get(host);
+        if existing.is_none_or(|last| last.result != outcome) {
+            let last = LastPull { result: outcome, since: cx.env.now };
+            self.last_pull.insert(host.to_owned(), last);
+        }
+    }
+}
+
+fn retry_pulls_of(cx: &mut Cx, hosts: &BTreeSet<String>) {
+    let at = BootScopedInstant { boot: cx.env.boot.clone(), instant: cx.now() };
+    cx.workloads
+        .retry_failed_starts(|workload| hosts.contains(host_of(&workload.image_to_pull().name)));
+    cx.workloads.mark_if(|workload| {
+        let record = workload.record();
+        let retries = record
+            .errors
+            .failed_update
+            .as_ref()
+            .is_some_and(|failed| matches!(failed.retry, Retry::At(_)))
+            && hosts.contains(host_of(&record.manifest.spec.image));
+        if retries && let Some(failed) = &mut workload.record_mut().errors.failed_update {
+            failed.retry = Retry::At(at.clone());
+        }
+        retries
+    });
+}

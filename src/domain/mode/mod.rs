@@ -1,0 +1,48 @@
+//! Tracks whether the agent is reconciling, quiesced (paused by the user) or draining (stopping all
+//! workloads before it exits).
+
+use crate::domain::reconcile::plan::Mode;
+use crate::domain::record::quiesce::Quiesce;
+use crate::domain::time::BootInstant;
+use crate::domain::workload::Workload;
+use drain::Drain;
+
+mod drain;
+mod quiesce;
+
+pub(crate) use drain::draining_rejection;
+
+/// The quiesce and the drain that are in effect, if any.
+#[derive(Debug, Default)]
+pub(crate) struct NodeMode {
+    quiesced: Option<Quiesce>,
+    drain: Option<Drain>,
+}
+
+impl NodeMode {
+    /// Returns the current pause of reconciliation, if there is one.
+    pub fn quiesced(&self) -> Option<&Quiesce> {
+        self.quiesced.as_ref()
+    }
+
+    /// Returns true from the start of a drain until the agent exits.
+    pub fn is_draining(&self) -> bool {
+        self.drain.is_some()
+    }
+
+    /// Returns the mode in which to plan a workload. In a drain, that includes whether it is this
+    /// workload's turn to stop.
+    pub fn mode_for(&self, workload: &Workload) -> Mode {
+        match (&self.drain, &self.quiesced) {
+            (Some(drain), _) => Mode::Draining(drain.may_stop(workload)),
+            (None, Some(_)) => Mode::Quiesced,
+            (None, None) => Mode::Reconciling,
+        }
+    }
+
+    /// Returns when the quiesce expires or the drain runs out of time.
+    pub fn next_deadline(&self) -> Option<BootInstant> {
+        let quiesce = self.quiesced.as_ref().map(|quiesced| quiesced.until);
+        quiesce.into_iter().chain(self.drain.as_ref().and_then(Drain::next_deadline)).min()
+    }
+}

@@ -1,0 +1,71 @@
+//! Coordinates the components when the agent shuts down, drains or resumes after a quiesce.
+
+use std::collections::BTreeSet;
+
+use super::Reconciler;
+use crate::domain::protocol::effect::{DrainOutcome, Effect};
+use crate::domain::time::Millis;
+
+impl Reconciler {
+    /// Treats recent container exits as interruptions, because a host shutdown signals the
+    /// containers before the agent.
+    pub(super) fn on_stopping(&mut self) {
+        let context = self.cx.env.context();
+        let engine_up = self.engine.is_up();
+        let mut reclassified = BTreeSet::new();
+        for workload in self.cx.workloads.iter_mut() {
+            workload.restart.shutting_down = true;
+            if workload.reclassify_recent_exits(engine_up, context) {
+                reclassified.insert(workload.uid().clone());
+            }
+        }
+        for uid in &reclassified {
+            // No more reconcile passes will run for the workload, so queue its write and publish
+            // its status here.
+            self.cx.queue_flush_if_dirty(uid);
+            self.publish(uid);
+        }
+    }
+
+    pub(super) fn on_drain(&mut self, per_container: Option<Millis>) {
+        if self.mode.is_draining() {
+            return;
+        }
+        if self.mode.quiesced().is_some() {
+            // The quiesce outlasts an agent restart, so nothing would start the workloads again.
+            self.cx.out.info(
+                "skipping the drain because reconciliation is paused; leaving workloads running",
+            );
+            return self.cx.out.emit(Effect::Drained(DrainOutcome::Incomplete));
+        }
+        self.on_stopping();
+        self.mode.begin_drain(&mut self.cx, per_container);
+        self.admission.reject_queued(&mut self.cx);
+        self.tasks.drop_signals(&mut self.cx, "the agent is shutting down");
+        // This must follow the start of the drain, or each canceled pull would start a queued one.
+        self.images.cancel_all_pulls(&mut self.cx, &mut self.tasks);
+    }
+
+    /// Advances a drain: kills the remaining workloads on timeout, moves on to the next rank, and
+    /// finishes when done or blocked.
+    pub(super) fn advance_drain(&mut self) {
+        if self.mode.check_drain_timeout(&mut self.cx) {
+            self.run_pass();
+        }
+        while self.mode.advance_drain_rank(&mut self.cx) {
+            self.run_pass();
+        }
+        self.mode.finish_drain_if_done(&mut self.cx, self.engine.is_ready());
+    }
+
+    /// Calls `change`, which may end a quiesce. Reconciliation always resumes with a full compare,
+    /// which happens on reconnect if the engine is unreachable.
+    pub(super) fn with_possible_resume(&mut self, change: impl FnOnce(&mut Self)) {
+        let was_quiesced = self.mode.quiesced().is_some();
+        change(self);
+        if was_quiesced && self.mode.quiesced().is_none() {
+            self.engine.relist_if_up(&self.cx);
+            self.images.start_queued_pulls(&mut self.cx, &mut self.tasks);
+        }
+    }
+}

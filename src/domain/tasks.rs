@@ -1,0 +1,248 @@
+//! Tracks tasks: accepted requests, such as start, stop or pull, that complete in the background.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use crate::domain::ids::{TaskId, Uid};
+use crate::domain::message::Message;
+use crate::domain::protocol::effect::Effect;
+use crate::domain::protocol::request::WorkloadAction;
+use crate::domain::protocol::response::Rejection;
+use crate::domain::runtime::error::EngineError;
+use crate::domain::state::Cx;
+use crate::domain::status::state::State;
+use crate::domain::status::task::{Task, TaskState};
+use crate::domain::status::workload::{PullProgress, WorkloadStatus};
+use crate::domain::workload::Workload;
+use crate::limits;
+
+/// The task queue: all open tasks, and the IDs of recently finished ones.
+#[derive(Debug, Default)]
+pub(crate) struct Tasks {
+    last_id: u64,
+    open: BTreeMap<TaskId, OpenTask>,
+    finished: VecDeque<TaskId>,
+}
+
+/// A task that has not finished yet.
+#[derive(Debug)]
+struct OpenTask {
+    task: Task,
+    /// The workload's failure count when the task was opened.
+    failures: u64,
+    /// For a restart or a rebuild, the value that the workload's completed counter must reach.
+    target_count: u64,
+    /// The task's message on success, if there is no more specific one.
+    done_message: String,
+}
+
+impl Tasks {
+    /// Returns the number of tasks that have not finished.
+    pub fn open_count(&self) -> usize {
+        self.open.len()
+    }
+
+    pub(crate) fn of(&self, uid: &Uid) -> Vec<TaskId> {
+        self.open.iter().filter(|(_, open)| open.task.belongs_to(uid)).map(|(id, _)| *id).collect()
+    }
+
+    /// Rejects the request if the task queue is full.
+    pub(crate) fn check_limit(&self) -> Result<(), Rejection> {
+        if self.open_count() < limits::TASK_QUEUE {
+            return Ok(());
+        }
+        let text = format!("{} tasks are already in progress; retry later", limits::TASK_QUEUE);
+        Err(Rejection::Busy(text))
+    }
+
+    /// Checks that the task queue has space for `action`. An action that supersedes an open task
+    /// needs no extra space, so that a workload waiting for an unreachable engine can always be
+    /// stopped or removed.
+    pub(crate) fn check_limit_for_action(
+        &self,
+        action: &WorkloadAction,
+        uid: &Uid,
+    ) -> Result<(), Rejection> {
+        let replaces = !matches!(action, WorkloadAction::Kill(_)) && !self.of(uid).is_empty();
+        if replaces { Ok(()) } else { self.check_limit() }
+    }
+
+    /// Opens a task for an action on a workload. Unless the action is a kill, it supersedes the
+    /// workload's earlier tasks. `done_message` is the task's message on success if there is no
+    /// more specific one.
+    pub fn open_for_action(
+        &mut self,
+        cx: &mut Cx,
+        action: &WorkloadAction,
+        uid: &Uid,
+        done_message: &str,
+    ) -> TaskId {
+        if !matches!(action, WorkloadAction::Kill(_)) {
+            self.supersede(cx, uid, action.as_str());
+        }
+        let key = cx.workloads.get(uid).map(|workload| workload.key().to_string());
+        let open = self.open(cx, action.as_str(), Some(uid.clone()), key.unwrap_or_default());
+        let id = open.task.id;
+        done_message.clone_into(&mut open.done_message);
+        if let Some(workload) = cx.workloads.get(uid) {
+            let requests = &workload.record().requests;
+            open.failures = workload.restart.failures;
+            open.target_count = match action {
+                WorkloadAction::Rebuild => requests.rebuild.requested,
+                _ => requests.restart.requested,
+            };
+        } else {
+            // The workload was removed while the request was being committed, so nothing else would
+            // finish the task.
+            self.end_all_of_removed(cx, uid);
+        }
+        id
+    }
+
+    /// Opens a task for an image pull that a user requested directly.
+    pub fn open_for_pull(&mut self, cx: &mut Cx, image: &str) -> TaskId {
+        self.open(cx, "pull", None, image.to_owned()).task.id
+    }
+
+    fn open(
+        &mut self,
+        cx: &mut Cx,
+        action: &'static str,
+        uid: Option<Uid>,
+        key: String,
+    ) -> &mut OpenTask {
+        self.last_id += 1;
+        let id = TaskId(self.last_id);
+        let (state, message) = (TaskState::Pending, Message::default());
+        let task =
+            Task { id, action, uid, key, state, message, progress: None, pull_error_reason: None };
+        cx.out.emit(Effect::PublishTask(Arc::new(task.clone())));
+        let open = OpenTask { task, failures: 0, target_count: 0, done_message: String::new() };
+        self.open.entry(id).or_insert(open)
+    }
+
+    /// Publishes the progress of a pull task.
+    pub(crate) fn publish_pull_progress(
+        &mut self,
+        cx: &mut Cx,
+        id: TaskId,
+        progress: PullProgress,
+    ) {
+        let Some(open) = self.open.get_mut(&id) else { return };
+        (open.task.state, open.task.progress) = (TaskState::Running, Some(progress));
+        cx.out.emit(Effect::PublishTask(Arc::new(open.task.clone())));
+    }
+
+    /// Fails a pull task with the pull's error.
+    pub(crate) fn fail_pull(&mut self, cx: &mut Cx, id: TaskId, error: &EngineError) {
+        if let Some(open) = self.open.get_mut(&id) {
+            open.task.pull_error_reason = error.kind.pull_error_reason();
+        }
+        self.end(cx, id, TaskState::Failed, error.to_string());
+    }
+
+    /// Finishes the workload's open tasks as superseded by a later request, and discards any signal
+    /// that has not been sent.
+    pub(crate) fn supersede(&mut self, cx: &mut Cx, uid: &Uid, superseded_by: &str) {
+        cx.update(uid, |workload, _| workload.stop.pending_kill = None);
+        for earlier in self.of(uid) {
+            self.end(cx, earlier, TaskState::Superseded, format!("a later {superseded_by}"));
+        }
+    }
+
+    /// Marks the workload's pending tasks as running, because an engine operation was sent for it.
+    pub(crate) fn start(&mut self, cx: &mut Cx, uid: &Uid) {
+        if cx.env.suspended {
+            // While reconciliation is suspended the operation is only an inspect, which does not
+            // advance any task.
+            return;
+        }
+        for open in self.open.values_mut() {
+            if open.task.belongs_to(uid) && open.task.state == TaskState::Pending {
+                open.task.state = TaskState::Running;
+                cx.out.emit(Effect::PublishTask(Arc::new(open.task.clone())));
+            }
+        }
+    }
+
+    /// Finishes the tasks of a deleted workload. Its removal task succeeds, and any others are
+    /// superseded.
+    pub(crate) fn end_all_of_removed(&mut self, cx: &mut Cx, uid: &Uid) {
+        for id in self.of(uid) {
+            let removal = self.open.get(&id).is_some_and(|o| o.task.action == "rm");
+            let state = if removal { TaskState::Done } else { TaskState::Superseded };
+            self.end(cx, id, state, String::new());
+        }
+    }
+
+    /// Discards the user-requested signals that have not been sent yet, and fails their tasks with
+    /// `reason`.
+    pub(crate) fn drop_signals(&mut self, cx: &mut Cx, reason: &str) {
+        let taken =
+            cx.workloads.iter_mut().filter_map(|workload| workload.stop.pending_kill.take());
+        let tasks: Vec<TaskId> = taken.map(|(task, _)| task).collect();
+        for task in tasks {
+            self.end(cx, task, TaskState::Failed, format!("the signal was not sent: {reason}"));
+        }
+    }
+
+    /// Finishes the workload's open tasks that its published status completes or fails.
+    pub fn end_completed(&mut self, cx: &mut Cx, uid: &Uid) {
+        for id in self.of(uid) {
+            let Some(workload) = cx.workloads.get(uid) else { return };
+            let open = self.open.get(&id).zip(workload.status.as_ref());
+            let outcome = open.and_then(|(open, status)| task_outcome(open, workload, status));
+            if let Some((state, message)) = outcome {
+                self.end(cx, id, state, message);
+            }
+        }
+    }
+
+    /// Finishes a task, and evicts the oldest finished task if the history is full.
+    pub fn end(&mut self, cx: &mut Cx, id: TaskId, state: TaskState, message: impl Into<Message>) {
+        let Some(open) = self.open.remove(&id) else { return };
+        let mut message = message.into();
+        if state == TaskState::Done && message.is_empty() {
+            message = open.done_message.into();
+        }
+        cx.out.emit(Effect::PublishTask(Arc::new(Task { state, message, ..open.task })));
+        self.finished.push_back(id);
+        if self.finished.len() > limits::TASKS_KEPT
+            && let Some(oldest) = self.finished.pop_front()
+        {
+            cx.out.emit(Effect::DropTask(oldest));
+        }
+    }
+}
+
+fn task_outcome(
+    open: &OpenTask,
+    workload: &Workload,
+    status: &WorkloadStatus,
+) -> Option<(TaskState, Message)> {
+    let done = Some((TaskState::Done, Message::default()));
+    match open.task.action {
+        "stop" if status.state == State::StoppedOk => done,
+        "restart" if workload.record().requests.restart.completed < open.target_count => None,
+        "rebuild" if workload.rollout.rebuild_failed >= open.target_count => {
+            Some((TaskState::Failed, status.last_error.clone()))
+        }
+        "rebuild" if workload.record().requests.rebuild.completed < open.target_count => None,
+        "start" | "restart" | "rebuild" => match status.state {
+            State::RunningOk | State::SucceededOk if open.task.action == "rebuild" => {
+                Some((TaskState::Done, workload.rebuild_message(open.target_count).into()))
+            }
+            State::RunningOk | State::SucceededOk => done,
+            State::FailedExecFailed | State::FailedLost | State::FailedUnknown => {
+                Some((TaskState::Failed, status.reason.message(None)))
+            }
+            // An attempt failed after the task was opened, so fail the task. Retries continue in
+            // the background.
+            _ if workload.restart.failures > open.failures => {
+                Some((TaskState::Failed, status.error_message.clone()))
+            }
+            _ => None,
+        },
+        _ => None,
+    }
+}
