@@ -3,7 +3,8 @@ info:
   title: bargee
   version: 0.1.0
   description: >-
-    The API of the agent, on its Unix socket and, with api.listen, on TCP; see docs/access.md. Times
+    The API of the agent, on its Unix socket and, with api.listen, on TCP; see
+    docs/reference/api.md. Times
     are unix milliseconds. Fields that are empty, zero by rule or unknown are absent. Frames are
     `[stream, 0, 0, 0, length as 4 bytes, big-endian]` and the bytes; stream 1 is standard output, 2
     standard error, 3 JSON.
