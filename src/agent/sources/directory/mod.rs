@@ -91,11 +91,12 @@ fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch
             Ok(reader.scan(&mut watch, clock::boot_ms()))
         });
         let result = scan.unwrap_or_else(|error| ScanResult::Unreadable(error.message));
-        if last_sent.as_ref() != Some(&result) {
-            if !send_scan(context, &result) {
-                return;
+        match scan_to_send(result, &mut last_sent, random_uid) {
+            Ok(Some(scan)) => {
+                drop(context.inbox.send(Message::Event(Event::Directory(scan.into()))))
             }
-            last_sent = Some(result);
+            Ok(None) => {}
+            Err(error) => log::error!("failed to generate workload UIDs, will retry: {error}"),
         }
         if !wait_for_next_scan(&mut reader, &watch) {
             return;
@@ -103,35 +104,32 @@ fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch
     }
 }
 
-/// Sends a scan result to the monitor thread. Returns false if the monitor has exited.
-fn send_scan(context: &AgentContext, result: &ScanResult) -> bool {
-    let new_uids = match generate_uids(result) {
-        Ok(new_uids) => new_uids,
-        Err(error) => {
-            log::error!(
-                "failed to generate UIDs for the workloads in the manifests directory: {error}"
-            );
-            return true;
-        }
-    };
-    let scan = Box::new(Scan { result: result.clone(), new_uids });
-    context.inbox.send(Message::Event(Event::SourceSnapshot(Source::Directory, scan))).is_ok()
-}
-
-/// Generates one UID for each workload in the valid manifest files, in case that workload is new.
-fn generate_uids(result: &ScanResult) -> io::Result<Vec<Uid>> {
-    let ScanResult::Present(listing) = result else { return Ok(Vec::new()) };
-    let count = listing.files.values().map(|content| match content {
+/// Returns the scan to send and remembers it in `last_sent`, or returns `None` if nothing changed.
+/// The scan has one UID from `new_uid` per workload, in case that workload is new.
+fn scan_to_send(
+    result: ScanResult,
+    last_sent: &mut Option<ScanResult>,
+    new_uid: fn() -> io::Result<Uid>,
+) -> io::Result<Option<Scan>> {
+    if last_sent.as_ref() == Some(&result) {
+        return Ok(None);
+    }
+    let count_workloads = |file: &FileState| match file {
         FileState::Valid(contents) => contents.workloads.len(),
         _ => 0,
-    });
-    let mut new_uids = Vec::new();
-    for _ in 0..count.sum() {
-        let mut bytes = [0; 16];
-        random::fill(&mut bytes)?;
-        new_uids.push(Uid::from_random(bytes));
-    }
-    Ok(new_uids)
+    };
+    let workloads = match &result {
+        ScanResult::Present(listing) => listing.files.values().map(count_workloads).sum(),
+        _ => 0,
+    };
+    let new_uids = (0..workloads).map(|_| new_uid()).collect::<io::Result<_>>()?;
+    *last_sent = Some(result.clone());
+    Ok(Some(Scan { result, new_uids }))
+}
+
+fn random_uid() -> io::Result<Uid> {
+    let mut bytes = [0; 16];
+    random::fill(&mut bytes).map(|()| Uid::from_random(bytes))
 }
 
 /// Waits until the next scan of the manifests directory is due. Returns false if the watch was

@@ -229,3 +229,17 @@ fn watch_wakes_when_missing_directory_is_created() {
     }
     assert!(matches!(fixture.scan(), ScanResult::Present(_)));
 }
+
+#[test]
+fn scan_is_sent_again_after_uid_generation_failed() {
+    let mut fixture = Fixture::new();
+    let text = "apiVersion: bargee/v1\nkind: Workload\nmetadata: {name: web}\nspec: {image: a}\n";
+    fixture.write("web.yaml", text);
+    fixture.scan();
+    let result = ScanResult::Present(fixture.scan_after(DEBOUNCE_MS));
+    let mut last_sent = None;
+    let mut send = |new_uid| scan_to_send(result.clone(), &mut last_sent, new_uid);
+    assert!(send(|| Err(io::Error::other("too many open files"))).is_err());
+    assert_eq!(send(random_uid).unwrap().unwrap().new_uids.len(), 1);
+    assert!(send(random_uid).unwrap().is_none(), "an unchanged scan should not be sent twice");
+}
