@@ -1,82 +1,67 @@
 //! Reloads the configuration on SIGHUP. Either all settings that can change at run time are
 //! applied, or none are.
 
-use parking_lot::Mutex;
-
-use super::server::tokens::Tokens;
+use super::server::backend::AgentBackend;
 use super::sources::directory::Watcher;
 use crate::config::{Config, Origin};
 
 /// A function that loads the configuration. Returns it with any warnings, or returns all errors.
 pub type ConfigLoader<'a> = &'a dyn Fn() -> Result<(Config, Vec<String>), Vec<String>>;
 
-/// The parts of the agent that a configuration reload updates.
-pub struct Reload<'a> {
-    pub load_config: ConfigLoader<'a>,
-    /// The configuration in effect.
-    pub config: &'a Mutex<Config>,
-    /// The API tokens, which are reread from their files.
-    pub tokens: &'a Tokens,
-    /// The watcher of the manifests directory.
-    pub manifests: &'a mut Watcher,
-}
-
-impl Reload<'_> {
-    /// Reloads the configuration and logs the result.
-    pub fn run(&mut self) {
-        match (self.load_config)()
-            .map_err(|errors| errors.join("; "))
-            .and_then(|new| self.apply(new))
-        {
-            Ok(()) => log::info!("SIGHUP: the configuration and tokens were reloaded"),
-            Err(reason) => log::error!(
+/// Reloads the configuration and the API tokens, and logs the result.
+pub fn run(load_config: ConfigLoader, backend: &AgentBackend, manifests: &mut Watcher) {
+    match apply(load_config, backend, manifests) {
+        Ok(()) => log::info!("SIGHUP: the configuration and tokens were reloaded"),
+        Err(reason) => {
+            log::error!(
                 "SIGHUP: the configuration was rejected, keeping the current one: {reason}"
-            ),
-        }
-    }
-
-    fn apply(&mut self, (new, warnings): (Config, Vec<String>)) -> Result<(), String> {
-        let before = self.config.lock().clone();
-        let mut next = before.clone();
-        (next.log_level, next.manifests_dir) = (new.log_level.clone(), new.manifests_dir.clone());
-        // Token files default to the data directory, which cannot change at run time. Ignore a new
-        // default path that only results from a changed `dataDir`.
-        let is_reloadable =
-            |origin| origin != &Origin::Default || new.data_dir.value == before.data_dir.value;
-        if is_reloadable(&new.access.token_file.origin) {
-            next.access.token_file = new.access.token_file.clone();
-        }
-        if is_reloadable(&new.access.read_token_file.origin) {
-            next.access.read_token_file = new.access.read_token_file.clone();
-        }
-        // Do the fallible steps first, so that a failure leaves everything unchanged.
-        let has_moved = next.manifests_dir.value != before.manifests_dir.value;
-        let new_watch = has_moved.then(|| Watcher::prepare(&next)).transpose();
-        let new_watch =
-            new_watch.map_err(|error| format!("failed to watch manifestsDir: {error}"))?;
-        if next.access.listen.value.is_some() {
-            self.tokens.load(&next.access)?;
-        }
-        new_watch.into_iter().for_each(|new_watch| self.manifests.switch_to(new_watch));
-        log::set_max_level(next.log_level.value);
-        warnings.iter().for_each(|warning| log::warn!("{warning}"));
-        let both = next.entries().into_iter().zip(new.entries());
-        let mut needs_restart: Vec<_> =
-            both.filter(|(a, b)| a.1 != b.1).map(|(a, _)| a.0).collect();
-        // Compare the Sentry DSN directly, because its displayed value hides the key and would not
-        // reveal a change to it.
-        if next.telemetry.sentry_dsn.value != new.telemetry.sentry_dsn.value
-            && !needs_restart.contains(&"sentryDsn")
-        {
-            needs_restart.push("sentryDsn");
-        }
-        if !needs_restart.is_empty() {
-            log::warn!(
-                "SIGHUP: restart the agent to apply these settings: {}",
-                needs_restart.join(", ")
             );
         }
-        *self.config.lock() = next;
-        Ok(())
     }
+}
+
+fn apply(
+    load_config: ConfigLoader,
+    backend: &AgentBackend,
+    manifests: &mut Watcher,
+) -> Result<(), String> {
+    let (new, warnings) = load_config().map_err(|errors| errors.join("; "))?;
+    let before = backend.config.lock().clone();
+    let mut next = before.clone();
+    (next.log_level, next.manifests_dir) = (new.log_level.clone(), new.manifests_dir.clone());
+    // Token files default to the data directory, which cannot change at run time. Ignore a new
+    // default path that only results from a changed `dataDir`.
+    let is_reloadable =
+        |origin| origin != &Origin::Default || new.data_dir.value == before.data_dir.value;
+    if is_reloadable(&new.access.token_file.origin) {
+        next.access.token_file = new.access.token_file.clone();
+    }
+    if is_reloadable(&new.access.read_token_file.origin) {
+        next.access.read_token_file = new.access.read_token_file.clone();
+    }
+    // Do the fallible steps first, so that a failure leaves everything unchanged.
+    let has_moved = next.manifests_dir.value != before.manifests_dir.value;
+    let new_watch = has_moved.then(|| Watcher::prepare(&next)).transpose();
+    let new_watch = new_watch.map_err(|error| format!("failed to watch manifestsDir: {error}"))?;
+    if next.access.listen.value.is_some() {
+        backend.tokens.load(&next.access)?;
+    }
+    new_watch.into_iter().for_each(|new_watch| manifests.switch_to(new_watch));
+    log::set_max_level(next.log_level.value);
+    warnings.iter().for_each(|warning| log::warn!("{warning}"));
+    let both = next.entries().into_iter().zip(new.entries());
+    let mut needs_restart: Vec<_> = both.filter(|(a, b)| a.1 != b.1).map(|(a, _)| a.0).collect();
+    // Compare the Sentry DSN directly, because its displayed value hides the key and would not
+    // reveal a change to it.
+    if next.telemetry.sentry_dsn.value != new.telemetry.sentry_dsn.value
+        && !needs_restart.contains(&"sentryDsn")
+    {
+        needs_restart.push("sentryDsn");
+    }
+    if !needs_restart.is_empty() {
+        let keys = needs_restart.join(", ");
+        log::warn!("SIGHUP: restart the agent to apply these settings: {keys}");
+    }
+    *backend.config.lock() = next;
+    Ok(())
 }

@@ -1,12 +1,13 @@
 //! Provides registry credentials and TLS trust settings for image pulls. Every pull gets its
 //! credentials here, and only this module tells the engine which registries to trust.
 
+use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::registry_trust::RegistryTrustFiles;
+use super::registry_trust::{RegistryTrustFiles, TrustError};
 use super::secret_files;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::image_ref::host_of;
@@ -40,23 +41,20 @@ impl RegistryCredentials {
     pub fn set_registries(self: &Arc<Self>, registries: Arc<Registries>) {
         *self.registries.lock() = registries;
         let credentials = self.clone();
-        let clean_up = move || {
-            if let Err(reason) = credentials.remove_obsolete_trust_files() {
-                log::warn!(
-                    "failed to clean up registry trust files: {reason}; retrying at the next pull"
-                );
-            }
-        };
-        if let Err(error) = thread::spawn("registries", clean_up) {
+        let warn = |error: &dyn Display| {
             log::warn!(
-                "failed to start the cleanup of registry trust files: {error}; retrying at the \
-                 next pull"
+                "failed to clean up registry trust files: {error}; retrying at the next pull"
             );
+        };
+        let clean_up =
+            move || credentials.remove_obsolete_trust_files().unwrap_or_else(|e| warn(&e));
+        if let Err(error) = thread::spawn("trust-cleanup", clean_up) {
+            warn(&error);
         }
     }
 
     /// Removes the engine's trust files that no configured registry needs anymore.
-    fn remove_obsolete_trust_files(&self) -> Result<(), String> {
+    fn remove_obsolete_trust_files(&self) -> Result<(), TrustError> {
         let trust_files = self.trust_files.lock();
         let registries = self.registries.lock().clone();
         trust_files.remove_obsolete(&registries)
@@ -74,30 +72,23 @@ impl RegistryCredentials {
         let _ = self.remove_obsolete_trust_files();
         let registries = self.registries.lock().clone();
         let host = host_of(image);
-        let Some(registry) = registries.values().find(|one| one.host == host) else {
+        let Some(registry) = registries.values().find(|registry| registry.host == host) else {
             return Ok(RegistryAuth::default());
         };
         self.apply_trust(engine, registry, image)?;
-        let login = match &registry.login {
-            None => None,
-            Some(Login { username, password: Password::Text(text) }) => {
-                Some((username.clone(), text.clone()))
-            }
-            Some(Login { username, password: Password::File(path) }) => {
-                let text = secret_files::read(path).map_err(|reason| {
-                    let name = registry.name.as_str();
-                    let text = format!("password file {path} of registry {name} {reason}");
-                    EngineError::new(
-                        EngineErrorKind::Pull(PullErrorReason::Auth),
-                        "pull",
-                        image,
-                        text,
-                    )
-                })?;
-                Some((username.clone(), Secret::new(text)))
-            }
-        };
-        Ok(RegistryAuth { credentials: login, insecure: registry.insecure })
+        let credentials = registry.login.as_ref().map(|Login { username, password }| {
+            let password = match password {
+                Password::Text(text) => text.clone(),
+                Password::File(path) => Secret::new(secret_files::read(path).map_err(|error| {
+                    let name = &registry.name;
+                    let text =
+                        format!("failed to read password file {path} of registry {name}: {error}");
+                    pull_error(PullErrorReason::Auth, image, text)
+                })?),
+            };
+            Ok::<_, EngineError>((username.clone(), password))
+        });
+        Ok(RegistryAuth { credentials: credentials.transpose()?, insecure: registry.insecure })
     }
 
     fn apply_trust(
@@ -106,18 +97,12 @@ impl RegistryCredentials {
         registry: &Registry,
         image: &str,
     ) -> Result<(), EngineError> {
-        let tls_error = |text| {
-            EngineError::new(EngineErrorKind::Pull(PullErrorReason::Tls), "pull", image, text)
-        };
+        let tls_error =
+            |error: TrustError| pull_error(PullErrorReason::Tls, image, error.to_string());
         let text;
         let trust = match &registry.ca {
-            Some(file) => {
-                text = read_certificate(file).map_err(|reason| {
-                    tls_error(format!(
-                        "CA file {file} of registry {} {reason}",
-                        registry.name.as_str()
-                    ))
-                })?;
+            Some(path) => {
+                text = read_certificate(path).map_err(tls_error)?;
                 Trust::Ca(&text)
             }
             None if registry.insecure => Trust::Insecure,
@@ -136,10 +121,14 @@ impl RegistryCredentials {
 
 /// Reads a CA file and checks that it contains a PEM certificate, because engines silently ignore a
 /// file without one.
-fn read_certificate(file: &str) -> Result<String, String> {
-    let text = secret_files::read(file)?;
+fn read_certificate(path: &str) -> Result<String, TrustError> {
+    let text = secret_files::read(path).map_err(|e| TrustError::UnreadableCa(path.into(), e))?;
     let has_certificate = text.contains("-----BEGIN CERTIFICATE-----");
-    has_certificate.then_some(text).ok_or_else(|| "contains no PEM certificate".to_owned())
+    has_certificate.then_some(text).ok_or_else(|| TrustError::NoCertificate(path.into()))
+}
+
+fn pull_error(reason: PullErrorReason, image: &str, text: String) -> EngineError {
+    EngineError::new(EngineErrorKind::Pull(reason), "pull", image, text)
 }
 
 /// Builds the request to pull `image` with the given credentials.

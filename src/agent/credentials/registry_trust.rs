@@ -7,6 +7,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use super::secret_files::SecretFileError;
 use crate::domain::spec::registry::Registries;
 use crate::engine::trust::{HOSTS_FILE, TrustFile};
 use crate::os::atomic_file;
@@ -15,6 +16,31 @@ use crate::os::atomic_file;
 /// ownership of the file.
 const OWNERSHIP_HEADER: &str =
     "# Written by bargee, which leaves it alone once this line is gone.\n";
+
+/// Why the engine could not be made to trust a registry, or to stop trusting it.
+#[derive(Debug, thiserror::Error)]
+pub enum TrustError {
+    #[error("failed to read CA file {0}: {1}")]
+    UnreadableCa(String, SecretFileError),
+    #[error("CA file {0} contains no PEM certificate")]
+    NoCertificate(String),
+    #[error("failed to {action} {path}: {cause}")]
+    Io { action: &'static str, path: PathBuf, cause: io::Error },
+    #[error(
+        "{0} is not managed by bargee and has different contents; remove it, or configure trust \
+         in that file and remove the setting from the registry manifest"
+    )]
+    Unmanaged(PathBuf),
+    #[error(
+        "the engine would ignore {path} because of {other}, which is not managed by bargee; set \
+         the CA in that file and remove it from the registry manifest"
+    )]
+    Overridden { path: PathBuf, other: PathBuf },
+}
+
+fn failed(action: &'static str, path: &Path) -> impl Fn(io::Error) -> TrustError {
+    move |cause| TrustError::Io { action, path: path.to_owned(), cause }
+}
 
 /// Tracks the registry trust files that bargee has written for the engine.
 #[derive(Debug)]
@@ -31,97 +57,81 @@ impl RegistryTrustFiles {
     }
 
     /// Ensures that the trust file for registry `host` exists with the right contents. An
-    /// up-to-date file is not rewritten. Fails with a message if the file cannot be written or
-    /// conflicts with a file that bargee does not manage.
-    pub fn ensure(&self, host: &str, file: &TrustFile) -> Result<(), String> {
-        let path = file.path.display();
-        let failed = |error: io::Error| format!("failed to write {path}: {error}");
-        let contents = format!("{OWNERSHIP_HEADER}{}", file.text);
-        let existing = match fs::read(&file.path) {
-            Ok(existing) => Some(existing),
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(error) => return Err(format!("failed to read {path}: {error}")),
-        };
-        match &existing {
-            // A file with bargee's header is ours even if it is not listed, because the list may
-            // have been lost.
-            Some(existing) if existing.starts_with(OWNERSHIP_HEADER.as_bytes()) => {}
-            Some(existing) if existing.trim_ascii() == file.text.trim_ascii().as_bytes() => {
-                return Ok(());
-            }
-            Some(_) => {
-                return Err(format!(
-                    "{path} is not managed by bargee and has different contents; remove it, or \
-                     configure trust in that file and remove the setting from the registry \
-                     manifest"
-                ));
-            }
-            None => {}
+    /// up-to-date file is not rewritten.
+    pub fn ensure(&self, host: &str, file: &TrustFile) -> Result<(), TrustError> {
+        let path = &file.path;
+        let existing = read_if_exists(path)?;
+        // A file with bargee's header is ours even if it is not listed, because the list may have
+        // been lost.
+        if let Some(text) = existing.as_ref().filter(|text| !is_ours(text)) {
+            let is_same = text.trim_ascii() == file.text.trim_ascii().as_bytes();
+            return if is_same { Ok(()) } else { Err(TrustError::Unmanaged(path.clone())) };
         }
-        if let Some(other) = file.overridden_by.as_deref().filter(|other| other.exists()) {
-            return Err(format!(
-                "the engine would ignore {path} because of {}, which is not managed by bargee; \
-                 set the CA in that file and remove it from the registry manifest",
-                other.display()
-            ));
+        if let Some(other) = file.overridden_by.clone().filter(|other| other.exists()) {
+            return Err(TrustError::Overridden { path: path.clone(), other });
         }
         // Add the file to the list before writing it, because an unlisted file would never be
         // cleaned up.
-        let mut lines = self.read_list().map_err(|error| self.list_error(&error))?;
-        if lines.insert(format!("{host} {path}")) {
-            self.write_list(&lines).map_err(|error| self.list_error(&error))?;
+        let mut lines = self.read_list()?;
+        if lines.insert(format!("{host} {}", path.display())) {
+            self.write_list(&lines)?;
         }
-        if existing.as_deref() == Some(contents.as_bytes()) {
-            return Ok(());
+        let contents = format!("{OWNERSHIP_HEADER}{}", file.text).into_bytes();
+        if existing.as_ref() != Some(&contents) {
+            fs::create_dir_all(path.parent().unwrap_or(Path::new("/")))
+                .and_then(|()| {
+                    atomic_file::replace(path, 0o644, &mut |out| out.write_all(&contents))
+                })
+                .map_err(failed("write", path))?;
+            log::info!("wrote {} so that the engine trusts {host}", path.display());
         }
-        let directory = file.path.parent().unwrap_or(Path::new("/"));
-        fs::create_dir_all(directory).map_err(failed)?;
-        let fill = &mut |out: &mut dyn io::Write| out.write_all(contents.as_bytes());
-        atomic_file::replace(&file.path, 0o644, fill).map_err(failed)?;
-        log::info!("wrote {path} so that the engine trusts {host}");
         Ok(())
     }
 
-    /// Removes the trust files that none of `registries` needs anymore. The error names the files
-    /// that could not be removed; the next call retries them.
-    pub fn remove_obsolete(&self, registries: &Registries) -> Result<(), String> {
-        let lines = self.read_list().map_err(|error| self.list_error(&error))?;
-        let mut kept = BTreeSet::new();
-        let mut failed = Vec::new();
+    /// Removes the trust files that none of `registries` needs anymore. Continues after a failure
+    /// and returns the last one; the next call retries those files.
+    pub fn remove_obsolete(&self, registries: &Registries) -> Result<(), TrustError> {
+        let lines = self.read_list()?;
+        let (mut kept, mut result) = (BTreeSet::new(), Ok(()));
         for line in &lines {
             let Some((host, path)) = line.split_once(' ') else { continue };
             if is_needed(registries, host, path) {
                 kept.insert(line.clone());
             } else if let Err(error) = remove(Path::new(path)) {
-                failed.push(format!("failed to remove {path}: {error}"));
+                result = Err(error);
                 kept.insert(line.clone());
             } else {
                 log::info!("removed {path}, which made the engine trust {host}");
             }
         }
         if kept != lines {
-            self.write_list(&kept).map_err(|error| self.list_error(&error))?;
+            self.write_list(&kept)?;
         }
-        if failed.is_empty() { Ok(()) } else { Err(failed.join("; ")) }
+        result
     }
 
-    fn read_list(&self) -> io::Result<BTreeSet<String>> {
-        match fs::read_to_string(&self.list_file) {
-            Ok(text) => Ok(text.lines().map(str::to_owned).collect()),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
-            Err(error) => Err(error),
-        }
+    fn read_list(&self) -> Result<BTreeSet<String>, TrustError> {
+        let bytes = read_if_exists(&self.list_file)?.unwrap_or_default();
+        Ok(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect())
     }
 
-    fn write_list(&self, lines: &BTreeSet<String>) -> io::Result<()> {
-        atomic_file::replace(&self.list_file, 0o600, &mut |out| {
+    fn write_list(&self, lines: &BTreeSet<String>) -> Result<(), TrustError> {
+        let fill = &mut |out: &mut dyn io::Write| {
             lines.iter().try_for_each(|line| writeln!(out, "{line}"))
-        })
+        };
+        atomic_file::replace(&self.list_file, 0o600, fill).map_err(failed("write", &self.list_file))
     }
+}
 
-    fn list_error(&self, error: &io::Error) -> String {
-        format!("failed to access {}: {error}", self.list_file.display())
+fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, TrustError> {
+    match fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some).map_err(failed("read", path)),
     }
+}
+
+fn is_ours(contents: &[u8]) -> bool {
+    contents.starts_with(OWNERSHIP_HEADER.as_bytes())
 }
 
 fn is_needed(registries: &Registries, host: &str, path: &str) -> bool {
@@ -132,12 +142,11 @@ fn is_needed(registries: &Registries, host: &str, path: &str) -> bool {
 }
 
 /// Removes a trust file if it still has bargee's header, and then its directory if that is empty.
-fn remove(path: &Path) -> io::Result<()> {
-    match fs::read(path) {
-        Ok(existing) if existing.starts_with(OWNERSHIP_HEADER.as_bytes()) => fs::remove_file(path)?,
-        Ok(_) => return Ok(()),
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
+fn remove(path: &Path) -> Result<(), TrustError> {
+    match read_if_exists(path)? {
+        Some(text) if is_ours(&text) => fs::remove_file(path).map_err(failed("remove", path))?,
+        Some(_) => return Ok(()),
+        None => {}
     }
     if let Some(directory) = path.parent() {
         // An error is expected if the directory still contains other files.
@@ -220,16 +229,15 @@ mod tests {
                 .unwrap();
             let put = trust_files.ensure("r:5000", &ours);
             assert_eq!(put.is_ok(), is_good, "{put:?}");
-            assert!(put.err().is_none_or(|why| why.contains("is not managed by bargee")));
+            assert!(put.err().is_none_or(|error| matches!(error, TrustError::Unmanaged(_))));
             trust_files.remove_obsolete(&Registries::new()).unwrap();
             assert_eq!(fs::read_to_string(&ours.path).unwrap(), text);
         }
         fs::remove_file(&ours.path).unwrap();
         let own = ours.path.with_file_name("own");
         fs::create_dir(&own).unwrap();
-        assert!(
-            trust_files.ensure("r:5000", &ours).unwrap_err().contains("the engine would ignore")
-        );
+        let result = trust_files.ensure("r:5000", &ours);
+        assert!(matches!(result, Err(TrustError::Overridden { .. })), "{result:?}");
         fs::remove_dir(&own).unwrap();
         // Once the user deletes bargee's header line, the file belongs to the user.
         trust_files.ensure("r:5000", &ours).unwrap();

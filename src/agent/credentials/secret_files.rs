@@ -3,9 +3,9 @@
 //! response.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::{fmt, fs};
 
 use parking_lot::Mutex;
 
@@ -22,12 +22,6 @@ use crate::os::{atomic_file, open, random};
 pub struct Secrets {
     file: PathBuf,
     key: Mutex<Option<[u8; KEY_BYTES]>>,
-}
-
-impl fmt::Debug for Secrets {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Secrets").field("file", &self.file).finish_non_exhaustive()
-    }
 }
 
 impl Secrets {
@@ -106,9 +100,10 @@ impl Secrets {
 pub fn values(spec: &Spec) -> Result<BTreeMap<String, String>, EngineError> {
     let mut values = BTreeMap::new();
     for (name, file) in &spec.env_files {
-        let value = read(&file.path).map_err(|reason| {
+        let value = read(&file.path).map_err(|error| {
             let text = format!(
-                "the file for variable {name} {reason}; the workload starts once the file is usable"
+                "failed to read the file for variable {name}: {error}; the workload starts once \
+                 the file is usable"
             );
             EngineError::new(EngineErrorKind::HostPath, "env file", file.path.as_str(), text)
         })?;
@@ -117,30 +112,32 @@ pub fn values(spec: &Spec) -> Result<BTreeMap<String, String>, EngineError> {
     Ok(values)
 }
 
-/// Reads a secret file and strips the trailing newline that editors and `echo` add. The error is a
-/// phrase meant to follow the file's name, such as "cannot be read: ...".
-pub fn read(path: &str) -> Result<String, String> {
-    let failed = |error: io::Error| format!("cannot be read: {error}");
-    let file = open::file(Path::new(path)).map_err(failed)?;
-    if !file.metadata().map_err(failed)?.is_file() {
-        return Err("cannot be read: not a regular file".to_owned());
+/// Why a secret file cannot be used. The message never includes the file's contents.
+#[derive(Debug, thiserror::Error)]
+pub enum SecretFileError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("not a regular file")]
+    NotRegular,
+    #[error("file is larger than {} KiB", SECRET_BYTES >> 10)]
+    TooLarge,
+    #[error("file must be UTF-8 text without NUL characters")]
+    NotText,
+}
+
+/// Reads a secret file and strips the trailing newline that editors and `echo` add.
+pub fn read(path: &str) -> Result<String, SecretFileError> {
+    let file = open::file(Path::new(path))?;
+    if !file.metadata()?.is_file() {
+        return Err(SecretFileError::NotRegular);
     }
     let mut bytes = Vec::new();
-    file.take(SECRET_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
-    if bytes.len() > SECRET_BYTES {
-        return Err(format!("is larger than {} KiB", SECRET_BYTES >> 10));
+    if file.take(SECRET_BYTES as u64 + 1).read_to_end(&mut bytes)? > SECRET_BYTES {
+        return Err(SecretFileError::TooLarge);
     }
-    let mut text = String::from_utf8(bytes)
-        .ok()
-        .filter(|text| !text.contains('\0'))
-        .ok_or("must be UTF-8 text without NUL characters")?;
-    if text.ends_with('\n') {
-        text.pop();
-        if text.ends_with('\r') {
-            text.pop();
-        }
-    }
-    Ok(text)
+    let text = str::from_utf8(&bytes).ok().filter(|text| !text.contains('\0'));
+    let text = text.ok_or(SecretFileError::NotText)?;
+    Ok(text.strip_suffix("\r\n").or(text.strip_suffix('\n')).unwrap_or(text).to_owned())
 }
 
 #[cfg(test)]
@@ -200,7 +197,7 @@ mod tests {
             assert_eq!(error.kind, EngineErrorKind::HostPath);
             assert!(error.to_string().contains(part), "{error}");
         };
-        assert_error("the file for variable PW cannot be read: No such file");
+        assert_error("failed to read the file for variable PW: No such file");
         for (text, value) in [("a b\r\n", "a b"), ("\n\n", "\n"), ("", "")] {
             write(&file, text);
             assert_eq!(values(&spec).unwrap()["PW"], value);

@@ -4,6 +4,7 @@
 use std::env;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use crate::config::{Config, DEFAULT_SOCKETS, Origin};
@@ -21,7 +22,13 @@ use crate::store::OpenedStore;
 
 /// A handle to the container engine. Empty until the engine has been detected.
 #[derive(Debug, Default)]
-pub struct EngineHandle(OnceLock<Engine>);
+pub struct EngineHandle {
+    engine: OnceLock<Engine>,
+    /// Set when the event stream is being closed deliberately, in order to reopen it.
+    pub reopen_requested: AtomicBool,
+    /// Set when the engine's ID must be queried before the next container list call.
+    pub identity_requested: AtomicBool,
+}
 
 impl EngineHandle {
     /// Returns a handle to the `active` engine if the configuration names that engine and exactly
@@ -29,28 +36,26 @@ impl EngineHandle {
     /// the socket cannot be used.
     pub fn from_config(config: &Config, active: Option<EngineKind>) -> Result<Self, String> {
         let [socket] = config.engine_sockets.value.as_slice() else { return Ok(Self::default()) };
-        let Some(name) = configured_engine(config).filter(|name| Some(*name) == active) else {
+        let Some(kind) = configured_engine(config).filter(|kind| Some(*kind) == active) else {
             return Ok(Self::default());
         };
-        let engine = Engine::new(name, socket, &config.data_dir.value, Timeouts::default())?;
-        Ok(Self(OnceLock::from(engine)))
+        let engine = Engine::new(kind, socket, &config.data_dir.value, Timeouts::default())?;
+        Ok(Self { engine: engine.into(), ..Self::default() })
     }
 
     /// Returns the engine, or an `Unreachable` error while detection is still in progress.
     pub fn get(&self) -> Result<&Engine, EngineError> {
-        self.0
-            .get()
-            .ok_or_else(|| unreachable_error("engine detection is still in progress".to_owned()))
+        self.engine.get().ok_or_else(|| unreachable_error("engine detection is still in progress"))
     }
 
     /// Closes the engine's event stream, if one is open.
     pub fn close_events(&self) {
-        self.0.get().inspect(|engine| engine.close_events());
+        self.engine.get().inspect(|engine| engine.close_events());
     }
 
     /// Closes all connections to the engine. Called when the agent shuts down.
     pub fn shutdown(&self) {
-        self.0.get().inspect(|engine| engine.shutdown());
+        self.engine.get().inspect(|engine| engine.shutdown());
     }
 }
 
@@ -90,12 +95,10 @@ impl EngineDetector {
     /// `Unreachable` if no engine can be selected yet. The message lists the sockets that were
     /// tried and why each was not chosen.
     pub fn detect<'a>(&self, handle: &'a EngineHandle) -> Result<&'a Engine, EngineError> {
-        if let Some(engine) = handle.0.get() {
+        if let Some(engine) = handle.engine.get() {
             return Ok(engine);
         }
-        let probe = |(socket, default_kind): &(PathBuf, Option<EngineKind>)| {
-            self.probe_candidate(socket, *default_kind)
-        };
+        let probe = |(socket, kind): &(PathBuf, _)| self.probe_candidate(socket, *kind);
         let candidates: Vec<Candidate> = self.sockets.iter().map(probe).collect();
         let search = DetectionContext {
             known: self.known_kind,
@@ -106,24 +109,18 @@ impl EngineDetector {
             Detection::Selected(n) => &candidates[n],
             Detection::Searching(text) => return Err(unreachable_error(text)),
         };
-        let name = candidate.found.as_ref().map_err(|reason| unreachable_error(reason.clone()))?.0;
+        let kind = candidate.found.as_ref().map_err(unreachable_error)?.0;
         let socket = Path::new(&candidate.socket);
-        let engine = Engine::new(name, socket, &self.data_dir, Timeouts::default())
+        let engine = Engine::new(kind, socket, &self.data_dir, Timeouts::default())
             .map_err(unreachable_error)?;
-        log::info!("using container engine {} at {}", name.as_str(), candidate.socket);
-        Ok(handle.0.get_or_init(|| engine))
+        log::info!("using container engine {} at {}", kind.as_str(), candidate.socket);
+        Ok(handle.engine.get_or_init(|| engine))
     }
 
-    fn probe_candidate(&self, socket: &Path, default_kind: Option<EngineKind>) -> Candidate {
-        let result = self.identify_engine(socket, default_kind).map_err(|error| error.message);
-        let expected =
-            default_kind.is_none_or(|default_kind| socket.exists() || is_installed(default_kind));
-        Candidate {
-            socket: socket.display().to_string(),
-            default_engine: default_kind,
-            expected,
-            found: result,
-        }
+    fn probe_candidate(&self, socket: &Path, default_engine: Option<EngineKind>) -> Candidate {
+        let found = self.identify_engine(socket, default_engine).map_err(|error| error.message);
+        let expected = default_engine.is_none_or(|kind| socket.exists() || is_installed(kind));
+        Candidate { socket: socket.display().to_string(), default_engine, expected, found }
     }
 
     /// Returns which kind of engine responds on `socket`, and whether it has containers of this
@@ -133,39 +130,38 @@ impl EngineDetector {
         socket: &Path,
         default_kind: Option<EngineKind>,
     ) -> Result<(EngineKind, Ownership), EngineError> {
-        let mut names = EngineKind::ALL;
+        let mut kinds = EngineKind::ALL;
         // Try the most likely engine kind first, because its error is the most useful one to report
         // if no kind responds.
-        let likely = |name: EngineKind| {
-            let is_named = || socket.to_string_lossy().contains(name.as_str());
-            default_kind.map_or_else(is_named, |default_kind| default_kind == name)
+        let likely = |kind: EngineKind| {
+            let is_named = || socket.to_string_lossy().contains(kind.as_str());
+            default_kind.map_or_else(is_named, |default_kind| default_kind == kind)
         };
-        if let Some(first) = names.iter().position(|name| likely(*name)) {
-            names[..=first].rotate_right(1);
+        if let Some(first) = kinds.iter().position(|kind| likely(*kind)) {
+            kinds[..=first].rotate_right(1);
         }
         let mut first_error = None;
-        for name in names {
-            let engine = Engine::new(name, socket, &self.data_dir, DETECTION_TIMEOUTS)
+        for kind in kinds {
+            let engine = Engine::new(kind, socket, &self.data_dir, DETECTION_TIMEOUTS)
                 .map_err(unreachable_error)?;
             match engine.ping() {
                 // The engine kind is already known, so the choice does not depend on its
                 // containers.
-                Ok(_) if self.known_kind.is_some() => return Ok((name, Ownership::NoContainers)),
-                Ok(_) => return Ok((name, self.ownership(&engine.list()?))),
+                Ok(_) if self.known_kind.is_some() => return Ok((kind, Ownership::NoContainers)),
+                Ok(_) => {
+                    return Ok((kind, Ownership::of(&engine.list()?, &self.node, &self.store)));
+                }
                 Err(error) => first_error.get_or_insert(error),
             };
         }
-        Err(first_error
-            .unwrap_or_else(|| unreachable_error("no engine kind was probed".to_owned())))
+        Err(first_error.unwrap_or_else(|| unreachable_error("no engine kind was probed")))
     }
 
-    fn ownership(&self, items: &[ContainerSummary]) -> Ownership {
-        let ownership_of = |summary: &ContainerSummary| match &summary.labels {
-            tags if tags.node != self.node => Ownership::NoContainers,
-            tags if tags.store != self.store => Ownership::SameNode,
-            _ => Ownership::SameStore,
-        };
-        items.iter().map(ownership_of).max().unwrap_or(Ownership::NoContainers)
+    /// Lists the containers on `engine` that belong to this node and this store.
+    pub fn list_own(&self, engine: &Engine) -> Result<Vec<ContainerSummary>, EngineError> {
+        let mut containers = engine.list()?;
+        containers.retain(|c| c.labels.store == self.store && c.labels.node == self.node);
+        Ok(containers)
     }
 }
 
@@ -186,11 +182,11 @@ fn candidate_sockets(
     // configuration no longer describes it, so look for it at its default socket.
     let previous_kind =
         known_kind.filter(|_| configured_kind.is_some() && configured_kind != known_kind);
-    let should_probe = |name: Option<EngineKind>| match previous_kind {
-        Some(_) => name == previous_kind && sockets.value.len() == 1,
-        None => is_default && (configured_kind.is_none() || name == configured_kind),
+    let should_probe = |kind: Option<EngineKind>| match previous_kind {
+        Some(_) => kind == previous_kind && sockets.value.len() == 1,
+        None => is_default && (configured_kind.is_none() || kind == configured_kind),
     };
-    let defaults = defaults.filter(|(_, name)| should_probe(*name));
+    let defaults = defaults.filter(|(_, kind)| should_probe(*kind));
     let named = sockets.value.iter().filter(|_| !is_default).map(|socket| (socket.clone(), None));
     named.chain(defaults).collect()
 }
@@ -204,7 +200,7 @@ const DETECTION_TIMEOUTS: Timeouts = Timeouts {
     stall: Duration::from_millis(limits::ENGINE_SEARCH_READ_MS),
 };
 
-fn unreachable_error(message: String) -> EngineError {
+fn unreachable_error(message: impl Into<String>) -> EngineError {
     EngineError::new(EngineErrorKind::Unreachable, "detect engine", "", message)
 }
 

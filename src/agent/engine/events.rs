@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -10,13 +11,11 @@ use crossbeam_channel::{Receiver, RecvTimeoutError};
 
 use super::detect::EngineDetector;
 use crate::agent::AgentContext;
-use crate::agent::monitor::message::Message;
 use crate::agent::workers::operation::catch_panic;
 use crate::domain::protocol::event::Event;
 use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::engine::Engine;
-use crate::os::thread;
 
 /// Starts the event watcher thread. The thread exits once `stopped` has disconnected and the event
 /// stream has been closed.
@@ -25,28 +24,25 @@ pub fn start(
     detector: EngineDetector,
     stopped: Receiver<()>,
 ) -> io::Result<JoinHandle<()>> {
-    let context = context.clone();
-    thread::spawn("events", move || {
+    context.spawn("engine-events", move |context| {
         let pause = Duration::from(context.timing.retry);
         loop {
             let watched = catch_panic("watch the engine", || Ok(watch(&context, &detector)));
             if context.status_cache.is_stopping() {
                 return;
             }
-            if context.status_cache.take_reopen_request() {
+            if context.engine.reopen_requested.swap(false, Ordering::AcqRel) {
                 continue;
             }
             let error = match watched {
                 Ok(WatchError::Unreachable(error)) => error,
                 Ok(WatchError::Stream(error)) | Err(error) => {
-                    let _ = context.inbox.send(Message::Event(Event::StreamLost));
+                    context.send(Event::StreamLost);
                     classify_stream_error(&context, error)
                 }
             };
-            if context.inbox.send(Message::Event(Event::StreamDown(error))).is_err() {
-                return;
-            }
-            if stopped.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
+            let is_sent = context.send(Event::StreamDown(error));
+            if !is_sent || stopped.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
                 return;
             }
         }
@@ -81,15 +77,14 @@ fn as_unreachable(error: EngineError) -> EngineError {
 fn watch(context: &AgentContext, detector: &EngineDetector) -> WatchError {
     // Clear any pending request to reopen the event stream, because a new one is about to be
     // opened.
-    context.status_cache.take_reopen_request();
+    context.engine.reopen_requested.store(false, Ordering::Release);
     let reached = detector.detect(&context.engine).and_then(|engine| Ok((engine, engine.ping()?)));
-    match reached {
-        Ok((engine, info)) => match forward_events(context, engine, info) {
-            Ok(never) => match never {},
-            Err(error) => WatchError::Stream(error),
-        },
-        Err(error) => WatchError::Unreachable(as_unreachable(error)),
-    }
+    let (engine, info) = match reached {
+        Ok(reached) => reached,
+        Err(error) => return WatchError::Unreachable(as_unreachable(error)),
+    };
+    let Err(error) = forward_events(context, engine, info);
+    WatchError::Stream(error)
 }
 
 fn forward_events(
@@ -100,9 +95,8 @@ fn forward_events(
     let mut stream = engine.events()?;
     // Report the stream only once it is open. The report triggers a container list call, and no
     // change may be missed between that list and the stream.
-    let _ = context.inbox.send(Message::Event(Event::StreamUp(info)));
+    context.send(Event::StreamUp(info));
     loop {
-        let event = stream.next()?;
-        let _ = context.inbox.send(Message::Event(Event::Container(event)));
+        context.send(Event::Container(stream.next()?));
     }
 }

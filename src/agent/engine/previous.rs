@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use super::detect::{EngineDetector, EngineHandle};
 use crate::agent::AgentContext;
-use crate::agent::monitor::message::Message;
 use crate::agent::workers::operation::catch_panic;
 use crate::config::Config;
-use crate::domain::ids::{EngineKind, StoreId};
+use crate::domain::ids::EngineKind;
 use crate::domain::protocol::event::{Event, MigrationProgress};
+use crate::domain::protocol::operation::Signal;
 use crate::domain::runtime::container::{ContainerSummary, app_network_name};
 use crate::domain::runtime::error::EngineError;
 use crate::engine::Engine;
 use crate::limits;
-use crate::os::{clock, thread};
+use crate::os::clock;
 use crate::store::OpenedStore;
 
 /// A container engine that the agent has migrated away from and that may still have containers of
@@ -26,26 +26,18 @@ pub struct PreviousEngine {
     kind: EngineKind,
     detector: EngineDetector,
     handle: EngineHandle,
-    store: StoreId,
-    node: String,
 }
 
 /// Stops this store's containers on every engine that the agent has migrated away from, and returns
 /// those engines. This happens before anything starts on the new engine. If an old engine is
 /// unreachable, nothing was running on it at the time of the migration.
 pub fn stop_previous_engines(config: &Config, opened: &OpenedStore) -> Vec<PreviousEngine> {
-    let stop_one = |name: &EngineKind| {
-        let previous = PreviousEngine {
-            kind: *name,
-            detector: EngineDetector::new(config, opened, Some(*name)),
-            handle: EngineHandle::default(),
-            store: opened.store_id.clone(),
-            node: config.node.value.clone(),
-        };
+    let stop_one = |&kind: &EngineKind| {
+        let detector = EngineDetector::new(config, opened, Some(kind));
+        let previous = PreviousEngine { kind, detector, handle: EngineHandle::default() };
         // An error is ignored here because the cleanup thread reports it along with the containers
         // it cannot remove.
-        let _ =
-            catch_panic("stop containers on the previous engine", || previous.stop_containers());
+        let _ = catch_panic("stop the previous engine's containers", || previous.stop_containers());
         previous
     };
     opened.migration.old_engines.keys().map(stop_one).collect()
@@ -58,8 +50,7 @@ pub fn start(context: &AgentContext, mut engines: Vec<PreviousEngine>) -> io::Re
     if engines.is_empty() {
         return Ok(());
     }
-    let context = context.clone();
-    let clean_up = move || {
+    let clean_up = move |context: AgentContext| {
         while !engines.is_empty() {
             // The user may have canceled the cleanup of an engine with `bargee confirm`.
             let status = context.status_cache.status();
@@ -72,13 +63,13 @@ pub fn start(context: &AgentContext, mut engines: Vec<PreviousEngine>) -> io::Re
                     Ok(()) => MigrationProgress::CleanupDone(previous.kind),
                     Err(error) => MigrationProgress::CleanupFailed(error.message.clone()),
                 };
-                let _ = context.inbox.send(Message::Event(Event::Migration(progress)));
+                context.send(Event::Migration(progress));
                 result.is_err()
             });
             park_timeout(context.timing.old_engine_cleanup.into());
         }
     };
-    thread::spawn("left", clean_up).map(drop)
+    context.spawn("engine-cleanup", clean_up).map(drop)
 }
 
 impl PreviousEngine {
@@ -88,14 +79,14 @@ impl PreviousEngine {
         let engine = self.detector.detect(&self.handle)?;
         engine.ping()?;
         let list_running = || -> Result<Vec<ContainerSummary>, EngineError> {
-            let mut all = self.list_own_containers(engine)?;
+            let mut all = self.detector.list_own(engine)?;
             all.retain(|summary| summary.state.is_live());
             Ok(all)
         };
         let mut running = list_running()?;
         for summary in &running {
             // A container that does not exit on SIGTERM is killed by the removal below.
-            let _ = engine.signal(&summary.id, "SIGTERM");
+            let _ = engine.signal(&summary.id, Signal::Term.as_str());
         }
         let deadline_ms = clock::boot_ms() + limits::OLD_ENGINE_STOP_GRACE_MS;
         while !running.is_empty() && clock::boot_ms() < deadline_ms {
@@ -112,23 +103,15 @@ impl PreviousEngine {
     /// Removes all of this store's containers and networks from the previous engine.
     fn clean_up(&self) -> Result<(), EngineError> {
         let engine = self.stop_containers()?;
-        let containers = self.list_own_containers(engine)?;
+        let containers = self.detector.list_own(engine)?;
         for summary in &containers {
             engine.remove(summary.id.as_str())?;
             log::info!("removed {} from {}", summary.labels.container_name, self.kind.as_str());
         }
         for summary in &containers {
-            engine
-                .remove_network(&app_network_name(&self.store, &summary.labels.key.application))?;
+            let labels = &summary.labels;
+            engine.remove_network(&app_network_name(&labels.store, &labels.key.application))?;
         }
         Ok(())
-    }
-
-    fn list_own_containers(&self, engine: &Engine) -> Result<Vec<ContainerSummary>, EngineError> {
-        let mut all = engine.list()?;
-        all.retain(|summary| {
-            summary.labels.store == self.store && summary.labels.node == self.node
-        });
-        Ok(all)
     }
 }

@@ -5,9 +5,12 @@ pub(crate) mod heartbeat;
 pub(crate) mod message;
 pub(crate) mod summary;
 
+use std::any::type_name;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
+use std::mem::take;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
 use crossbeam_channel::{Receiver, Sender};
@@ -16,7 +19,8 @@ use super::workers::operation::Job;
 use super::workers::prober::ProberHandle;
 use super::workers::puller::PullJob;
 use super::workers::queue::JobQueue;
-use super::{AgentContext, MonitorInit, now};
+use super::{AgentContext, now};
+use crate::config::Config;
 use crate::domain::ids::{CommitId, OperationId, PullId, RequestId};
 use crate::domain::protocol::commit::Commit;
 use crate::domain::protocol::effect::{DrainOutcome, Effect, Level};
@@ -40,8 +44,6 @@ pub struct EffectSenders {
     pub batches: Sender<Vec<Commit>>,
     /// Sends engine calls to the worker threads.
     pub jobs: Sender<Job>,
-    /// The number of worker threads.
-    pub workers: usize,
     /// Sends container starts to dedicated workers, so that hanging starts do not block other
     /// engine calls.
     pub starts: Sender<Job>,
@@ -49,6 +51,8 @@ pub struct EffectSenders {
     pub pulls: Sender<PullJob>,
     /// Tells the prober thread which containers to health check.
     pub probes: ProberHandle,
+    /// Reports the end of a drain to the main thread, which also notices when this is dropped.
+    pub drained: Sender<DrainOutcome>,
 }
 
 struct Monitor {
@@ -56,7 +60,18 @@ struct Monitor {
     context: AgentContext,
     messages: Receiver<Message>,
     senders: EffectSenders,
+    work: PendingWork,
+    response_senders: HashMap<RequestId, Sender<(Response, u64)>>,
+    last_request_id: u64,
+    reconcile_log: ReconcileLog,
+    /// The deadline for finishing the shutdown, in milliseconds on the boot clock. `None` until
+    /// shutdown begins.
+    shutdown_deadline_ms: Option<u64>,
+}
 
+/// The work that other threads have yet to do or are doing.
+#[derive(Default)]
+struct PendingWork {
     /// Commits waiting for the store writer to become free. The writer combines them into one
     /// transaction.
     batch: Vec<Commit>,
@@ -68,62 +83,38 @@ struct Monitor {
     starts_in_flight: HashSet<OperationId>,
     pulls: VecDeque<(PullId, Image)>,
     pulls_in_flight: HashMap<PullId, Arc<Cancel>>,
-    response_senders: HashMap<RequestId, Sender<(Response, u64)>>,
-    last_request_id: u64,
-    reconcile_log: ReconcileLog,
-    drained: Sender<DrainOutcome>,
-    /// The deadline for finishing the shutdown, in milliseconds on the boot clock. `None` until
-    /// shutdown begins.
-    shutdown_deadline_ms: Option<u64>,
 }
 
-/// Starts the monitor thread, which runs the reconciler.
+/// Starts the monitor thread, which executes `initial_effects` and then runs the reconciler.
 pub fn start(
-    monitor_init: MonitorInit,
-    senders: EffectSenders,
     context: &AgentContext,
+    config: &Config,
+    reconciler: Reconciler,
+    initial_effects: Vec<Effect>,
+    messages: Receiver<Message>,
+    senders: EffectSenders,
 ) -> io::Result<JoinHandle<()>> {
-    let context = context.clone();
+    let mut monitor = Monitor {
+        reconciler,
+        context: context.clone(),
+        messages,
+        senders,
+        work: PendingWork { jobs: JobQueue::new(config.workers.value), ..PendingWork::default() },
+        response_senders: HashMap::new(),
+        last_request_id: 0,
+        reconcile_log: ReconcileLog::new(config.reconcile_every.value),
+        shutdown_deadline_ms: None,
+    };
     thread::spawn("monitor", move || {
-        let MonitorInit {
-            reconciler,
-            initial_effects,
-            messages,
-            drained,
-            exit_guard,
-            reconcile_every,
-        } = monitor_init;
-        let jobs = JobQueue::new(senders.workers);
-        let reconcile_log = ReconcileLog::new(reconcile_every);
-        let mut monitor = Monitor {
-            reconciler,
-            context,
-            messages,
-            senders,
-            batch: Vec::new(),
-            commits_in_flight: 0,
-            awaiting_commit: HashMap::new(),
-            jobs,
-            starts: VecDeque::new(),
-            starts_in_flight: HashSet::new(),
-            pulls: VecDeque::new(),
-            pulls_in_flight: HashMap::new(),
-            response_senders: HashMap::new(),
-            last_request_id: 0,
-            reconcile_log,
-            drained,
-            shutdown_deadline_ms: None,
-        };
         monitor.apply(initial_effects);
         monitor.run();
-        drop(exit_guard);
     })
 }
 
 impl Monitor {
     fn run(&mut self) {
         while !self.try_finish_shutdown() {
-            self.dispatch();
+            self.work.dispatch(&self.senders);
             if let Some(message) = self.next_message() {
                 self.handle_message(message);
                 // Also handle the messages that are already queued, so that their writes share one
@@ -153,7 +144,7 @@ impl Monitor {
     fn handle_message(&mut self, message: Message) {
         match message {
             Message::Event(event) => {
-                self.track_completion(&event);
+                self.work.track_completion(&event);
                 self.step(event);
             }
             Message::Request(request, response_sender) => {
@@ -165,20 +156,20 @@ impl Monitor {
             Message::Stop => {
                 self.shutdown_deadline_ms = Some(clock::boot_ms() + limits::FINISH_MS);
                 self.step(Event::Stopping);
-                self.drop_queues();
-                self.pulls_in_flight.values().for_each(|cancel| cancel.cancel());
+                self.work.drop_queues();
+                self.work.pulls_in_flight.values().for_each(|cancel| cancel.cancel());
             }
         }
     }
 
     fn step(&mut self, event: Event) {
         let started_at = clock::boot_us();
-        let cause = summary::cause(&event);
+        let trigger = summary::trigger(&event);
         let effects = self.reconciler.step(now(), event);
         let step_micros = clock::boot_us().saturating_sub(started_at);
         self.context.status_cache.update_counters(|counters| counters.steps.add(step_micros));
         let pass_stats = self.reconciler.take_pass_stats();
-        if let Some(line) = self.reconcile_log.record(cause, pass_stats, &effects, step_micros) {
+        if let Some(line) = self.reconcile_log.record(trigger, pass_stats, &effects, step_micros) {
             log::info!(target: writer::STATS_TARGET, "{line}");
         }
         self.apply(effects);
@@ -188,60 +179,71 @@ impl Monitor {
         }
     }
 
-    /// Updates the counts of in-flight work when `event` reports a completion. After a successful
-    /// commit, queues the operations that were waiting for it.
-    fn track_completion(&mut self, event: &Event) {
-        match event {
-            Event::OperationDone(operation, _) if self.starts_in_flight.remove(operation) => {}
-            Event::OperationDone(operation, _) => self.jobs.finish_operation(*operation),
-            Event::ListDone(..) => self.jobs.finish_list(),
-            Event::PullDone(pull, _) => drop(self.pulls_in_flight.remove(pull)),
-            Event::Committed(commit, result) => {
-                self.commits_in_flight -= 1;
-                let operations = self.awaiting_commit.remove(commit).unwrap_or_default();
-                if result.is_ok() {
-                    operations.into_iter().for_each(|operation| self.queue(operation));
-                }
-            }
-            _ => {}
-        }
-    }
-
-    // --- effects -------------------------------------------------------------------------------
-
     fn apply(&mut self, effects: Vec<Effect>) {
-        let status_cache = self.context.status_cache.clone();
         for effect in effects {
+            let Some(effect) = self.context.status_cache.apply_effect(effect) else { continue };
+            let engine = &self.context.engine;
             match effect {
-                Effect::Persist(commit) => self.batch.push(commit),
-                Effect::Run(operation) => match operation.after {
-                    Some(commit) => self.awaiting_commit.entry(commit).or_default().push(operation),
-                    None => self.queue(operation),
-                },
-                Effect::Release(operation) => self.release(operation),
-                Effect::Pull(pull, image) => self.pulls.push_back((pull, image)),
-                Effect::CancelPull(pull) => self.cancel_pull(pull),
-                Effect::List(id) => self.jobs.add_list(id),
+                Effect::Persist(commit) => self.work.batch.push(commit),
+                Effect::Run(operation) => self.work.add(operation),
+                Effect::Release(operation) => self.work.release(operation),
+                Effect::Pull(pull, image) => self.work.pulls.push_back((pull, image)),
+                Effect::CancelPull(pull) => self.work.cancel_pull(pull),
+                Effect::List(id) => self.work.jobs.add_list(id),
                 Effect::Probe(uid, target) => self.senders.probes.set_target(uid, target),
-                Effect::Identify => status_cache.request_identity(),
+                Effect::Identify => engine.identity_requested.store(true, Ordering::Release),
                 Effect::ReopenStream => {
-                    status_cache.request_stream_reopen();
-                    self.context.engine.close_events();
+                    engine.reopen_requested.store(true, Ordering::Release);
+                    engine.close_events();
                 }
                 Effect::UseRegistries(all) => self.context.credentials.set_registries(all),
                 Effect::Respond(request_id, response) => self.respond(request_id, response),
                 // Sending cannot fail for lack of space: a drain finishes only once, and the
                 // channel holds one value.
-                Effect::Drained(outcome) => drop(self.drained.try_send(outcome)),
+                Effect::Drained(outcome) => drop(self.senders.drained.try_send(outcome)),
                 Effect::Log(Level::Warn, text) => log::warn!("{text}"),
                 Effect::Log(Level::Info, text) => log::info!("{text}"),
-                status_effect @ (Effect::Publish(..)
-                | Effect::PublishStatus(_)
-                | Effect::PublishTask(_)
-                | Effect::DropTask(_)
-                | Effect::PublishEntry(..)
-                | Effect::Transition(_)) => drop(status_cache.apply_effect(status_effect)),
+                other => log::error!("bug: unhandled effect {other:?}"),
             }
+        }
+    }
+
+    fn respond(&mut self, request_id: RequestId, response: Response) {
+        let Some(response_sender) = self.response_senders.remove(&request_id) else { return };
+        let revision = self.context.status_cache.revision();
+        // The client may have timed out, so an error is ignored. The channel always has space for
+        // the single response.
+        let _ = response_sender.try_send((response, revision));
+    }
+
+    /// Returns true when a requested shutdown is complete: in-flight operations and commits have
+    /// finished or timed out. Before returning true, sends the reconciler's unsaved state to the
+    /// store writer.
+    fn try_finish_shutdown(&mut self) -> bool {
+        let Some(deadline_ms) = self.shutdown_deadline_ms else { return false };
+        self.work.drop_queues();
+        let timed_out = clock::boot_ms() >= deadline_ms;
+        let operations_in_flight = self.work.jobs.in_flight() + self.work.starts_in_flight.len();
+        if !timed_out && (operations_in_flight > 0 || self.work.commits_in_flight > 0) {
+            return false;
+        }
+        let final_effects = self.reconciler.flush_all();
+        self.apply(final_effects);
+        // The main thread waits for this last batch when it joins the store writer.
+        self.work.dispatch(&self.senders);
+        if !self.work.batch.is_empty() {
+            log::warn!("timed out writing the latest workload state to the store during shutdown");
+        }
+        true
+    }
+}
+
+impl PendingWork {
+    /// Queues an operation, or holds it back until the commit that it depends on is durable.
+    fn add(&mut self, operation: Operation) {
+        match operation.after {
+            Some(commit) => self.awaiting_commit.entry(commit).or_default().push(operation),
+            None => self.queue(operation),
         }
     }
 
@@ -267,56 +269,51 @@ impl Monitor {
         released.into_iter().for_each(|operation| self.queue(operation));
     }
 
-    fn respond(&mut self, request_id: RequestId, response: Response) {
-        let Some(response_sender) = self.response_senders.remove(&request_id) else { return };
-        let revision = self.context.status_cache.revision();
-        // The client may have timed out, so an error is ignored. The channel always has space for
-        // the single response.
-        let _ = response_sender.try_send((response, revision));
+    /// Updates the counts of in-flight work when `event` reports a completion. After a successful
+    /// commit, queues the operations that were waiting for it.
+    fn track_completion(&mut self, event: &Event) {
+        match event {
+            Event::OperationDone(operation, _) if self.starts_in_flight.remove(operation) => {}
+            Event::OperationDone(operation, _) => self.jobs.finish_operation(*operation),
+            Event::ListDone(..) => self.jobs.finish_list(),
+            Event::PullDone(pull, _) => drop(self.pulls_in_flight.remove(pull)),
+            Event::Committed(commit, result) => {
+                self.commits_in_flight -= 1;
+                let operations = self.awaiting_commit.remove(commit).unwrap_or_default();
+                if result.is_ok() {
+                    operations.into_iter().for_each(|operation| self.queue(operation));
+                }
+            }
+            _ => {}
+        }
     }
-
-    // --- dispatch ------------------------------------------------------------------------------
 
     /// Hands queued work to the threads that have capacity for it. The in-flight counts keep each
     /// channel from filling up, so this never blocks.
-    fn dispatch(&mut self) {
-        if self.commits_in_flight == 0 && !self.batch.is_empty() {
-            let batch = std::mem::take(&mut self.batch);
-            let commits = batch.len();
-            if self.senders.batches.try_send(batch).is_ok() {
-                self.commits_in_flight = commits;
-            } else {
-                log::error!("bug: the store writer's channel is full or closed");
-            }
+    fn dispatch(&mut self, senders: &EffectSenders) {
+        let commits = self.batch.len();
+        if self.commits_in_flight == 0
+            && commits > 0
+            && hand_over(&senders.batches, take(&mut self.batch))
+        {
+            self.commits_in_flight = commits;
         }
-        while let Some(job) = self.jobs.next() {
-            if self.senders.jobs.try_send(job).is_err() {
-                log::error!("bug: the workers' channel is full or closed");
-                break;
-            }
-        }
+        while self.jobs.next().is_some_and(|job| hand_over(&senders.jobs, job)) {}
         while self.starts_in_flight.len() < limits::MAX_CONCURRENT_STARTS {
             let Some(operation) = self.starts.pop_front() else { break };
             let id = operation.id;
-            if self.senders.starts.try_send(Job::Operation(operation)).is_err() {
-                log::error!("bug: the start workers' channel is full or closed");
-                break;
+            if hand_over(&senders.starts, Job::Operation(operation)) {
+                self.starts_in_flight.insert(id);
             }
-            self.starts_in_flight.insert(id);
         }
         while self.pulls_in_flight.len() < limits::PULLERS {
             let Some((pull, image)) = self.pulls.pop_front() else { break };
             let cancel = Arc::<Cancel>::default();
-            let job = PullJob { pull, image, cancel: cancel.clone() };
-            if self.senders.pulls.try_send(job).is_err() {
-                log::error!("bug: the pullers' channel is full or closed");
-                break;
+            if hand_over(&senders.pulls, PullJob { pull, image, cancel: cancel.clone() }) {
+                self.pulls_in_flight.insert(pull, cancel);
             }
-            self.pulls_in_flight.insert(pull, cancel);
         }
     }
-
-    // --- stop ----------------------------------------------------------------------------------
 
     fn drop_queues(&mut self) {
         self.jobs.clear();
@@ -324,25 +321,12 @@ impl Monitor {
         self.pulls.clear();
         self.awaiting_commit.clear();
     }
+}
 
-    /// Returns true when a requested shutdown is complete: in-flight operations and commits have
-    /// finished or timed out. Before returning true, sends the reconciler's unsaved state to the
-    /// store writer.
-    fn try_finish_shutdown(&mut self) -> bool {
-        let Some(deadline_ms) = self.shutdown_deadline_ms else { return false };
-        self.drop_queues();
-        let timed_out = clock::boot_ms() >= deadline_ms;
-        let operations_in_flight = self.jobs.in_flight() + self.starts_in_flight.len();
-        if !timed_out && (operations_in_flight > 0 || self.commits_in_flight > 0) {
-            return false;
-        }
-        let final_effects = self.reconciler.flush_all();
-        self.apply(final_effects);
-        // The main thread waits for this last batch when it joins the store writer.
-        self.dispatch();
-        if !self.batch.is_empty() {
-            log::warn!("timed out writing the latest workload state to the store during shutdown");
-        }
-        true
-    }
+/// Sends `work` to another thread without blocking. Returns false if that fails, which is a bug.
+fn hand_over<T>(channel: &Sender<T>, work: T) -> bool {
+    let result = channel.try_send(work);
+    result
+        .inspect_err(|error| log::error!("bug: failed to send a {}: {error}", type_name::<T>()))
+        .is_ok()
 }

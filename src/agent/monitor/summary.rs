@@ -1,8 +1,6 @@
 //! Builds the summary log line enabled by `log.reconcileEvery`: what triggered the reconcile
 //! passes, how many workloads were due, what was done for them, and how long it took.
 
-use std::fmt::Write;
-
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::event::Event;
 use crate::domain::reconciler::PassStats;
@@ -14,10 +12,10 @@ pub struct ReconcileLog {
     every: u64,
     passes: u64,
     /// The number of passes per trigger, in order of first occurrence.
-    causes: Vec<(&'static str, u64)>,
+    triggers: Vec<(&'static str, u64)>,
     due: u64,
     actions: u64,
-    calls: u64,
+    calls: usize,
     micros: u64,
 }
 
@@ -31,7 +29,7 @@ impl ReconcileLog {
     /// workload was due does not count as a pass.
     pub fn record(
         &mut self,
-        cause: &'static str,
+        trigger: &'static str,
         pass_stats: PassStats,
         effects: &[Effect],
         micros: u64,
@@ -40,54 +38,49 @@ impl ReconcileLog {
             return None;
         }
         self.passes += 1;
-        match self.causes.iter_mut().find(|(name, _)| *name == cause) {
+        match self.triggers.iter_mut().find(|(name, _)| *name == trigger) {
             Some((_, count)) => *count += 1,
-            None => self.causes.push((cause, 1)),
+            None => self.triggers.push((trigger, 1)),
         }
         self.due += pass_stats.due;
         self.actions += pass_stats.actions;
-        self.calls +=
-            u64::try_from(effects.iter().filter(|e| is_engine_call(e)).count()).unwrap_or(0);
+        self.calls += effects.iter().filter(|effect| is_engine_call(effect)).count();
         self.micros += micros;
         (self.passes == self.every).then(|| self.line())
     }
 
     fn line(&mut self) -> String {
         let done = std::mem::replace(self, Self::new(self.every));
-        let mut causes = String::new();
-        for (cause, count) in done.causes {
-            let comma = if causes.is_empty() { "" } else { ", " };
-            // Writing to a `String` cannot fail.
-            let _ = write!(causes, "{comma}{cause} {count}");
-        }
-        let (whole, tenths) = (done.micros / 1_000, done.micros / 100 % 10);
+        let triggers = done.triggers.iter().map(|(trigger, count)| format!("{trigger} {count}"));
+        let triggers = triggers.collect::<Vec<_>>().join(", ");
+        let (ms, tenths) = (done.micros / 1_000, done.micros / 100 % 10);
+        let Self { passes, due, actions, calls, .. } = done;
         format!(
-            "reconcile: passes={} cause=[{causes}] due={} actions={} calls={} ms={whole}.{tenths}",
-            done.passes, done.due, done.actions, done.calls
+            "reconcile: passes={passes} triggers=[{triggers}] due={due} actions={actions} \
+             calls={calls} ms={ms}.{tenths}"
         )
     }
 }
 
 /// Returns the name under which `event` appears as a trigger in the summary line.
-pub fn cause(event: &Event) -> &'static str {
+pub fn trigger(event: &Event) -> &'static str {
     match event {
-        Event::Deadline => "deadline",
-        Event::Stopping | Event::Drain(_) => "stop",
-        Event::Request(..) => "request",
-        Event::Committed(..) => "store",
-        Event::StreamUp(_) | Event::StreamDown(_) | Event::StreamLost => "stream",
-        Event::Container(_) => "event",
-        Event::PeerAgents(_) | Event::ListDone(..) => "listing",
-        Event::OperationDone(..) => "call",
+        Event::Deadline => "timer",
+        Event::Stopping | Event::Drain(_) => "shutdown",
+        Event::Request(..) | Event::ImageRemoved(_) => "request",
+        Event::Committed(..) => "commit",
+        Event::StreamUp(_) | Event::StreamDown(_) | Event::StreamLost => "engine-connection",
+        Event::Container(_) => "container-event",
+        Event::PeerAgents(_) | Event::ListDone(..) => "container-list",
+        Event::OperationDone(..) => "operation",
         Event::PullProgress(..)
         | Event::PullSyncing(_)
         | Event::ImagePulled(..)
         | Event::PullDone(..) => "pull",
-        Event::ImageRemoved(_) => "request",
-        Event::SourceSnapshot(..) | Event::DirectoryMoved(_) => "directory",
+        Event::SourceSnapshot(..) | Event::DirectoryMoved(_) => "manifests",
         Event::Identity(_) | Event::Migration(_) => "engine",
-        Event::ProcessGone(..) => "process",
-        Event::ProbeResult(..) => "health",
+        Event::ProcessGone(..) => "lost-process",
+        Event::ProbeResult(..) => "health-check",
     }
 }
 
@@ -105,23 +98,27 @@ mod tests {
     fn sums_passes_and_skips_steps_with_nothing_due() {
         let mut log = ReconcileLog::new(3);
         let list = [Effect::List(ListId(1)), Effect::ReopenStream];
-        let mut record = |cause, due, actions, micros| {
-            log.record(cause, PassStats { due, actions }, &list, micros)
+        let mut record = |trigger, due, actions, micros| {
+            log.record(trigger, PassStats { due, actions }, &list, micros)
         };
-        assert_eq!(record("listing", 10, 2, 1_500), None);
-        assert_eq!(record("deadline", 0, 0, 90_000), None);
-        assert_eq!(record("event", 1, 1, 100), None);
-        let line = record("listing", 10, 0, 850).unwrap();
-        let expected =
-            "reconcile: passes=3 cause=[listing 2, event 1] due=21 actions=3 calls=3 ms=2.4";
+        assert_eq!(record("container-list", 10, 2, 1_500), None);
+        assert_eq!(record("timer", 0, 0, 90_000), None);
+        assert_eq!(record("container-event", 1, 1, 100), None);
+        let line = record("container-list", 10, 0, 850).unwrap();
+        let expected = "reconcile: passes=3 triggers=[container-list 2, container-event 1] \
+                        due=21 actions=3 calls=3 ms=2.4";
         assert_eq!(line, expected);
-        assert_eq!(record("event", 1, 1, 100), None, "the counts should reset after each line");
+        assert_eq!(
+            record("container-event", 1, 1, 100),
+            None,
+            "the counts should reset after each line"
+        );
     }
 
     #[test]
     fn summary_is_disabled_by_default() {
         let mut log = ReconcileLog::default();
-        assert_eq!(log.record("event", PassStats { due: 1, actions: 1 }, &[], 1), None);
+        assert_eq!(log.record("container-event", PassStats { due: 1, actions: 1 }, &[], 1), None);
         assert_eq!(log.passes, 0);
     }
 }

@@ -230,11 +230,11 @@ impl Commands for AgentBackend {
         let timeout = Duration::from_millis(limits::REQUEST_TIMEOUT_MS);
         let sent = self.context.row_checks.send_timeout(response_sender, timeout).ok();
         let result = sent.and_then(|()| response_receiver.recv_timeout(timeout).ok());
+        let failed =
+            |reason| BackendError::Unavailable(format!("failed to read the store: {reason}"));
         let result =
-            result.unwrap_or_else(|| Err("timed out waiting for the store writer".to_owned()));
-        result.map_err(|reason| {
-            BackendError::Unavailable(format!("failed to read the store: {reason}"))
-        })
+            result.ok_or_else(|| failed("timed out waiting for the store writer".to_owned()))?;
+        result.map_err(|error| failed(error.to_string()))
     }
 
     fn rotate_token(&self, role: Role) -> BackendResult<String> {

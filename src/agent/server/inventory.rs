@@ -9,7 +9,6 @@ use parking_lot::MutexGuard;
 
 use super::backend::AgentBackend;
 use crate::agent::AgentContext;
-use crate::agent::monitor::message::Message;
 use crate::api::backend::{BackendResult, Inventory, PruneResult, WithUsers};
 use crate::domain::ids::ImageId;
 use crate::domain::protocol::event::Event;
@@ -156,7 +155,7 @@ fn remove(context: &AgentContext, image: &StoredImage) -> Result<(), EngineError
     log::info!("removed image {} ({})", image.tags.join(", "), image.id);
     // Sending fails only during shutdown. The image then stays on the list of images that bargee
     // pulled, which is harmless.
-    let _ = context.inbox.send(Message::Event(Event::ImageRemoved(ImageId::new(&*image.id))));
+    context.send(Event::ImageRemoved(ImageId::new(&*image.id)));
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use crossbeam_channel::{Receiver, Sender, select};
 use crate::agent::AgentError;
 use crate::agent::monitor::message::Message;
 use crate::config::{Config, ShutdownPolicy};
+use crate::domain::engine::migration::MigrationDecision;
 use crate::domain::protocol::effect::DrainOutcome;
 use crate::domain::protocol::event::Event;
 use crate::domain::time::Millis;
@@ -30,105 +31,83 @@ pub fn override_if_signaled(exit_reason: ExitReason, signals: &Receiver<i32>) ->
     if signals.try_recv().is_ok() { ExitReason::Shutdown } else { exit_reason }
 }
 
-/// The result of a drain, which stops all workloads before the agent exits.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum DrainResult {
-    /// All workloads have stopped.
-    Complete,
-    /// The drain gave up, and some workloads may still be running.
-    Incomplete,
-    /// A signal interrupted the drain.
-    Interrupted,
-}
-
 /// The channels on which the main thread waits for a reason to shut down.
 pub struct ShutdownSignals<'a> {
     /// Receives SIGTERM and SIGINT.
-    pub signals: &'a Receiver<i32>,
-    /// Disconnects when the monitor thread exits. Nothing is ever sent on this channel.
-    pub monitor: &'a Receiver<()>,
-    /// Receives the outcome of a drain.
+    pub stops: &'a Receiver<i32>,
+    /// Receives SIGHUP.
+    pub reloads: &'a Receiver<i32>,
+    /// Receives the outcome of a drain, and disconnects when the monitor thread exits.
     pub drained: &'a Receiver<DrainOutcome>,
-    /// Receives a value when it is time to switch container engines: true if the running workloads
-    /// must be stopped first. Never receives anything if no migration is pending.
-    pub engine_switch: &'a Receiver<bool>,
+    /// Receives the decision to switch container engines, with or without a drain.
+    pub engine_switch: &'a Receiver<MigrationDecision>,
+    pub inbox: &'a Sender<Message>,
 }
 
 impl ShutdownSignals<'_> {
     /// Blocks until the agent should exit, including the drain if the shutdown policy requires one.
-    /// Meanwhile, calls `reload` for each signal received on `reloads`. Fails if the monitor thread
-    /// exits unexpectedly.
+    /// Meanwhile, calls `reload` for each SIGHUP. Fails if the monitor thread exits unexpectedly.
     pub fn wait(
         &self,
         config: &Config,
-        inbox: &Sender<Message>,
-        (reloads, reload): (&Receiver<i32>, &mut dyn FnMut()),
+        mut reload: impl FnMut(),
     ) -> Result<ExitReason, AgentError> {
-        let grace_period = config.shutdown_per_container.value;
         let signal = loop {
             select! {
-                recv(self.signals) -> signal => break signal.unwrap_or(0),
-                recv(reloads) -> _ => reload(),
-                recv(self.monitor) -> _ => return Err(AgentError::MonitorExited),
-                recv(self.engine_switch) -> stops => {
-                    let stops = stops.map_err(|_| AgentError::MonitorExited)?;
-                    // Switch only if everything has stopped. A workload that still runs on the old
-                    // engine must not be started a second time on the new one.
-                    let drained = if stops { self.drain(grace_period, inbox)? } else { DrainResult::Complete };
-                    return Ok(match drained {
-                        DrainResult::Complete => ExitReason::EngineMigrated,
-                        DrainResult::Incomplete => ExitReason::MigrationFailed,
-                        DrainResult::Interrupted => ExitReason::Shutdown,
-                    });
-                }
+                recv(self.stops) -> signal => break signal.unwrap_or(0),
+                recv(self.reloads) -> _ => reload(),
+                // No drain has been requested, so the channel must have disconnected.
+                recv(self.drained) -> _ => return Err(AgentError::MonitorExited),
+                recv(self.engine_switch) -> decision => return match decision {
+                    Ok(MigrationDecision::SwitchWithoutDrain) => Ok(ExitReason::EngineMigrated),
+                    Ok(_) => self.drain_for_migration(config),
+                    Err(_) => Err(AgentError::MonitorExited),
+                },
             }
         };
-        match config.shutdown_policy.value {
-            ShutdownPolicy::LeaveRunning => {
-                log::info!("received signal {signal}; shutting down and leaving workloads running");
-                Ok(ExitReason::Shutdown)
-            }
-            ShutdownPolicy::Drain => {
-                log::info!("received signal {signal}; stopping workloads, then shutting down");
-                self.drain(grace_period, inbox).map(|_| ExitReason::Shutdown)
-            }
+        if config.shutdown_policy.value == ShutdownPolicy::Drain {
+            log::info!("received signal {signal}; stopping workloads, then shutting down");
+            self.drain(config)?;
+        } else {
+            log::info!("received signal {signal}; shutting down and leaving workloads running");
         }
+        Ok(ExitReason::Shutdown)
     }
 
-    /// Asks the reconciler to stop all workloads and waits for the result.
-    fn drain(
-        &self,
-        grace_period: Option<Duration>,
-        inbox: &Sender<Message>,
-    ) -> Result<DrainResult, AgentError> {
-        let grace_period = grace_period.map(|grace_period| {
-            Millis(u64::try_from(grace_period.as_millis()).unwrap_or(u64::MAX))
-        });
-        let message = Message::Event(Event::Drain(grace_period));
+    /// Allows the switch only if everything stops. A workload that still runs on the old engine
+    /// must not be started a second time on the new one.
+    fn drain_for_migration(&self, config: &Config) -> Result<ExitReason, AgentError> {
+        Ok(match self.drain(config)? {
+            Some(DrainOutcome::Complete) => ExitReason::EngineMigrated,
+            Some(DrainOutcome::Incomplete) => ExitReason::MigrationFailed,
+            None => ExitReason::Shutdown,
+        })
+    }
+
+    /// Asks the reconciler to stop all workloads and waits for the outcome. Returns `None` if a
+    /// signal interrupts the drain.
+    fn drain(&self, config: &Config) -> Result<Option<DrainOutcome>, AgentError> {
+        let to_millis = |time: Duration| Millis(time.as_millis().try_into().unwrap_or(u64::MAX));
+        let event = Event::Drain(config.shutdown_per_container.value.map(to_millis));
         let wait = Duration::from_millis(limits::DRAIN_BLOCKED_MS);
-        if inbox.send_timeout(message, wait).is_err() {
+        if self.inbox.send_timeout(Message::Event(event), wait).is_err() {
             log::warn!("failed to drain workloads: the monitor thread is not accepting messages");
-            return Ok(DrainResult::Incomplete);
+            return Ok(Some(DrainOutcome::Incomplete));
         }
         // The reconciler enforces the drain deadline itself. This timeout only covers a reconciler
         // that hangs.
         let timeout_ms = limits::DRAIN_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
         select! {
-            recv(self.drained) -> all => match all {
-                Ok(DrainOutcome::Complete) => Ok(DrainResult::Complete),
-                Ok(DrainOutcome::Incomplete) => Ok(DrainResult::Incomplete),
-                Err(_) => Err(AgentError::MonitorExited),
-            },
-            recv(self.signals) -> signal => {
+            recv(self.drained) -> outcome => outcome.map(Some).or(Err(AgentError::MonitorExited)),
+            recv(self.stops) -> signal => {
                 let signal = signal.unwrap_or(0);
                 log::warn!("received signal {signal}; aborting the drain and leaving the remaining \
-                         workloads running");
-                Ok(DrainResult::Interrupted)
+                            workloads running");
+                Ok(None)
             }
-            recv(self.monitor) -> _ => Err(AgentError::MonitorExited),
             default(Duration::from_millis(timeout_ms)) => {
                 log::warn!("timed out waiting for the drain to finish");
-                Ok(DrainResult::Incomplete)
+                Ok(Some(DrainOutcome::Incomplete))
             }
         }
     }

@@ -7,72 +7,50 @@ use crossbeam_channel::Sender;
 
 use crate::agent::engine::detect::EngineHandle;
 use crate::agent::monitor::message::Message;
-use crate::agent::stats::usage::UsageSamples;
 use crate::limits;
 use crate::os::{clock, thread};
 
-/// The handles of all agent threads except those of the API server.
-#[derive(Default)]
+/// The handles of the threads that are joined at shutdown, except those of the API server.
 pub struct Threads {
     /// Dropping this sender stops the event watcher and the stats sampler.
-    pub stop: Option<Sender<()>>,
-    /// The thread that watches the manifests directory.
-    pub manifests: Option<JoinHandle<()>>,
-    /// The thread that owns the reconciler.
-    pub monitor: Option<JoinHandle<()>>,
-    /// The thread that owns the store.
-    pub writer: Option<JoinHandle<()>>,
-    /// The threads that make engine calls and pull images.
-    pub workers: Vec<JoinHandle<()>>,
-    /// The thread that runs health checks.
-    pub prober: Option<JoinHandle<()>>,
-    /// The thread that reads the engine's event stream.
-    pub watcher: Option<JoinHandle<()>>,
-    /// The stats sampler thread.
-    pub stats: Option<JoinHandle<()>>,
-    /// The CPU and memory samples that the stats sampler writes.
-    pub usage: UsageSamples,
+    pub stop: Sender<()>,
+    pub monitor: JoinHandle<()>,
+    pub prober: JoinHandle<()>,
+    pub writer: JoinHandle<()>,
+    /// The threads whose order of exit does not matter.
+    pub others: Vec<JoinHandle<()>>,
 }
 
-/// Stops all threads by `deadline_ms` on the boot clock. No new work starts, in-flight work may
-/// finish, unsaved state is written, and calls still waiting for the engine are aborted. Returns
-/// true if the monitor and the store writer both finished in time, so that no write is outstanding.
-pub fn stop(
-    mut threads: Threads,
-    engine: &EngineHandle,
-    inbox: &Sender<Message>,
-    deadline_ms: u64,
-) -> bool {
-    drop(threads.stop.take());
-    engine.close_events();
-    let _ = inbox.send_timeout(Message::Stop, Duration::from_millis(100));
-    // When the monitor thread exits, it closes the channels of the workers, the pullers and the
-    // store writer, which makes them exit too.
-    let monitor_finished = join(threads.monitor.take(), deadline_ms, "monitor");
-    // Join the prober before closing the engine connections, because it needs the engine to
-    // terminate its running health checks.
-    let prober_deadline_ms = clock::boot_ms() + limits::PROBES_STOP_MS;
-    join(threads.prober.take(), deadline_ms.min(prober_deadline_ms), "probes");
-    engine.shutdown();
-    let writer_finished = join(threads.writer.take(), deadline_ms, "store");
-    for worker in threads.workers {
-        join(Some(worker), deadline_ms, "worker");
+impl Threads {
+    /// Stops all threads by `deadline_ms` on the boot clock. No new work starts, in-flight work may
+    /// finish, unsaved state is written, and calls still waiting for the engine are aborted.
+    /// Returns true if the monitor and the store writer both finished, so no write is outstanding.
+    pub fn stop(self, engine: &EngineHandle, inbox: &Sender<Message>, deadline_ms: u64) -> bool {
+        drop(self.stop);
+        engine.close_events();
+        let _ = inbox.send_timeout(Message::Stop, Duration::from_millis(100));
+        // When the monitor thread exits, it closes the channels of the workers, the pullers and the
+        // store writer, which makes them exit too.
+        let monitor_finished = join(self.monitor, deadline_ms);
+        // Join the prober before closing the engine connections, because it needs the engine to
+        // terminate its running health checks.
+        join(self.prober, deadline_ms.min(clock::boot_ms() + limits::PROBES_STOP_MS));
+        engine.shutdown();
+        let writer_finished = join(self.writer, deadline_ms);
+        for handle in self.others {
+            join(handle, deadline_ms);
+        }
+        monitor_finished && writer_finished
     }
-    join(threads.watcher.take(), deadline_ms, "events");
-    join(threads.stats.take(), deadline_ms, "stats");
-    join(threads.manifests.take(), deadline_ms, "manifests");
-    monitor_finished && writer_finished
 }
 
 /// Waits for a thread until `deadline_ms` on the boot clock and returns true if it exited. A thread
 /// that misses the deadline is logged and abandoned, since the process is exiting anyway.
-fn join(handle: Option<JoinHandle<()>>, deadline_ms: u64, name: &str) -> bool {
-    let Some(handle) = handle else { return true };
-    let exited = thread::join_until(handle, deadline_ms).is_ok();
-    if !exited {
-        log::warn!("timed out waiting for the {name} thread to exit");
-    }
-    exited
+fn join(handle: JoinHandle<()>, deadline_ms: u64) -> bool {
+    let Err(handle) = thread::join_until(handle, deadline_ms) else { return true };
+    let name = handle.thread().name().unwrap_or_default();
+    log::warn!("timed out waiting for the {name} thread to exit");
+    false
 }
 
 #[cfg(test)]
@@ -90,10 +68,15 @@ mod tests {
             })
             .unwrap();
             let release = (!writer_exits).then_some(release);
-            let threads = Threads { writer: Some(writer), ..Threads::default() };
+            let [monitor, prober] =
+                ["monitor", "prober"].map(|name| thread::spawn(name, || {}).unwrap());
+            while !monitor.is_finished() {
+                std::thread::yield_now();
+            }
+            let threads = Threads { stop: bounded(0).0, monitor, prober, writer, others: vec![] };
             let (inbox, _messages) = bounded(1);
             let deadline_ms = clock::boot_ms() + if writer_exits { 60_000 } else { 0 };
-            assert_eq!(stop(threads, &EngineHandle::default(), &inbox, deadline_ms), writer_exits);
+            assert_eq!(threads.stop(&EngineHandle::default(), &inbox, deadline_ms), writer_exits);
             drop(release);
         }
     }

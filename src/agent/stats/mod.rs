@@ -1,6 +1,8 @@
 //! The stats sampler: measures resource usage, checks that container processes exist, and exports
 //! metrics.
 
-pub(crate) mod pid_check;
 pub(crate) mod statsd;
 pub(crate) mod usage;
+
+#[cfg(test)]
+mod tests;

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -10,15 +11,14 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use parking_lot::RwLock;
 
-use super::pid_check::PidChecker;
 use crate::agent::AgentContext;
-use crate::agent::monitor::message::Message;
 use crate::api::backend::Usage;
-use crate::domain::ids::Uid;
+use crate::domain::engine::pid_check::PidChecker;
+use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::protocol::event::Event;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::os::cgroup::{self, Sampler};
-use crate::os::{clock, thread};
+use crate::os::clock;
 
 /// The latest CPU and memory sample of each workload.
 pub type UsageSamples = Arc<RwLock<HashMap<Uid, Usage>>>;
@@ -29,21 +29,25 @@ pub fn start(
     usage_samples: UsageSamples,
     stopped: Receiver<()>,
 ) -> io::Result<JoinHandle<()>> {
-    let (status_cache, inbox) = (context.status_cache.clone(), context.inbox.clone());
     let period = Duration::from(context.timing.stats);
-    thread::spawn("stats", move || {
+    context.spawn("stats", move |context| {
         let mut sampler = Sampler::new("/proc");
-        let mut pid_checker = PidChecker::new("/proc");
+        let mut pid_checker = PidChecker::default();
         while stopped.recv_timeout(period) == Err(RecvTimeoutError::Timeout) {
-            let statuses = status_cache.workloads();
+            let statuses = context.status_cache.workloads();
             *usage_samples.write() = sample(&mut sampler, &statuses);
             let running = statuses.iter().flat_map(|status| status.processes());
-            for (id, pid) in pid_checker.check(running) {
+            for (id, pid) in pid_checker.check(running, is_process_alive) {
                 // Drop the event if the inbox is full. A later check finds the lost process again.
-                let _ = inbox.try_send(Message::Event(Event::ProcessGone(id, pid)));
+                context.try_send(Event::ProcessGone(id, pid));
             }
         }
     })
+}
+
+/// Returns true if process `pid` is alive and belongs to the container.
+pub fn is_process_alive(container: &ContainerId, pid: u32) -> bool {
+    cgroup::is_alive_in_container(Path::new("/proc"), pid, container.as_str())
 }
 
 /// Samples the CPU and memory usage of every running workload.

@@ -1,27 +1,23 @@
 //! The worker threads. A worker runs one engine operation at a time and sends its result to the
 //! monitor thread. A panic is reported as an error result.
 
-use std::collections::BTreeSet;
-use std::io;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::thread::JoinHandle;
-
-use crossbeam_channel::Receiver;
+use std::sync::atomic::Ordering;
 
 use super::{failure_output, preflight};
 use crate::agent::AgentContext;
 use crate::agent::credentials::secret_files;
-use crate::agent::monitor::message::Message;
 use crate::domain::ids::{EngineKind, ListId, StoreId};
 use crate::domain::protocol::event::Event;
-use crate::domain::protocol::operation::{Operation, OperationKind, OperationResult};
+use crate::domain::protocol::operation::{Operation, OperationKind, OperationResult, StartLimits};
 use crate::domain::runtime::container::ContainerSummary;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::engine_support;
-use crate::domain::spec::workload::Spec;
+use crate::domain::spec::workload::{Port, Spec};
 use crate::engine::Engine;
 use crate::engine::host::ports;
-use crate::os::{clock, liveness, log_context, thread};
+use crate::os::{clock, liveness, log_context};
 
 /// A unit of work for a worker thread.
 #[derive(Debug)]
@@ -32,41 +28,24 @@ pub enum Job {
     List(ListId),
 }
 
-/// Starts a worker thread called `name`. The thread exits when its job channel closes.
-pub fn start(
-    name: &str,
-    context: &AgentContext,
-    jobs: Receiver<Job>,
-) -> io::Result<JoinHandle<()>> {
-    let context = context.clone();
-    thread::spawn(name, move || {
-        for job in jobs {
-            let started_at = clock::boot_us();
-            let event = match job {
-                Job::Operation(operation) => {
-                    log_context::set("", format!("operation {}", operation.id.0));
-                    let result = catch_panic("run an engine operation", || {
-                        execute(context.engine.get()?, &operation.kind)
-                    });
-                    Event::OperationDone(
-                        operation.id,
-                        result.map(|outcome| redact_secrets(&context, outcome)),
-                    )
-                }
-                Job::List(id) => {
-                    log_context::set("", format!("container list {}", id.0));
-                    Event::ListDone(id, list(&context))
-                }
-            };
-            let elapsed_micros = clock::boot_us().saturating_sub(started_at);
-            context
-                .status_cache
-                .update_counters(|counters| counters.engine_calls.add(elapsed_micros));
-            if context.inbox.send(Message::Event(event)).is_err() {
-                return;
-            }
+/// Runs one job on a worker thread and returns its result as an event.
+pub fn run(context: &AgentContext, job: Job) -> Event {
+    let started_at = clock::boot_us();
+    let event = match job {
+        Job::Operation(Operation { id, kind, .. }) => {
+            log_context::set("", format!("operation {}", id.0));
+            let result =
+                catch_panic("run an engine operation", || execute(context.engine.get()?, &kind));
+            Event::OperationDone(id, result.map(|outcome| redact_secrets(context, outcome)))
         }
-    })
+        Job::List(id) => {
+            log_context::set("", format!("container list {}", id.0));
+            Event::ListDone(id, list(context))
+        }
+    };
+    let elapsed_micros = clock::boot_us().saturating_sub(started_at);
+    context.status_cache.update_counters(|counters| counters.engine_calls.add(elapsed_micros));
+    event
 }
 
 fn redact_secrets(context: &AgentContext, mut outcome: OperationResult) -> OperationResult {
@@ -85,13 +64,12 @@ fn redact_secrets(context: &AgentContext, mut outcome: OperationResult) -> Opera
 /// read, the list would be useless, so the call fails.
 fn list(context: &AgentContext) -> Result<Vec<ContainerSummary>, EngineError> {
     let engine = context.engine.get()?;
-    let send_event = |event| drop(context.inbox.send(Message::Event(event)));
-    if context.status_cache.take_identity_request() {
-        send_event(Event::Identity(catch_panic("identify the engine", || engine.identity())?));
+    if context.engine.identity_requested.swap(false, Ordering::AcqRel) {
+        context.send(Event::Identity(catch_panic("identify the engine", || engine.identity())?));
     }
     let items = catch_panic("list containers", || engine.list())?;
     if let Some(peers) = peer_agents(&items, &context.store) {
-        send_event(Event::PeerAgents(peers));
+        context.send(Event::PeerAgents(peers));
     }
     Ok(items)
 }
@@ -127,15 +105,22 @@ pub fn catch_panic<T>(
 /// Checks that the engine supports every field of `spec`. Apply normally rejects unsupported
 /// fields, but the engine may have been unknown or a different one at that time.
 fn check_engine_support(spec: &Spec, engine: EngineKind) -> Result<(), EngineError> {
-    let Some(field_support) = engine_support::unsupported(spec, engine).next() else {
-        return Ok(());
-    };
-    Err(EngineError::new(
-        EngineErrorKind::InvalidSpec,
-        "create container",
-        field_support.field,
-        field_support.unsupported_message(engine),
-    ))
+    let Some(support) = engine_support::unsupported(spec, engine).next() else { return Ok(()) };
+    let text = support.unsupported_message(engine);
+    Err(EngineError::new(EngineErrorKind::InvalidSpec, "create container", support.field, text))
+}
+
+/// Checks that a container can be created from `spec` and that `ports` are free. Returns the
+/// environment variables that come from secret files.
+fn check_preconditions(
+    engine: &Engine,
+    spec: &Spec,
+    ports: &[Port],
+) -> Result<BTreeMap<String, String>, EngineError> {
+    check_engine_support(spec, engine.kind())?;
+    preflight::check(spec)?;
+    ports::check(ports)?;
+    secret_files::values(spec)
 }
 
 fn execute(engine: &Engine, op: &OperationKind) -> Result<OperationResult, EngineError> {
@@ -149,66 +134,32 @@ fn execute(engine: &Engine, op: &OperationKind) -> Result<OperationResult, Engin
             secret_files::values(&manifest.spec).map(|_| OperationResult::HostPathsOk)
         }
         OperationKind::Preflight(manifest, ports) => {
-            check_engine_support(&manifest.spec, engine.kind())?;
-            preflight::check(&manifest.spec)?;
-            ports::check(ports)?;
-            secret_files::values(&manifest.spec)?;
-            let image = &manifest.spec.image;
+            check_preconditions(engine, &manifest.spec, ports)?;
+            let image = manifest.spec.image.as_str();
             if engine.has_image(image)? {
                 return Ok(OperationResult::PreflightOk);
             }
             let text = "the image is not present on this device";
-            Err(EngineError::new(
-                EngineErrorKind::ImageNotFound,
-                "find image",
-                image.as_str(),
-                text,
-            ))
+            Err(EngineError::new(EngineErrorKind::ImageNotFound, "find image", image, text))
         }
         OperationKind::Create(new) => {
-            check_engine_support(&new.manifest.spec, engine.kind())?;
-            preflight::check(&new.manifest.spec)?;
-            ports::check(&new.ports_to_check)?;
-            let mut values = secret_files::values(&new.manifest.spec)?;
-            if values.is_empty() {
-                return engine.create(new).map(OperationResult::Created);
-            }
             let mut new = new.clone();
-            new.env.append(&mut values);
+            new.env.extend(check_preconditions(engine, &new.manifest.spec, &new.ports_to_check)?);
             engine.create(&new).map(OperationResult::Created)
         }
-        OperationKind::Start(id, manifest, limits) => {
+        OperationKind::Start(id, manifest, update) => {
             if let Some(manifest) = manifest {
                 preflight::check(&manifest.spec)?;
             }
-            // If the engine rejects the new resource limits, start the container anyway to avoid
-            // downtime. The rejection is reported when the limits are retried on the running
-            // container.
-            let resize_result =
-                limits.as_ref().map(|limits| engine.update_resources_for_next_start(id, limits));
-            let is_rejected =
-                matches!(&resize_result, Some(Err(fault)) if !fault.kind.is_result_unknown());
-            if let Some(Err(error)) = resize_result
-                && !is_rejected
-            {
-                return Err(error);
-            }
+            let resize = |update| engine.update_resources_for_next_start(id, update);
+            let limits = StartLimits::after_resize(update.as_deref().map_or(Ok(()), resize))?;
             engine.start(id)?;
             let details = engine.inspect(id.as_str())?.ok_or_else(|| {
                 let text = "the container disappeared right after it was started";
-                EngineError::new(
-                    EngineErrorKind::ContainerNotFound,
-                    "inspect container",
-                    id.as_str(),
-                    text,
-                )
+                let kind = EngineErrorKind::ContainerNotFound;
+                EngineError::new(kind, "inspect container", id.as_str(), text)
             })?;
-            let details = Box::new(details);
-            Ok(if is_rejected {
-                OperationResult::StartedWithOldResources(details)
-            } else {
-                OperationResult::Started(details)
-            })
+            Ok(limits.started(details))
         }
         OperationKind::Resize(id, limits) => {
             engine.update_resources(id, limits).map(|()| OperationResult::Resized)

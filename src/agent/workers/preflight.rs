@@ -14,43 +14,38 @@ use crate::domain::spec::workload::Spec;
 /// A `HostPath` error naming the first path that is missing, or that must be on a mounted file
 /// system but is on the root file system.
 pub fn check(spec: &Spec) -> Result<(), EngineError> {
-    let missing =
-        |path: &str, text: String| EngineError::new(EngineErrorKind::HostPath, "mount", path, text);
-    for (path, mounted) in spec.host_paths() {
-        let meta = fs::metadata(path).map_err(|error| {
-            missing(
-                path,
-                format!(
-                    "mount source is not available: {error}; the workload starts once it exists"
-                ),
-            )
-        })?;
-        if !mounted {
-            continue;
-        }
-        let root = fs::metadata("/").map_err(|error| missing("/", error.to_string()))?;
-        if meta.dev() == root.dev() {
-            let text = "nothing is mounted there (the path is on the root file system); the \
-                     workload starts once a disk is mounted";
-            return Err(missing(path, text.to_owned()));
-        }
+    for (path, must_be_mounted) in spec.host_paths() {
+        check_mount(path, must_be_mounted).map_err(|text| host_path_error("mount", path, text))?;
     }
     spec.security_context.devices.iter().try_for_each(|device| check_device(&device.path))
 }
 
+fn check_mount(path: &str, must_be_mounted: bool) -> Result<(), String> {
+    let meta = fs::metadata(path).map_err(|error| {
+        format!("mount source is not available: {error}; the workload starts once it exists")
+    })?;
+    if must_be_mounted && meta.dev() == fs::metadata("/").map_err(|e| e.to_string())?.dev() {
+        let text = "nothing is mounted there (the path is on the root file system); the workload \
+                    starts once a disk is mounted";
+        return Err(text.to_owned());
+    }
+    Ok(())
+}
+
 /// Checks that `path` is a device or a directory of devices, following symlinks.
 fn check_device(path: &str) -> Result<(), EngineError> {
-    let missing =
-        |text: String| Err(EngineError::new(EngineErrorKind::HostPath, "device", path, text));
-    match fs::metadata(path).map(|meta| meta.file_type()) {
-        Ok(kind) if kind.is_char_device() || kind.is_block_device() || kind.is_dir() => Ok(()),
-        Ok(_) => {
-            missing("no device at this path; the workload starts once the device exists".to_owned())
+    let text = match fs::metadata(path).map(|meta| meta.file_type()) {
+        Ok(kind) if kind.is_char_device() || kind.is_block_device() || kind.is_dir() => {
+            return Ok(());
         }
-        Err(error) => {
-            missing(format!("device is not available: {error}; the workload starts once it exists"))
-        }
-    }
+        Ok(_) => "no device at this path; the workload starts once the device exists".to_owned(),
+        Err(e) => format!("device is not available: {e}; the workload starts once it exists"),
+    };
+    Err(host_path_error("device", path, text))
+}
+
+fn host_path_error(call: &'static str, path: &str, text: String) -> EngineError {
+    EngineError::new(EngineErrorKind::HostPath, call, path, text)
 }
 
 #[cfg(test)]

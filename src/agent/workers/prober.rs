@@ -9,8 +9,8 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 use parking_lot::Mutex;
 
+use super::failure_output::redact_health_output;
 use super::operation::catch_panic;
-use crate::agent::monitor::message::Message;
 use crate::agent::{AgentContext, now};
 use crate::domain::ids::Uid;
 use crate::domain::protocol::event::Event;
@@ -21,7 +21,7 @@ use crate::domain::time::Millis;
 use crate::domain::workload::health::scheduler::ProbeScheduler;
 use crate::engine::exec::Exec;
 use crate::limits;
-use crate::os::{clock, thread};
+use crate::os::clock;
 
 /// The handle through which the monitor thread sets which containers to health check. Dropping it
 /// stops the prober thread.
@@ -45,8 +45,7 @@ pub fn start(context: &AgentContext) -> io::Result<(ProberHandle, JoinHandle<()>
     let probes = Arc::<Mutex<ProbeScheduler>>::default();
     let (wake_sender, wake_receiver) = bounded(1);
     let prober_handle = ProberHandle { probes: probes.clone(), wake_sender };
-    let context = context.clone();
-    let handle = thread::spawn("probes", move || {
+    let handle = context.spawn("prober", move |context| {
         let mut prober = Prober { context, probes, running: Vec::new() };
         while prober.wait(&wake_receiver) {
             prober.run_once();
@@ -123,13 +122,8 @@ impl Prober {
         match exec {
             Ok(exec) => {
                 let deadline_ms = clock::boot_ms() + probe.timeout.0;
-                self.running.push(RunningProbe {
-                    probe,
-                    exec,
-                    output: Vec::new(),
-                    deadline_ms,
-                    start_delay,
-                });
+                let output = Vec::new();
+                self.running.push(RunningProbe { probe, exec, output, deadline_ms, start_delay });
             }
             Err(error) => self.report_outcome(&probe, outcome_from_error(error), start_delay),
         }
@@ -147,16 +141,8 @@ impl Prober {
     fn report_outcome(&self, probe: &Probe, outcome: ProbeOutcome, start_delay: Millis) {
         let result = self.probes.lock().finish(probe, outcome, start_delay, now().instant);
         if let Some(mut result) = result {
-            super::failure_output::redact_health_output(
-                &self.context,
-                &probe.uid,
-                &probe.container,
-                &mut result.health,
-            );
-            // A blocking send cannot deadlock, because the monitor thread never waits for the
-            // prober.
-            let event = Event::ProbeResult(probe.uid.clone(), result);
-            let _ = self.context.inbox.send(Message::Event(event));
+            redact_health_output(&self.context, &probe.uid, &probe.container, &mut result.health);
+            self.context.send(Event::ProbeResult(probe.uid.clone(), result));
         }
     }
 }
@@ -182,10 +168,8 @@ impl RunningProbe {
                     }
                 }
                 Ok(Some(Output::Exited(code))) => {
-                    return Some(ProbeOutcome::Exited(
-                        code,
-                        String::from_utf8_lossy(&self.output).into(),
-                    ));
+                    let output = String::from_utf8_lossy(&self.output).into();
+                    return Some(ProbeOutcome::Exited(code, output));
                 }
                 Ok(None) => {}
                 Err(error) => return Some(outcome_from_error(error)),

@@ -1,16 +1,11 @@
 //! Runs image pulls on dedicated threads, so that a slow network cannot occupy the workers and
 //! delay a container stop.
 
-use std::io;
 use std::sync::Arc;
-use std::thread::JoinHandle;
-
-use crossbeam_channel::Receiver;
 
 use super::operation::catch_panic;
 use crate::agent::AgentContext;
 use crate::agent::credentials::registry_auth;
-use crate::agent::monitor::message::Message;
 use crate::domain::ids::{ImageId, PullId};
 use crate::domain::protocol::event::Event;
 use crate::domain::runtime::error::EngineError;
@@ -18,7 +13,7 @@ use crate::domain::spec::workload::Image;
 use crate::domain::status::workload::PullProgress;
 use crate::limits;
 use crate::os::cancel::Cancel;
-use crate::os::{clock, thread};
+use crate::os::clock;
 
 /// An image pull for a puller thread to run.
 #[derive(Debug)]
@@ -29,22 +24,9 @@ pub struct PullJob {
     pub cancel: Arc<Cancel>,
 }
 
-/// Starts the puller thread with the given number. The thread exits when its job channel closes.
-pub fn start(
-    number: usize,
-    context: &AgentContext,
-    jobs: Receiver<PullJob>,
-) -> io::Result<JoinHandle<()>> {
-    let context = context.clone();
-    thread::spawn(&format!("pull-{number}"), move || {
-        for job in jobs {
-            let result = catch_panic("pull an image", || pull_image(&context, &job));
-            let event = Event::PullDone(job.pull, result);
-            if context.inbox.send(Message::Event(event)).is_err() {
-                return;
-            }
-        }
-    })
+/// Runs one pull on a puller thread and returns its result as an event.
+pub fn run(context: &AgentContext, job: PullJob) -> Event {
+    Event::PullDone(job.pull, catch_panic("pull an image", || pull_image(context, &job)))
 }
 
 fn pull_image(context: &AgentContext, job: &PullJob) -> Result<(), EngineError> {
@@ -55,10 +37,9 @@ fn pull_image(context: &AgentContext, job: &PullJob) -> Result<(), EngineError> 
             return;
         }
         last_report_ms = now;
-        let event = Event::PullProgress(job.pull, progress);
         // Drop the progress report if the inbox is full. Another report or the pull's result will
         // follow.
-        let _ = context.inbox.try_send(Message::Event(event));
+        context.try_send(Event::PullProgress(job.pull, progress));
     };
     let engine = context.engine.get()?;
     let auth = context.credentials.prepare_pull(engine, &job.image.name)?;
@@ -69,14 +50,14 @@ fn pull_image(context: &AgentContext, job: &PullJob) -> Result<(), EngineError> 
     let new_image_id = after.filter(|id| before.is_ok_and(|before| before.as_ref() != Some(id)));
     let is_new = new_image_id.is_some();
     if let Some(id) = new_image_id {
-        let _ = context.inbox.send(Message::Event(Event::ImagePulled(job.pull, ImageId::new(id))));
+        context.send(Event::ImagePulled(job.pull, ImageId::new(id)));
     }
     if !(downloaded || is_new) || job.cancel.is_cancelled() {
         return Ok(());
     }
     // Sync the image to disk before a container is created from it, and therefore before an update
     // removes the old container.
-    let _ = context.inbox.send(Message::Event(Event::PullSyncing(job.pull)));
+    context.send(Event::PullSyncing(job.pull));
     let started_at = clock::boot_ms();
     engine.sync_images()?;
     let elapsed_ms = clock::boot_ms().saturating_sub(started_at);

@@ -12,7 +12,7 @@ use crate::domain::protocol::operation::{Operation, OperationKind, Signal};
 use crate::limits::RESERVED_WORKERS;
 
 /// The jobs waiting for a worker thread, and a count of the jobs that workers are running.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct JobQueue {
     workers: usize,
     /// Container list calls, and operations that do not stop or remove anything.
@@ -30,14 +30,7 @@ pub struct JobQueue {
 impl JobQueue {
     /// Creates an empty queue for `workers` worker threads.
     pub fn new(workers: usize) -> Self {
-        Self {
-            workers,
-            regular: VecDeque::new(),
-            stops: VecDeque::new(),
-            forced: VecDeque::new(),
-            in_flight: 0,
-            terminations_in_flight: HashSet::new(),
-        }
+        Self { workers, ..Self::default() }
     }
 
     /// Queues a container list call ahead of the regular operations, because they may be waiting
@@ -66,20 +59,13 @@ impl JobQueue {
         }
         let may_terminate = self.terminations_in_flight.len()
             < self.workers.saturating_sub(RESERVED_WORKERS).max(1);
-        let stop = if may_terminate { self.stops.pop_front() } else { None };
-        let job = stop.map(Job::Operation).or_else(|| self.regular.pop_front());
-        let forced = if may_terminate && job.is_none() { self.forced.pop_front() } else { None };
-        let job = job.or(forced.map(Job::Operation))?;
-        if let Job::Operation(Operation { id, kind: op, .. }) = &job
-            && matches!(
-                op,
-                OperationKind::Signal(..)
-                    | OperationKind::ReadOutput(..)
-                    | OperationKind::Remove(_)
-            )
-        {
-            self.terminations_in_flight.insert(*id);
-        }
+        let termination = match may_terminate {
+            true if self.stops.is_empty() && self.regular.is_empty() => self.forced.pop_front(),
+            true => self.stops.pop_front(),
+            false => None,
+        };
+        self.terminations_in_flight.extend(termination.as_ref().map(|operation| operation.id));
+        let job = termination.map(Job::Operation).or_else(|| self.regular.pop_front())?;
         self.in_flight += 1;
         Some(job)
     }

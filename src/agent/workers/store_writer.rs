@@ -4,36 +4,36 @@ use std::io;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crossbeam_channel::{Receiver, Sender, after, never, select};
+use crossbeam_channel::{Receiver, Sender, after, bounded, never, select};
 
 use super::operation::catch_panic;
 use crate::agent::AgentContext;
-use crate::agent::monitor::message::Message;
 use crate::domain::ids::Uid;
 use crate::domain::protocol::commit::{Commit, CommitError};
 use crate::domain::protocol::event::Event;
-use crate::os::{clock, thread};
+use crate::os::clock;
 use crate::store::Store;
+use crate::store::error::StoreError;
 
 /// A request to check the store for damaged rows: the channel that receives the affected workload
 /// UIDs, or the error.
-pub type RowCheck = Sender<Result<Vec<Uid>, String>>;
+pub type RowCheck = Sender<Result<Vec<Uid>, StoreError>>;
 
-/// Starts the store writer thread. The thread closes the store and exits when its batch channel
-/// closes.
+/// Starts the store writer thread and returns the channel for batches of commits. The thread closes
+/// the store and exits when that channel closes.
 pub fn start(
-    store: Store,
-    batches: Receiver<Vec<Commit>>,
-    checks: Receiver<RowCheck>,
     context: &AgentContext,
-) -> io::Result<JoinHandle<()>> {
-    let context = context.clone();
-    thread::spawn("store", move || {
+    store: Store,
+    checks: Receiver<RowCheck>,
+) -> io::Result<(Sender<Vec<Commit>>, JoinHandle<()>)> {
+    let (sender, batches) = bounded(1);
+    let thread = context.spawn("store-writer", move |context| {
         let mut writer = Writer { store, context, flush_deadline_ms: None };
         while writer.run_once(&batches, &checks) {}
         writer.buffer_transitions();
         writer.store.flush_events(true);
-    })
+    })?;
+    Ok((sender, thread))
 }
 
 struct Writer {
@@ -57,9 +57,8 @@ impl Writer {
         select! {
             recv(batches) -> batch => return batch.is_ok_and(|batch| self.write(&batch)),
             recv(checks) -> check => {
-                let found = self.store.damaged_rows().map_err(|error| error.to_string());
                 // The client may have timed out, so a send error is ignored.
-                let _ = check.map(|answer_to| answer_to.send(found));
+                let _ = check.map(|reply| reply.send(self.store.damaged_rows()));
             }
             recv(new_transitions) -> _ => {
                 self.buffer_transitions();
@@ -93,9 +92,8 @@ impl Writer {
             log::warn!("{notice}");
         }
         self.context.status_cache.set_revision(self.store.revision());
-        let mut events =
-            batch.iter().zip(results).map(|(one, result)| Event::Committed(one.id, result));
-        events.all(|event| self.context.inbox.send(Message::Event(event)).is_ok())
+        let mut results = batch.iter().zip(results);
+        results.all(|(commit, result)| self.context.send(Event::Committed(commit.id, result)))
     }
 }
 

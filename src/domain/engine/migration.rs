@@ -82,8 +82,8 @@ pub enum MigrationDecision {
     /// Wait, with the given message, until the user confirms that these named volumes stay on the
     /// old engine.
     AwaitConfirmation(String, BTreeSet<String>),
-    /// Make sure that the new engine has this image. The flag says whether the image may be pulled.
-    EnsureImage(Image, bool),
+    /// Make sure that the new engine has this image.
+    EnsureImage { image: Image, may_pull: bool },
     /// Stop all running containers, then switch to the new engine.
     DrainAndSwitch,
     /// Switch to the new engine without a drain, because the old engine is unreachable and none of
@@ -127,10 +127,8 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
                 return MigrationDecision::Wait(format!("{key}: {}", missing.reason));
             }
             _ => {
-                return MigrationDecision::EnsureImage(
-                    spec.image_ref(),
-                    spec.pull != PullPolicy::Never,
-                );
+                let may_pull = spec.pull != PullPolicy::Never;
+                return MigrationDecision::EnsureImage { image: spec.image_ref(), may_pull };
             }
         }
     }
@@ -150,9 +148,10 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
     }
     match status.unreachable_since {
         None if inputs.retry_at.is_some_and(|at| at > inputs.now) => {
+            let minutes = backoff::update_delay(u32::MAX).0 / 60_000;
             MigrationDecision::Wait(format!(
-                "failed to stop all containers on {from} (see the log); retrying within an hour, \
-                 or when the agent restarts"
+                "failed to stop all containers on {from} (see the log); retrying within {minutes} \
+                 minutes, or when the agent restarts"
             ))
         }
         None if status.engine_up && status.listed => MigrationDecision::DrainAndSwitch,
@@ -164,7 +163,8 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
             MigrationDecision::SwitchWithoutDrain
         }
         _ => MigrationDecision::Wait(format!(
-            "{from} is unreachable; waiting up to a minute for it to come back"
+            "{from} is unreachable; waiting up to {} for it to come back",
+            inputs.old_engine_wait
         )),
     }
 }

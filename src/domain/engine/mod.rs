@@ -18,7 +18,9 @@ pub(crate) mod full_compare;
 mod identity;
 pub(crate) mod lost_processes;
 pub mod migration;
+pub(crate) mod migration_planner;
 mod migration_progress;
+pub(crate) mod pid_check;
 
 /// The reconciler's view of the container engine: reachability, event stream, identity, and the
 /// schedule of container list calls.

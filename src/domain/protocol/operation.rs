@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, ImageId, OperationId};
 use crate::domain::record::resources::ResourceUpdate;
 use crate::domain::runtime::container::ContainerDetails;
+use crate::domain::runtime::error::EngineError;
 use crate::domain::spec::workload::{Port, WorkloadManifest};
 
 /// One engine operation for one workload.
@@ -177,4 +178,35 @@ pub enum OperationResult {
     Removed,
     /// The network no longer exists, or was left alone because it is still in use.
     NetworkRemoved,
+}
+
+/// The resource limits that a container is started with.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum StartLimits {
+    Desired,
+    /// The engine rejected the new limits.
+    Old,
+}
+
+impl StartLimits {
+    /// Decides whether a start proceeds after the attempt to apply new limits.
+    ///
+    /// A rejection must not cause downtime, so the container starts anyway. The rejection is
+    /// reported when the limits are retried on the running container. The start fails only if it is
+    /// unknown which limits the container has.
+    pub(crate) fn after_resize(result: Result<(), EngineError>) -> Result<Self, EngineError> {
+        match result {
+            Ok(()) => Ok(Self::Desired),
+            Err(error) if error.kind.is_result_unknown() => Err(error),
+            Err(_) => Ok(Self::Old),
+        }
+    }
+
+    /// Returns the result of a successful start with these limits.
+    pub(crate) fn started(self, details: ContainerDetails) -> OperationResult {
+        match self {
+            Self::Desired => OperationResult::Started(details.into()),
+            Self::Old => OperationResult::StartedWithOldResources(details.into()),
+        }
+    }
 }

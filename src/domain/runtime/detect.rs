@@ -4,7 +4,8 @@
 //! The choice is made once. The store remembers the kind of engine, and the agent never falls back
 //! to another kind, however long the chosen engine is unreachable.
 
-use crate::domain::ids::EngineKind;
+use crate::domain::ids::{EngineKind, StoreId};
+use crate::domain::runtime::container::ContainerSummary;
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -33,6 +34,18 @@ pub enum Ownership {
     SameNode,
     /// The engine has containers that were created with this agent's store.
     SameStore,
+}
+
+impl Ownership {
+    /// Classifies an engine by its `containers`, for the agent of `node` and `store`.
+    pub(crate) fn of(containers: &[ContainerSummary], node: &str, store: &StoreId) -> Self {
+        let classify = |container: &ContainerSummary| match &container.labels {
+            labels if labels.node != node => Self::NoContainers,
+            labels if labels.store != *store => Self::SameNode,
+            _ => Self::SameStore,
+        };
+        containers.iter().map(classify).max().unwrap_or(Self::NoContainers)
+    }
 }
 
 /// The inputs of engine detection other than the candidate sockets.

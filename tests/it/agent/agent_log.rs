@@ -32,7 +32,7 @@ fn log_file_is_rotated_and_recreated_after_removal() {
     device.until_running(&["web"]);
     // Log lines are written asynchronously by a separate thread, so wait for the line to appear.
     let line = until("a reconcile pass to be logged", || {
-        read(&file).lines().find(|line| line.contains("cause=[call 1")).map(str::to_owned)
+        read(&file).lines().find(|line| line.contains("triggers=[operation 1")).map(str::to_owned)
     });
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o640);
     let fragments = [" info  reconcile: passes=1 ", " due=", " actions=", " calls=", " ms="];

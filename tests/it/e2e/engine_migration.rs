@@ -267,7 +267,7 @@ fn container_surviving_old_engine_is_not_duplicated_on_new_engine() {
     podman.start_again();
     let message = until("the migration retry to be announced", || {
         condition(&agent, "EngineMigrationPending")
-            .filter(|text| text.contains("retrying within an hour"))
+            .filter(|text| text.contains("retrying within 60 minutes"))
     });
     assert!(message.contains("failed to stop all containers on podman"), "{message}");
     let after = agent.until_running(&["slow"]);

@@ -8,7 +8,6 @@ use std::thread::JoinHandle;
 use crossbeam_channel::{Sender, unbounded};
 
 use crate::agent::AgentContext;
-use crate::agent::monitor::message::Message;
 use crate::agent::workers::operation::catch_panic;
 use crate::config::{Config, Origin};
 use crate::domain::ids::{Source, Uid};
@@ -16,7 +15,7 @@ use crate::domain::protocol::event::Event;
 use crate::domain::protocol::scan::{FileState, ManifestDirPath, Scan, ScanResult};
 use crate::limits;
 use crate::os::directory_watch::{DirectoryWatch, WakeReason};
-use crate::os::{clock, random, thread};
+use crate::os::{clock, random};
 
 use reader::Reader;
 
@@ -63,22 +62,21 @@ impl Watcher {
 }
 
 /// Starts the thread that watches the manifests directory named in `config`.
-pub fn start(context: &AgentContext, config: &Config) -> io::Result<(JoinHandle<()>, Watcher)> {
+pub fn start(context: &AgentContext, config: &Config) -> io::Result<(Watcher, JoinHandle<()>)> {
     let PreparedWatch(location, watch, stop) = Watcher::prepare(config)?;
     // The channel is unbounded because each reload may add an entry while a scan of the directory
     // hangs.
-    let (context, (next, next_directories)) =
-        (context.clone(), unbounded::<(ManifestDirPath, DirectoryWatch)>());
-    let thread = thread::spawn("manifests", move || {
+    let (next_directory, next_directories) = unbounded::<(ManifestDirPath, DirectoryWatch)>();
+    let thread = context.spawn("manifest-watch", move |context| {
         watch_directory(&context, &location, watch);
         for (location, watch) in next_directories {
             // Announce the new directory from this thread, so that no scan of the old directory can
             // arrive after the announcement.
-            let _ = context.inbox.send(Message::Event(Event::DirectoryMoved(location.clone())));
+            context.send(Event::DirectoryMoved(location.clone()));
             watch_directory(&context, &location, watch);
         }
     })?;
-    Ok((thread, Watcher { next_directory: next, _stop: stop }))
+    Ok((Watcher { next_directory, _stop: stop }, thread))
 }
 
 /// Scans one manifests directory repeatedly and reports changes, until its watch is stopped.
@@ -93,7 +91,7 @@ fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch
         let result = scan.unwrap_or_else(|error| ScanResult::Unreadable(error.message));
         match scan_to_send(result, &mut last_sent, random_uid) {
             Ok(Some(scan)) => {
-                drop(context.inbox.send(Message::Event(Event::Directory(scan.into()))))
+                context.send(Event::SourceSnapshot(Source::Directory, scan.into()));
             }
             Ok(None) => {}
             Err(error) => log::error!("failed to generate workload UIDs, will retry: {error}"),

@@ -2,7 +2,7 @@
 //! again only if it differs from the previous scan.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read};
 use std::os::fd::AsRawFd;
@@ -69,12 +69,6 @@ impl Fingerprint {
         let times = [meta.ctime(), meta.ctime_nsec(), meta.mtime(), meta.mtime_nsec()];
         Self::File([meta.dev(), meta.ino(), meta.size()], times)
     }
-}
-
-/// The classification of an entry in the manifests directory.
-enum EntryKind {
-    Manifest(Fingerprint),
-    Other,
 }
 
 impl Reader {
@@ -216,12 +210,10 @@ impl Reader {
             // The kernel does not report changes to a symlink's target, so a directory with
             // symlinks has to be polled.
             self.notifications_reliable &= !entry.file_type()?.is_symlink();
-            match classify_entry(&directory_path, &name) {
-                EntryKind::Manifest(fingerprint) => {
-                    let name = name.to_string_lossy().into_owned();
-                    fingerprints.insert(name, fingerprint);
-                }
-                EntryKind::Other => ignored.push(name.to_string_lossy().into_owned()),
+            let text = name.to_string_lossy().into_owned();
+            match manifest_fingerprint(&directory_path, &name) {
+                Some(fingerprint) => drop(fingerprints.insert(text, fingerprint)),
+                None => ignored.push(text),
             }
             if fingerprints.len() > MANIFEST_FILES {
                 let text = format!("it contains more than {MANIFEST_FILES} manifests");
@@ -253,11 +245,9 @@ impl Reader {
                     }
                 }
                 _ => {
-                    let since = notified_at.unwrap_or(now);
-                    self.files.insert(
-                        name,
-                        TrackedFile { fingerprint, changed_at_ms: since, content: None },
-                    );
+                    let changed_at_ms = notified_at.unwrap_or(now);
+                    let tracked = TrackedFile { fingerprint, changed_at_ms, content: None };
+                    self.files.insert(name, tracked);
                 }
             }
         }
@@ -289,18 +279,17 @@ impl Reader {
     }
 }
 
-/// Classifies a directory entry. A manifest is a regular file, or a symlink to one, that is not
-/// hidden and whose name ends in `.yaml`, `.yml` or `.json`.
-fn classify_entry(directory_path: &Path, name: &OsString) -> EntryKind {
-    let Some(text) = name.to_str() else { return EntryKind::Other };
+/// Returns the fingerprint of a directory entry if it is a manifest: a regular file, or a symlink
+/// to one, that is not hidden and whose name ends in `.yaml`, `.yml` or `.json`.
+fn manifest_fingerprint(directory_path: &Path, name: &OsStr) -> Option<Fingerprint> {
+    let text = name.to_str()?;
     let extensions = [".yaml", ".yml", ".json"];
     if text.starts_with('.') || !extensions.iter().any(|extension| text.ends_with(extension)) {
-        return EntryKind::Other;
+        return None;
     }
     match fs::metadata(directory_path.join(name)) {
-        Ok(meta) if meta.is_file() => EntryKind::Manifest(Fingerprint::of(&meta)),
-        Ok(_) => EntryKind::Other,
-        Err(error) => EntryKind::Manifest(Fingerprint::Unknown(error.kind())),
+        Ok(meta) => meta.is_file().then(|| Fingerprint::of(&meta)),
+        Err(error) => Some(Fingerprint::Unknown(error.kind())),
     }
 }
 

@@ -179,9 +179,10 @@ fn generates_distinct_uid_for_each_workload_in_valid_files() {
     let mut fixture = Fixture::new();
     fixture.write("a.yaml", &(manifest("web") + &manifest("db")));
     fixture.write("b.yaml", &manifest("x"));
-    assert_eq!(generate_uids(&fixture.scan()).unwrap(), []);
+    let new_uids = |result| scan_to_send(result, &mut None, random_uid).unwrap().unwrap().new_uids;
+    assert_eq!(new_uids(fixture.scan()), []);
     fixture.now += DEBOUNCE_MS;
-    let mut uids = generate_uids(&fixture.scan()).unwrap();
+    let mut uids = new_uids(fixture.scan());
     uids.sort();
     uids.dedup();
     assert_eq!(uids.len(), 3);
@@ -233,8 +234,7 @@ fn watch_wakes_when_missing_directory_is_created() {
 #[test]
 fn scan_is_sent_again_after_uid_generation_failed() {
     let mut fixture = Fixture::new();
-    let text = "apiVersion: bargee/v1\nkind: Workload\nmetadata: {name: web}\nspec: {image: a}\n";
-    fixture.write("web.yaml", text);
+    fixture.write("web.yaml", &manifest("web"));
     fixture.scan();
     let result = ScanResult::Present(fixture.scan_after(DEBOUNCE_MS));
     let mut last_sent = None;

@@ -84,7 +84,7 @@ fn unreachable_engine_is_abandoned_after_timeout_if_nothing_runs() {
     world.advance(MINUTE);
     super::engine::kill_engine(&mut world);
     world.advance(limits::OLD_ENGINE_WAIT_MS / 2);
-    assert_waits(&planned_step(&world, false), "waiting up to a minute for it to come back");
+    assert_waits(&planned_step(&world, false), "waiting up to 60s for it to come back");
     world.advance(limits::OLD_ENGINE_WAIT_MS);
     assert_eq!(planned_step(&world, false), MigrationDecision::SwitchWithoutDrain);
     assert_waits(&planned_step(&world, true), "its containers are still running");
@@ -321,7 +321,7 @@ fn missing_image_is_retried_with_backoff_during_migration() {
         for wait in seconds {
             assert_eq!(
                 next_step_from(&world, &statuses, &images, |_| {}),
-                MigrationDecision::EnsureImage(image.clone(), true)
+                MigrationDecision::EnsureImage { image: image.clone(), may_pull: true }
             );
             let before = images.get(&image).and_then(|found: &Result<_, _>| found.as_ref().err());
             let missing = MissingImage::after_failure(

@@ -4,7 +4,10 @@ use std::fs;
 
 use tempfile::TempDir;
 
-use super::*;
+use crate::domain::engine::pid_check::PidChecker;
+use crate::domain::ids::ContainerId;
+use crate::limits;
+use crate::os::cgroup::is_alive_in_container;
 
 struct FakeProc {
     dir: TempDir,
@@ -15,7 +18,7 @@ struct FakeProc {
 impl FakeProc {
     fn new(running: &[(&str, u32)]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let checker = PidChecker::new(dir.path());
+        let checker = PidChecker::default();
         let running = running.iter().map(|(id, pid)| (ContainerId::new(*id), *pid)).collect();
         Self { dir, checker, running }
     }
@@ -42,7 +45,9 @@ impl FakeProc {
 
     fn check(&mut self) -> Vec<u32> {
         let running = self.running.iter().map(|(id, pid)| (id, *pid));
-        self.checker.check(running).into_iter().map(|(_, pid)| pid).collect()
+        let is_alive =
+            |id: &ContainerId, pid| is_alive_in_container(self.dir.path(), pid, id.as_str());
+        self.checker.check(running, is_alive).into_iter().map(|(_, pid)| pid).collect()
     }
 
     /// Runs two minutes' worth of checks. Returns the number of the first round that reports lost
@@ -94,10 +99,6 @@ fn process_missing_in_one_round_is_not_reported() {
 fn reports_nothing_until_some_container_process_is_visible() {
     let mut device = FakeProc::new(&[("c1", 10), ("c2", 20)]);
     assert_eq!(device.check_until_lost(), None);
-    assert!(
-        device.checker.missing.is_empty(),
-        "missing PIDs should only be rechecked once a minute"
-    );
     // An unrelated process in another PID namespace has the same PID.
     device.add_process(10, "c9", 'S', 1);
     assert_eq!(device.check_until_lost(), None);

@@ -1,0 +1,87 @@
+//! The handles that the agent's threads share.
+
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use crossbeam_channel::{Sender, bounded};
+
+use super::credentials::registry_auth::RegistryCredentials;
+use super::credentials::secret_files::Secrets;
+use super::engine::detect::EngineHandle;
+use super::monitor::message::Message;
+use super::status_cache::StatusCache;
+use super::workers::store_writer::RowCheck;
+use crate::domain::ids::StoreId;
+use crate::domain::protocol::event::Event;
+use crate::domain::spec::workload::ValidationError;
+use crate::domain::timing::Timing;
+use crate::manifest::Documents;
+use crate::os::thread;
+
+/// The handles that most of the agent's threads need. Cloning is cheap.
+#[derive(Clone)]
+pub struct AgentContext {
+    pub engine: Arc<EngineHandle>,
+    pub status_cache: Arc<StatusCache>,
+    /// The monitor thread's inbox.
+    pub inbox: Sender<Message>,
+    pub store: StoreId,
+    pub secrets: Arc<Secrets>,
+    pub credentials: Arc<RegistryCredentials>,
+    /// Asks the store writer to check the database for damaged rows.
+    pub row_checks: Sender<RowCheck>,
+    pub timing: Timing,
+}
+
+impl AgentContext {
+    /// Spawns a named thread that has its own copy of this context.
+    pub fn spawn(
+        &self,
+        name: &str,
+        run: impl FnOnce(Self) + Send + 'static,
+    ) -> io::Result<JoinHandle<()>> {
+        let context = self.clone();
+        thread::spawn(name, move || run(context))
+    }
+
+    /// Spawns `size` threads, `name-1` and so on, and adds them to `threads`. They `run` the jobs
+    /// from the returned channel, send each result to the reconciler, and exit when it closes.
+    pub fn spawn_pool<Job: Send + 'static>(
+        &self,
+        name: &str,
+        size: usize,
+        run: fn(&Self, Job) -> Event,
+        threads: &mut Vec<JoinHandle<()>>,
+    ) -> io::Result<Sender<Job>> {
+        let (sender, jobs) = bounded(size);
+        for number in 1..=size {
+            let jobs = jobs.clone();
+            let work = move |context: Self| {
+                while jobs.recv().is_ok_and(|job| context.send(run(&context, job))) {}
+            };
+            threads.push(self.spawn(&format!("{name}-{number}"), work)?);
+        }
+        Ok(sender)
+    }
+
+    /// Sends an event to the reconciler, waiting while the inbox is full. Returns false if the
+    /// monitor thread has exited. This cannot deadlock, because the monitor never waits for others.
+    pub fn send(&self, event: Event) -> bool {
+        self.inbox.send(Message::Event(event)).is_ok()
+    }
+
+    /// Sends an event to the reconciler, or drops it if the inbox is full.
+    pub fn try_send(&self, event: Event) {
+        let _ = self.inbox.try_send(Message::Event(event));
+    }
+
+    /// Parses manifest files and validates them against the engine's capabilities, if the engine
+    /// kind is known.
+    pub fn parse_manifests(
+        &self,
+        files: &[(String, String)],
+    ) -> Result<Documents, Vec<ValidationError>> {
+        self.secrets.parse_manifests(files, self.status_cache.status().engine_kind)
+    }
+}

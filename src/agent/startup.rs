@@ -1,0 +1,248 @@
+//! Starts the agent: opens the store, creates the reconciler, and spawns and connects the threads.
+
+use std::mem::take;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
+
+use crossbeam_channel::{Receiver, Sender, bounded, never};
+
+use super::credentials::registry_auth::RegistryCredentials;
+use super::credentials::secret_files::Secrets;
+use super::engine::detect::{EngineDetector, EngineHandle};
+use super::engine::events;
+use super::engine::migration::PendingMigration;
+use super::engine::previous::{self, PreviousEngine};
+use super::monitor::{self, EffectSenders};
+use super::server::backend::AgentBackend;
+use super::server::tokens::Tokens;
+use super::shutdown::threads::Threads;
+use super::sources::directory;
+use super::stats::{statsd, usage};
+use super::status_cache::StatusCache;
+use super::workers::{operation, prober, puller, store_writer};
+use super::{AgentContext, AgentError, now};
+use crate::config::Config;
+use crate::domain::engine::migration::MigrationDecision;
+use crate::domain::engine::migration_planner::EngineSwitch;
+use crate::domain::engine::pid_check;
+use crate::domain::ids::{BootId, EngineKind, StoreId};
+use crate::domain::protocol::effect::{DrainOutcome, Effect};
+use crate::domain::reconciler::{InitialState, Reconciler};
+use crate::domain::resources::{Capacity, cpuset};
+use crate::domain::timing::Timing;
+use crate::os::liveness::LivenessSocket;
+use crate::os::lock_file::LockFile;
+use crate::os::{self, boot, cgroup, clock, random};
+use crate::store::{self, OpenedStore};
+use crate::{api, limits, manifest};
+
+/// The container engine that the agent uses, and the work pending on other engines.
+pub struct EnginePlan {
+    /// The engine to use, or `None` if it has to be detected.
+    pub active: Option<EngineKind>,
+    /// The pending migration to another engine, if any.
+    pub switch: Option<EngineSwitch>,
+    /// Engines that the agent has migrated away from and that may still have containers.
+    pub previous: Vec<PreviousEngine>,
+}
+
+/// The parts of a running agent that the main thread needs for reloads and for the shutdown.
+pub struct Agent {
+    pub context: AgentContext,
+    pub threads: Threads,
+    pub server: api::Server,
+    pub backend: Arc<AgentBackend>,
+    pub manifests: directory::Watcher,
+    pub drained: Receiver<DrainOutcome>,
+    pub engine_switch: Receiver<MigrationDecision>,
+    _statsd: Option<Sender<()>>,
+    _liveness: Option<LivenessSocket>,
+}
+
+/// Starts all threads, the API server last.
+pub fn start(
+    config: &Config,
+    mut opened: OpenedStore,
+    plan: EnginePlan,
+    server_options: api::ServerOptions,
+    tokens: Tokens,
+) -> Result<Agent, AgentError> {
+    let engine = EngineHandle::from_config(config, plan.active).map_err(AgentError::Config)?;
+    for notice in &opened.notices {
+        log::warn!("{notice}");
+    }
+    let (transitions, last_transition) = opened.store.load_events();
+    let (inbox, messages) = bounded(limits::INBOX_CAPACITY);
+    let (row_checks, checks) = bounded(0);
+    let timing = timing().map_err(AgentError::Config)?;
+    let context = AgentContext {
+        engine: Arc::new(engine),
+        status_cache: Arc::new(StatusCache::new(transitions, last_transition)),
+        inbox,
+        store: opened.store_id.clone(),
+        secrets: Arc::new(Secrets::new(&config.data_dir.value)),
+        credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),
+        row_checks,
+        timing,
+    };
+    context.status_cache.set_revision(opened.store.revision());
+    context.credentials.set_registries(opened.registries.clone());
+    let _liveness = announce_store_in_use(&context.store);
+
+    // These two read the records, so they come before the reconciler takes them.
+    let detector = EngineDetector::new(config, &opened, plan.active);
+    let migration =
+        plan.switch.map(|switch| PendingMigration::new(config, &opened, switch, timing));
+    let (reconciler, effects) = create_reconciler(config, timing, plan.active, &mut opened)?;
+    // Publish the stored workloads and the journal replay status before the API serves any request.
+    let effects =
+        effects.into_iter().filter_map(|e| context.status_cache.apply_effect(e)).collect();
+    // Workloads loaded from the store do not count as deploys.
+    context.status_cache.update_counters(|counters| counters.deploys = 0);
+
+    let (batches, writer) = store_writer::start(&context, opened.store, checks)?;
+    let (mut others, workers) = (Vec::new(), config.workers.value);
+    let jobs = context.spawn_pool("worker", workers, operation::run, &mut others)?;
+    let starts =
+        context.spawn_pool("start", limits::MAX_CONCURRENT_STARTS, operation::run, &mut others)?;
+    let pulls = context.spawn_pool("pull", limits::PULLERS, puller::run, &mut others)?;
+    let (probes, prober) = prober::start(&context)?;
+    let (drain_sender, drained) = bounded(1);
+    let senders = EffectSenders { batches, jobs, starts, pulls, probes, drained: drain_sender };
+    let monitor = monitor::start(&context, config, reconciler, effects, messages, senders)?;
+
+    let (stop, stopped) = bounded(0);
+    let usage_samples = usage::UsageSamples::default();
+    others.push(events::start(&context, detector, stopped.clone())?);
+    others.push(usage::start(&context, usage_samples.clone(), stopped)?);
+    let (manifests, manifests_thread) = directory::start(&context, config)?;
+    others.push(manifests_thread);
+    let threads = Threads { stop, monitor, prober, writer, others };
+    previous::start(&context, plan.previous)?;
+    let engine_switch = migration.map_or(Ok(never()), |migration| migration.start(&context))?;
+
+    let identity = api::backend::Identity {
+        node: config.node.value.clone(),
+        store_id: context.store.to_string(),
+        version: env!("CARGO_PKG_VERSION"),
+        token: opened.token,
+        capacity: capacity(config),
+    };
+    let backend =
+        Arc::new(AgentBackend::new(identity, config, tokens, context.clone(), usage_samples));
+    let start_statsd = |to| statsd::start(to, timing.statsd.into(), Arc::downgrade(&backend));
+    let _statsd = config.telemetry.statsd.value.clone().map(start_statsd).transpose()?;
+    let server = api::serve(server_options, backend.clone())?;
+    let socket = config.api_socket.value.display();
+    log::info!("bargee {} listens on {socket}", env!("CARGO_PKG_VERSION"));
+    Ok(Agent {
+        context,
+        threads,
+        server,
+        backend,
+        manifests,
+        drained,
+        engine_switch,
+        _statsd,
+        _liveness,
+    })
+}
+
+/// Creates the data directory with owner-only access, and locks it against other agents.
+pub fn lock_data_dir(dir: &Path) -> Result<LockFile, AgentError> {
+    let created = fs::create_dir_all(dir)
+        .and_then(|()| fs::set_permissions(dir, fs::Permissions::from_mode(0o700)));
+    created.map_err(|cause| AgentError::DataDir { path: dir.to_owned(), cause })?;
+    LockFile::acquire(&dir.join("lock"), "bargee agent")
+        .map_err(|error| AgentError::Locked(error.to_string()))
+}
+
+/// Opens the store in the data directory, which the caller must have locked.
+pub fn open_store(config: &Config) -> Result<OpenedStore, AgentError> {
+    // Get the random bytes before opening the store, so that a failure cannot interrupt the opening
+    // halfway.
+    let mut seed = [0; 32];
+    random::fill(&mut seed)?;
+    let mut fill = |bytes: &mut [u8]| {
+        for (byte, random) in bytes.iter_mut().zip(seed.iter().cycle()) {
+            *byte = *random;
+        }
+    };
+    let settings = store::Settings {
+        directory: &config.data_dir.value,
+        address: &config.node.value,
+        token: format!("{:016x}", random::number()?),
+        wall_ms: clock::wall_ms(),
+        parse: &manifest::parse_stored,
+        random: &mut fill,
+    };
+    Ok(store::open(settings)?)
+}
+
+/// Returns the policy periods. Only a debug build for tests reads them from the environment.
+fn timing() -> Result<Timing, String> {
+    #[cfg(all(feature = "testkit", debug_assertions))]
+    if let Ok(text) = std::env::var(crate::testkit::timing::VARIABLE) {
+        return crate::testkit::timing::decode(&text);
+    }
+    Ok(Timing::DEFAULT)
+}
+
+/// Opens a liveness socket that shows other agents on this host that this store is in use, so that
+/// they leave its containers alone.
+fn announce_store_in_use(store: &StoreId) -> Option<LivenessSocket> {
+    let log_failure = |error: io::Error| {
+        log::warn!(
+            "failed to mark store {store} as in use: {error}; if another agent is running with a \
+             copy of this data directory, stop it, because both would manage the same containers"
+        );
+    };
+    LivenessSocket::bind(&operation::liveness_socket_name(store)).map_err(log_failure).ok()
+}
+
+fn create_reconciler(
+    config: &Config,
+    timing: Timing,
+    active_engine: Option<EngineKind>,
+    opened: &mut OpenedStore,
+) -> Result<(Reconciler, Vec<Effect>), AgentError> {
+    pid_check::clear_stale_pids(&mut opened.records, |id, pid| {
+        cgroup::is_in_container(Path::new("/proc"), pid, id.as_str())
+    });
+    let initial_state = InitialState {
+        node: config.node.value.clone(),
+        engine: active_engine,
+        store: opened.store_id.clone(),
+        store_complete: opened.is_complete,
+        known_engine: opened.engine.clone(),
+        known_engine_kind: opened.engine_kind,
+        boot: BootId::new(boot::boot_id()?),
+        token: opened.token.clone(),
+        entries: take(&mut opened.entries),
+        next_seq: opened.next_seq,
+        seed: random::number()?,
+        records: take(&mut opened.records),
+        notices: take(&mut opened.notices),
+        manifests: directory::configured_path(config),
+        quiesce: opened.quiesce.take(),
+        registries: opened.registries.clone(),
+        pulled: take(&mut opened.managed_images),
+        migration: opened.migration.clone(),
+        capacity: capacity(config),
+        timing,
+    };
+    Ok(Reconciler::new(initial_state, now()))
+}
+
+/// Returns the resources available to workloads: all online CPUs, and the configured amount of
+/// memory or else 80% of the device's memory.
+fn capacity(config: &Config) -> Capacity {
+    let cpus = os::capacity::cpus_online().map(|online| cpuset::parse(&online));
+    let memory = os::capacity::memory_bytes().map(|bytes| bytes / 100 * limits::MEMORY_PERCENT);
+    Capacity {
+        cpus: cpus.filter(|cpus| !cpus.is_empty()).unwrap_or_else(|| vec![0]),
+        memory_bytes: config.memory.value.or(memory).unwrap_or(u64::MAX),
+    }
+}
