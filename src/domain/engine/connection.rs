@@ -75,7 +75,9 @@ impl EngineMonitor {
     /// Marks the engine as unreachable. Logs once, and not again until it has reconnected.
     pub(super) fn set_unreachable(&mut self, cx: &mut Cx, error: &EngineError) {
         if self.up || !self.listed && self.error != error.message {
-            cx.out.warn(format!("container engine is unreachable, retrying every 5s: {error}"));
+            let retry = cx.env.timing.retry;
+            let text = format!("container engine is unreachable, retrying every {retry}: {error}");
+            cx.out.warn(text);
         }
         self.identity.invalidate();
         self.up = false;
@@ -137,9 +139,12 @@ impl EngineMonitor {
         let was_open = self.stream_since + Millis(limits::START_EVENT_MS) <= deadline;
         if self.stream_up && was_open && !self.stream_unreliable {
             self.stream_unreliable = true;
-            let text = "a container start did not appear on the engine's event stream within 5 s, \
-                     polling instead";
-            cx.warn_condition(ConditionType::EventStreamDegraded, text.to_owned());
+            let text = format!(
+                "a container start did not appear on the engine's event stream within {}, polling \
+                 instead",
+                Millis(limits::START_EVENT_MS)
+            );
+            cx.warn_condition(ConditionType::EventStreamDegraded, text);
             self.next_list_at = Some(now);
             cx.out.emit(Effect::ReopenStream);
         }

@@ -12,7 +12,7 @@ use crate::domain::record::journal_entry::{Entry, Intent, Seq};
 use crate::domain::record::resources::AppliedResources;
 use crate::domain::runtime::container::Observation;
 use crate::domain::state::Cx;
-use crate::domain::time::BootInstant;
+use crate::domain::time::{BootInstant, Millis};
 use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
@@ -201,7 +201,8 @@ impl Journal {
             if at > now {
                 break;
             }
-            self.fail_replay(cx, seq, "timed out after 32 s");
+            let reason = format!("timed out after {}", Millis(limits::REPLAY_ENTRY_MS));
+            self.fail_replay(cx, seq, &reason);
         }
         let waited = self.replay.engine_deadline.take_if(|at| *at <= now).is_some();
         if waited && !engine_ready {

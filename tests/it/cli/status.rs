@@ -9,8 +9,7 @@ use insta::assert_snapshot;
 use serde_json::json;
 
 use crate::cli::terminal::{CommandOutput, Terminal};
-use crate::support::fake_backend::NOW;
-use crate::support::fake_backend::{DB, FakeBackend, WEB, serve, stopped, view};
+use crate::support::fake_backend::{DB, FakeBackend, NOW, WEB, serve, stopped, view};
 
 #[test]
 fn status_of_a_healthy_agent() {
