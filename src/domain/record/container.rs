@@ -118,6 +118,9 @@ pub struct Exit {
     /// Start time of the run that exited, in Unix nanoseconds. `None` if the container never ran.
     pub started_at_ns: Option<NonZeroU64>,
     pub reason: ExitReason,
+    /// True if the kernel's OOM killer killed the container. Engines may report this without an
+    /// exit code.
+    pub oom_killed: bool,
     /// True if the container was stopped by something like a reboot or a requested stop.
     pub interrupted: bool,
     /// True if the agent stopped the container because it was unhealthy.
@@ -136,8 +139,6 @@ pub enum ExitReason {
     /// The run has an exit code. A one-off run that timed out or failed to start gets one too.
     Exited {
         code: i32,
-        /// True if the kernel's OOM killer killed the container.
-        oom_killed: bool,
         /// The error message of the engine or the agent. Empty if there is none.
         error: String,
     },
@@ -150,9 +151,10 @@ pub enum ExitReason {
 impl Exit {
     /// Describes the failure, or returns `None` for a clean exit.
     pub(crate) fn failure_message(&self) -> Option<String> {
+        let oom_killed = self.oom_killed;
         match &self.reason {
-            ExitReason::Exited { code: 0, oom_killed: false, .. } => None,
-            ExitReason::Exited { code, oom_killed, error } => {
+            ExitReason::Exited { code: 0, .. } if !oom_killed => None,
+            ExitReason::Exited { code, error } => {
                 let separator = if error.is_empty() { "" } else { " error=" };
                 Some(format!("exitCode={code} oomKilled={oom_killed}{separator}{error}"))
             }
@@ -168,6 +170,7 @@ impl Exit {
             container,
             started_at_ns: NonZeroU64::new(started_at_ns),
             reason,
+            oom_killed: false,
             interrupted: false,
             unhealthy: false,
             maybe_shutdown: false,

@@ -56,8 +56,7 @@ impl Workload {
         let one_off = self.record.one_off.filter(|one_off| one_off.timed_out);
         let Some(timeout) = one_off.and_then(|one_off| one_off.timeout) else { return exit };
         let error = format!("timed out after {timeout} and was stopped");
-        let oom_killed = matches!(exit.reason, ExitReason::Exited { oom_killed: true, .. });
-        let reason = ExitReason::Exited { code: EXIT_TIMED_OUT, oom_killed, error };
+        let reason = ExitReason::Exited { code: EXIT_TIMED_OUT, error };
         Exit { reason, interrupted: false, ..exit }
     }
 
@@ -82,7 +81,7 @@ impl Workload {
         }
         let container = self.container(slot).and_then(|record| record.id.clone());
         let code = if error.exit_code == 0 { EXIT_NOT_STARTED } else { error.exit_code };
-        let reason = ExitReason::Exited { code, oom_killed: false, error: error.to_string() };
+        let reason = ExitReason::Exited { code, error: error.to_string() };
         self.record.runs.last_exit = Some(Exit::new(container, 0, reason));
         self.record.backoff.failures = 0;
         self.record.backoff.rejections = 0;

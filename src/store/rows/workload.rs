@@ -535,7 +535,7 @@ impl ExitRow {
             container: exit.container.as_ref().map_or("", ContainerId::as_str).into(),
             started_at_ns: exit.started_at_ns.map_or(0, u64::from),
             code: exit.code(),
-            oom_killed: matches!(exit.reason, ExitReason::Exited { oom_killed: true, .. }),
+            oom_killed: exit.oom_killed,
             error: exit.error().into(),
             // The row has one flag for both an interruption and a requested start.
             interrupted: exit.forces_restart(),
@@ -546,14 +546,13 @@ impl ExitRow {
 
     fn into_domain(self) -> Exit {
         let reason = match self.code {
-            Some(code) => {
-                ExitReason::Exited { code, oom_killed: self.oom_killed, error: self.error }
-            }
+            Some(code) => ExitReason::Exited { code, error: self.error },
             None if self.error.is_empty() => ExitReason::Vanished,
             None => ExitReason::ProcessLost,
         };
         let container = (!self.container.is_empty()).then(|| ContainerId::new(self.container));
         Exit {
+            oom_killed: self.oom_killed,
             interrupted: self.interrupted,
             unhealthy: self.unhealthy,
             maybe_shutdown: self.maybe_shutdown,

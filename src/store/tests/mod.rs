@@ -273,8 +273,9 @@ fn last_error(last: String) -> Errors {
 }
 
 fn exit() -> Exit {
-    let reason = ExitReason::Exited { code: -137, oom_killed: true, error: "killed".into() };
+    let reason = ExitReason::Exited { code: -137, error: "killed".into() };
     Exit {
+        oom_killed: true,
         interrupted: true,
         unhealthy: true,
         maybe_shutdown: true,

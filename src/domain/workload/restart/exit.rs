@@ -261,11 +261,8 @@ impl Workload {
 pub(crate) fn exit_from_details(details: &ContainerDetails) -> Exit {
     let reason = match details.state {
         ContainerState::ProcessLost => ExitReason::ProcessLost,
-        _ => ExitReason::Exited {
-            code: details.exit_code,
-            oom_killed: details.oom_killed,
-            error: details.error.clone(),
-        },
+        _ => ExitReason::Exited { code: details.exit_code, error: details.error.clone() },
     };
-    Exit::new(Some(details.id.clone()), details.started_at_ns, reason)
+    let exit = Exit::new(Some(details.id.clone()), details.started_at_ns, reason);
+    Exit { oom_killed: details.oom_killed, ..exit }
 }

@@ -27,7 +27,7 @@ mod tests {
     use crate::domain::record::container::ExitReason;
 
     fn exit(code: Option<i32>, interrupted: bool) -> Exit {
-        let exited = |code| ExitReason::Exited { code, oom_killed: false, error: String::new() };
+        let exited = |code| ExitReason::Exited { code, error: String::new() };
         let reason = code.map_or(ExitReason::Vanished, exited);
         Exit { interrupted, ..Exit::new(Some(ContainerId::new("c")), 1, reason) }
     }
