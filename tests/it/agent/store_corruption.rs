@@ -231,7 +231,7 @@ fn agent_with_lost_store_leaves_containers_alone() {
         device.deploy(&(service("a") + &other + &service("c")));
         device.until_running(&["a", "c"]);
         let waiting = device.until_state("b", "Pending(WaitingToStart)");
-        assert!(waiting.state_info.contains("ForeignContainers"), "{}", waiting.state_info);
+        assert!(waiting.state_info.contains("bargee adopt"), "{}", waiting.state_info);
         let after = device.fingerprint();
         assert!(before.iter().all(|one| after.contains(one)), "{before:?} {after:?}");
         assert_eq!(after.len(), 3);
