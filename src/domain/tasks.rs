@@ -86,7 +86,7 @@ impl Tasks {
         done_message.clone_into(&mut open.done_message);
         if let Some(workload) = cx.workloads.get(uid) {
             let requests = &workload.record().requests;
-            open.failures = workload.restart.failures;
+            open.failures = workload.restart_state().failures;
             open.target_count = match action {
                 WorkloadAction::Rebuild => requests.rebuild.requested,
                 _ => requests.restart.requested,
@@ -144,7 +144,7 @@ impl Tasks {
     /// Finishes the workload's open tasks as superseded by a later request, and discards any signal
     /// that has not been sent.
     pub(crate) fn supersede(&mut self, cx: &mut Cx, uid: &Uid, superseded_by: &str) {
-        cx.update(uid, |workload, _| workload.stop.pending_kill = None);
+        cx.update(uid, |workload, _| drop(workload.take_user_signal()));
         for earlier in self.of(uid) {
             self.end(cx, earlier, TaskState::Superseded, format!("a later {superseded_by}"));
         }
@@ -178,9 +178,8 @@ impl Tasks {
     /// Discards the user-requested signals that have not been sent yet, and fails their tasks with
     /// `reason`.
     pub(crate) fn drop_signals(&mut self, cx: &mut Cx, reason: &str) {
-        let taken =
-            cx.workloads.iter_mut().filter_map(|workload| workload.stop.pending_kill.take());
-        let tasks: Vec<TaskId> = taken.map(|(task, _)| task).collect();
+        let taken = cx.workloads.iter_mut().filter_map(|workload| workload.take_user_signal());
+        let tasks: Vec<TaskId> = taken.map(|signal| signal.task).collect();
         for task in tasks {
             self.end(cx, task, TaskState::Failed, format!("the signal was not sent: {reason}"));
         }
@@ -190,7 +189,7 @@ impl Tasks {
     pub fn end_completed(&mut self, cx: &mut Cx, uid: &Uid) {
         for id in self.of(uid) {
             let Some(workload) = cx.workloads.get(uid) else { return };
-            let open = self.open.get(&id).zip(workload.status.as_ref());
+            let open = self.open.get(&id).zip(workload.status());
             let outcome = open.and_then(|(open, status)| task_outcome(open, workload, status));
             if let Some((state, message)) = outcome {
                 self.end(cx, id, state, message);
@@ -224,7 +223,7 @@ fn task_outcome(
     match open.task.action {
         "stop" if status.state == State::StoppedOk => done,
         "restart" if workload.record().requests.restart.completed < open.target_count => None,
-        "rebuild" if workload.rollout.rebuild_failed >= open.target_count => {
+        "rebuild" if workload.rollout().rebuild_failed >= open.target_count => {
             Some((TaskState::Failed, status.last_error.clone()))
         }
         "rebuild" if workload.record().requests.rebuild.completed < open.target_count => None,
@@ -238,7 +237,7 @@ fn task_outcome(
             }
             // An attempt failed after the task was opened, so fail the task. Retries continue in
             // the background.
-            _ if workload.restart.failures > open.failures => {
+            _ if workload.restart_state().failures > open.failures => {
                 Some((TaskState::Failed, status.error_message.clone()))
             }
             _ => None,

@@ -8,6 +8,7 @@
 
 use super::time::Millis;
 use crate::domain::ids::BootId;
+use crate::domain::runtime::capabilities::Capabilities;
 use crate::domain::time::Now;
 use crate::limits;
 
@@ -67,7 +68,7 @@ impl Timing {
     }
 }
 
-/// The inputs that every state transition may read: both clocks, the boot ID and the periods.
+/// The inputs that every state transition may read: the time, the boot, periods and capabilities.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// The boot clock and wall clock, read before the current batch of events.
@@ -76,4 +77,6 @@ pub struct Context<'a> {
     pub boot: &'a BootId,
     /// The configurable intervals and timeouts of the reconciler.
     pub timing: &'a Timing,
+    /// How the connected engine differs from Docker.
+    pub engine: Capabilities,
 }

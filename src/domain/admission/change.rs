@@ -109,7 +109,7 @@ pub(crate) fn classify_change(workload: &Workload, manifest: &WorkloadManifest) 
     if same_manifest(&workload.record().manifest, manifest) {
         return (workload.record().generation, Change::Unchanged);
     }
-    let same_hash = spec_hash(manifest) == workload.desired_hash;
+    let same_hash = spec_hash(manifest) == *workload.desired_hash();
     let change = if same_hash { Change::UpdatedInPlace } else { Change::Replaced };
     (next_generation(workload.record()), change)
 }

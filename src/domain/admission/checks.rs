@@ -79,7 +79,7 @@ pub(crate) fn find_blocked_removal<'a>(
     let removed = cx.workloads.being_removed(key);
     let mut waiting = removed.filter(|workload| {
         !workload.record().removal_unblocked
-            && !workload.dependencies.blocking_dependents.is_empty()
+            && !workload.dependencies().blocking_dependents.is_empty()
     });
     waiting.find(|workload| workload.record().source == source)
 }

@@ -131,7 +131,7 @@ impl Admission {
             writes.extend(change.own_write());
             let Some(uid) = change.uid() else { continue };
             let Some(workload) = cx.workloads.get_mut(uid) else { continue };
-            workload.persist.commit_pending = true;
+            workload.begin_commit();
             // Several changes to one workload share one write of its record.
             let position = *positions.entry(uid).or_insert_with(|| {
                 writes.push(Write::Update(Arc::new(workload.record().clone())));
@@ -149,7 +149,7 @@ impl Admission {
     pub fn on_committed(&mut self, cx: &mut Cx) -> Option<ChangeSet> {
         let change_set = self.in_flight.take()?;
         for uid in change_set.changes.iter().filter_map(PendingChange::uid) {
-            cx.update(uid, |workload, _| workload.persist.commit_pending = false);
+            cx.update(uid, |workload, _| workload.end_commit());
             cx.workloads.mark(uid);
         }
         Some(change_set)

@@ -181,7 +181,7 @@ impl Validator<'_> {
             .record()
             .current
             .as_ref()
-            .is_some_and(|current| current.spec_hash != workload.desired_hash)
+            .is_some_and(|current| current.spec_hash != *workload.desired_hash())
         {
             let text = format!(
                 "{key} is not running its desired spec, because an update is in progress or has \
@@ -240,7 +240,8 @@ impl Validator<'_> {
         if !workload.record().source.allows(action) {
             return Err(Rejection::Conflict(self.source_conflict_message(workload.record())));
         }
-        if matches!(action, WorkloadAction::Kill(_)) && workload.stop.pending_kill.is_some() {
+        if matches!(action, WorkloadAction::Kill(_)) && workload.stop_state().pending_kill.is_some()
+        {
             return Err(Rejection::Busy(format!("{key}: another signal is already pending")));
         }
         self.mode.check_signal_not_quiesced(self.cx, action)

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::ids::{Uid, WorkloadKey};
-use crate::domain::reconcile::plan::{self, Decision, DependencyGate};
+use crate::domain::reconcile::decision::{self, Decision};
+use crate::domain::reconcile::plan::DependencyGate;
 use crate::domain::record::Desired;
 use crate::domain::spec::dependency::{Dependency, OnUpdate, UnmetDependency};
 use crate::domain::state::Cx;
-use crate::domain::status::state::State;
 use crate::domain::workload::dependency_state::Readiness;
-use crate::domain::workload::{Slot, Workload};
+use crate::domain::workload::{Deferral, Slot, Workload};
 use removal::{blocked_dependencies, needs_dependencies, will_start};
 use update::awaited_updates;
 
@@ -67,7 +67,7 @@ impl DependencyGraph {
     /// Returns how the workload's dependencies and dependents currently restrict it.
     pub(crate) fn gate(&self, cx: &Cx, workload: &Workload) -> DependencyGate {
         match workload.record().desired {
-            Desired::Running if !workload.dependencies.stopped_for.is_empty() => {
+            Desired::Running if !workload.dependencies().stopped_for.is_empty() => {
                 DependencyGate::StopForDependencyUpdate
             }
             Desired::Running if unmet_dependencies(cx, workload).next().is_some() => {
@@ -84,23 +84,12 @@ impl DependencyGraph {
     /// revision waits for dependencies.
     pub(crate) fn update_old_revision_active(&self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
-        let Some(workload) = cx.workloads.get_mut(uid) else { return };
-        workload.dependencies.wait_expires_at =
-            workload.dependencies.wait_expires_at.filter(|at| *at > now);
-        if workload.operation.in_flight.is_some() {
-            return;
-        }
-        workload.dependencies.old_revision_active = false;
-        let is_eligible = workload.is_on_old_revision()
-            && !workload.dependencies.waits_after_dependency_update()
-            && !workload.has_finished()
-            && !workload.is_alive()
-            && workload.needs_update()
-            && !workload.rebuild_pending();
-        if is_eligible && let Some(workload) = cx.workloads.get(uid) {
-            let is_active = will_start(cx, workload)
-                && self.gate(cx, workload) == DependencyGate::WaitingForDependency;
-            cx.update(uid, |workload, _| workload.dependencies.old_revision_active = is_active);
+        if cx.workloads.get_mut(uid).is_some_and(|workload| workload.reconsider_old_revision(now))
+            && let Some(workload) = cx.workloads.get(uid)
+            && will_start(cx, workload)
+            && self.gate(cx, workload) == DependencyGate::WaitingForDependency
+        {
+            cx.update(uid, |workload, _| workload.keep_old_revision());
         }
     }
 
@@ -112,23 +101,15 @@ impl DependencyGraph {
             return false;
         }
         let Some(workload) = cx.workloads.get_mut(uid) else { return false };
-        if plan::begins_new_run(workload, decision) {
-            workload.dependencies.unmet.clear();
+        if decision::begins_new_run(workload, decision) {
+            workload.on_dependencies_met();
         }
         if workload.record().desired != Desired::Running {
-            workload.dependencies.blocking_dependents.clear();
+            workload.on_dependents_stopped();
         }
-        // A workload that was stopped for a dependency's update is not admitted yet. It must wait
-        // before it starts again.
-        if plan::leads_to_start(workload, decision) && workload.dependencies.stopped_for.is_empty()
-        {
-            let current = workload.record().current.as_ref();
-            let is_desired_revision = *decision != Decision::Start(Slot::Current)
-                || current.is_some_and(|current| current.spec_hash == workload.desired_hash);
-            if is_desired_revision {
-                workload.dependencies.admit(workload.record().generation);
-            }
-            workload.dependencies.wait_expires_at = None;
+        if decision::leads_to_start(workload, decision) {
+            let restarts_current = *decision == Decision::Start(Slot::Current);
+            workload.admit_start(if restarts_current { Slot::Current } else { Slot::Next });
         }
         true
     }
@@ -143,19 +124,19 @@ impl DependencyGraph {
         engine_ready: bool,
     ) {
         let Some(workload) = cx.workloads.get(uid) else { return };
-        let is_state_known = workload.operation.in_flight.is_none() && engine_ready;
-        let is_stopped_for_update = !workload.dependencies.stopped_for.is_empty()
+        let is_state_known = !workload.is_busy() && engine_ready;
+        let is_stopped_for_update = !workload.dependencies().stopped_for.is_empty()
             && !workload.is_alive()
             && will_start(cx, workload);
-        if !is_waiting && !workload.pull.active && !is_state_known && !is_stopped_for_update {
+        if !is_waiting && !workload.is_pulling() && !is_state_known && !is_stopped_for_update {
             // Keep the recorded waits until the in-flight operation has finished and the engine is
             // ready.
             return;
         }
         let wants_start = workload.record().desired == Desired::Running
-            && (is_waiting || workload.pull.active || is_stopped_for_update);
+            && (is_waiting || workload.is_pulling() || is_stopped_for_update);
         let waits_for = match wants_start {
-            true if workload.dependencies.stopped_for.is_empty() => {
+            true if workload.dependencies().stopped_for.is_empty() => {
                 unmet_dependencies(cx, workload).collect()
             }
             true => awaited_updates(cx, workload),
@@ -168,12 +149,9 @@ impl DependencyGraph {
         // it.
         let is_updating = waits_for.is_empty()
             && (is_waiting && should_run
-                || workload.dependencies.awaits_start_slot
+                || workload.is_deferred(Deferral::StartSlot)
                 || workload.is_being_replaced());
-        cx.update(uid, |workload, _| {
-            (workload.dependencies.unmet, workload.dependencies.blocking_dependents) =
-                (waits_for, blockers)
-        });
+        cx.update(uid, |workload, _| workload.wait_for(waits_for, blockers));
         if is_state_known && !is_updating {
             release_affected_dependents(cx, uid);
         }
@@ -183,10 +161,8 @@ impl DependencyGraph {
     /// workloads that wait on it as due.
     pub(crate) fn notify_dependents(&self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
-        let Some(status) = &workload.status else { return };
-        let is_running = status.state == State::RunningOk;
-        let is_desired_revision =
-            workload.record().observed_generation == workload.record().generation;
+        let Some(status) = workload.status() else { return };
+
         let key = workload.key();
         let has_no_edges = workload.record().manifest.spec.depends_on.is_empty()
             && self.dependents_of(key).next().is_none();
@@ -198,30 +174,20 @@ impl DependencyGraph {
             status,
             needs_dependencies(cx, workload),
             may_wait_indefinitely(cx, workload),
+            cx.env.context(),
         );
-        let previous = workload.dependencies.readiness;
-        cx.update(uid, |workload, _| {
-            workload.dependencies.readiness = readiness;
-            if is_running {
-                let current = workload.record().current.as_ref();
-                workload.dependencies.last_running_revision =
-                    current.map(|current| current.spec_hash.clone());
-            }
-            if is_running && is_desired_revision {
-                workload.dependencies.admit(workload.record().generation);
-            }
-        });
+        let previous = workload.dependencies().readiness;
+        cx.update(uid, |workload, _| workload.publish_readiness(readiness));
         let Some(workload) = cx.workloads.get(uid).filter(|_| readiness != previous) else {
             return;
         };
         let key = workload.key();
-        let blocking_changed =
-            readiness.update_blocking_flags() != previous.update_blocking_flags();
+        let blocking_changed = readiness.blocks_differently_from(previous);
         let updating_dependencies =
-            workload.dependencies.affected_by.iter().filter(|_| blocking_changed);
+            workload.dependencies().affected_by.iter().filter(|_| blocking_changed);
         let mut to_mark: Vec<Uid> = updating_dependencies.cloned().collect();
         let dependents = self.dependents_of(key).filter_map(|uid| cx.workloads.get(uid));
-        let waiting = dependents.filter(|workload| !workload.dependencies.unmet.is_empty());
+        let waiting = dependents.filter(|workload| !workload.dependencies().unmet.is_empty());
         to_mark.extend(waiting.map(|workload| workload.uid().clone()));
         to_mark.extend(blocked_dependencies(cx, workload));
         to_mark.iter().for_each(|other| cx.workloads.mark(other));
@@ -254,7 +220,7 @@ fn check_dependency(
 ) -> Option<UnmetDependency> {
     let Dependency { condition, on_update } = dependency;
     let other = cx.workloads.by_key(key);
-    let readiness = other.map(|other| other.dependencies.readiness).unwrap_or_default();
+    let readiness = other.map(|other| other.dependencies().readiness).unwrap_or_default();
     // If a running workload and its dependency are both being updated, wait for the
     // dependency's update, so that the workload is replaced only once.
     let updates_together =
@@ -271,9 +237,9 @@ fn check_dependency(
 /// Returns true if the workload waits for a dependency that no pending update will satisfy, so
 /// that the wait may never end.
 fn may_wait_indefinitely(cx: &Cx, workload: &Workload) -> bool {
-    workload.dependencies.unmet.iter().any(|unmet| {
+    workload.dependencies().unmet.iter().any(|unmet| {
         let other = cx.workloads.by_key(&unmet.key);
         !unmet.is_being_replaced
-            && !other.is_some_and(|other| other.dependencies.readiness.update_pending)
+            && !other.is_some_and(|other| other.dependencies().readiness.update_pending)
     })
 }

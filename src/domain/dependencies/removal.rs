@@ -8,7 +8,6 @@ use crate::domain::ids::{Uid, WorkloadKey};
 use crate::domain::record::Desired;
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
-use crate::domain::workload::dependency_state::DrainRank;
 
 impl DependencyGraph {
     /// Returns true if the workload's removal or cascading stop must wait for its dependents.
@@ -16,7 +15,7 @@ impl DependencyGraph {
         let has_successor = cx.workloads.by_key(workload.key()).is_some();
         let is_waiting = match workload.record().desired {
             Desired::Running => false,
-            Desired::Stopped => workload.dependencies.stops_after_dependents,
+            Desired::Stopped => workload.dependencies().stops_after_dependents,
             Desired::Deleted => !workload.record().removal_unblocked && !has_successor,
         };
         is_waiting && workload.is_alive() && !self.find_blocking_dependents(cx, workload).is_empty()
@@ -30,7 +29,7 @@ impl DependencyGraph {
     ) -> Vec<WorkloadKey> {
         let key = workload.key();
         if workload.record().desired == Desired::Running {
-            let affected = cx.workloads.select(&workload.dependencies.affected_dependents);
+            let affected = cx.workloads.select(&workload.dependencies().affected_dependents);
             let blocking = affected.filter(|other| needs_dependencies(cx, other));
             return blocking.map(|other| other.key().clone()).collect();
         }
@@ -102,7 +101,7 @@ pub(super) fn will_start(cx: &Cx, workload: &Workload) -> bool {
 
 /// Returns the dependencies of `workload` whose stop or removal is blocked by dependents.
 pub(super) fn blocked_dependencies(cx: &Cx, workload: &Workload) -> Vec<Uid> {
-    let is_blocked = |other: &Workload| !other.dependencies.blocking_dependents.is_empty();
+    let is_blocked = |other: &Workload| !other.dependencies().blocking_dependents.is_empty();
     let mut all = dependencies_of(cx, workload);
     all.retain(|uid| cx.workloads.get(uid).is_some_and(is_blocked));
     all
@@ -110,7 +109,7 @@ pub(super) fn blocked_dependencies(cx: &Cx, workload: &Workload) -> Vec<Uid> {
 
 /// Assigns each workload its rank in the drain's stop order.
 pub(crate) fn assign_drain_ranks(cx: &mut Cx) {
-    cx.workloads.iter_mut().for_each(|workload| workload.dependencies.drain_rank = None);
+    cx.workloads.iter_mut().for_each(|workload| workload.reset_drain_rank());
     let mut dependents: BTreeMap<Uid, usize> = BTreeMap::new();
     for workload in cx.workloads.iter() {
         dependents.entry(workload.uid().clone()).or_default();
@@ -121,11 +120,9 @@ pub(crate) fn assign_drain_ranks(cx: &mut Cx) {
     let leaves = dependents.iter().filter(|(_, count)| **count == 0);
     let mut stack: Vec<Uid> = leaves.map(|(uid, _)| uid.clone()).collect();
     while let Some(workload) = stack.pop().and_then(|uid| cx.workloads.get(&uid)) {
-        let after = DrainRank::in_drain(workload).after();
+        let rank = workload.drain_rank();
         for other in dependencies_of(cx, workload) {
-            cx.update(&other, |workload, _| {
-                workload.dependencies.drain_rank = Some(DrainRank::in_drain(workload).max(after))
-            });
+            cx.update(&other, |workload, _| workload.drain_after(rank));
             if let Some(count) = dependents.get_mut(&other) {
                 *count -= 1;
                 if *count == 0 {

@@ -122,7 +122,12 @@ pub(crate) mod tests {
         };
         let record = WorkloadRecord::new(Uid::new("u"), Source::Local, Arc::new(manifest), 0);
         let (boot, timing) = (&BootId::new("b"), &Timing::DEFAULT);
-        let context = Context { now: Now { instant: BootInstant(0), wall_ms: 0 }, boot, timing };
+        let context = Context {
+            now: Now { instant: BootInstant(0), wall_ms: 0 },
+            boot,
+            timing,
+            engine: Default::default(),
+        };
         status_builder::build_status(&Workload::new(record), context, None)
     }
 

@@ -2,12 +2,11 @@
 //! stopped before the update, outermost first, and are started again afterward.
 
 use std::collections::BTreeSet;
-use std::mem;
 
 use super::DependencyGraph;
 use super::removal::{needs_dependencies, will_start};
 use crate::domain::ids::Uid;
-use crate::domain::reconcile::plan::Decision;
+use crate::domain::reconcile::decision::Decision;
 use crate::domain::record::Desired;
 use crate::domain::spec::dependency::{Condition, OnUpdate, UnmetDependency};
 use crate::domain::spec::workload::RestartPolicy;
@@ -61,7 +60,7 @@ impl DependencyGraph {
         if !replaces_running_revision(workload, decision) {
             return true;
         }
-        let previous = workload.dependencies.affected_dependents.clone();
+        let previous = workload.dependencies().affected_dependents.clone();
         let AffectedDependents { all, must_wait, until } = self.find_affected_dependents(cx, uid);
         let alive = |uid: &&Uid| cx.workloads.get(uid).is_some_and(|workload| workload.is_alive());
         let running: BTreeSet<Uid> = all.iter().filter(alive).cloned().collect();
@@ -71,12 +70,11 @@ impl DependencyGraph {
             .iter()
             .filter(|o| must_wait || !all.contains(o))
             .for_each(|o| release_from_update(cx, o, uid));
-        for other in previous.symmetric_difference(&all) {
-            cx.update(other, |workload, _| {
-                if !workload.dependencies.affected_by.remove(uid) {
-                    workload.dependencies.affected_by.insert(uid.clone());
-                }
-            });
+        for other in previous.difference(&all) {
+            cx.update(other, |workload, _| workload.leave_update_of(uid));
+        }
+        for other in all.difference(&previous) {
+            cx.update(other, |workload, _| workload.join_update_of(uid));
         }
         let may_stop = all
             .iter()
@@ -84,17 +82,10 @@ impl DependencyGraph {
         let to_stop: Vec<Uid> =
             may_stop.filter(|other| !is_stopped_for_update_of(cx, other, uid)).cloned().collect();
         for other in &to_stop {
-            cx.update(other, |workload, _| {
-                workload.dependencies.stopped_for.insert(uid.clone());
-            });
+            cx.update(other, |workload, _| workload.stop_for_update_of(uid));
             cx.workloads.mark(other);
         }
-        cx.update(uid, |workload, _| {
-            (
-                workload.dependencies.affected_dependents,
-                workload.dependencies.dependents_wait_deadline,
-            ) = (all, until)
-        });
+        cx.update(uid, |workload, _| workload.on_update_planned(all, until));
         running.is_empty() && !must_wait
     }
 
@@ -119,7 +110,7 @@ impl DependencyGraph {
                     continue;
                 };
                 let is_blocked = workload.record().desired != Desired::Running
-                    && !workload.dependencies.blocking_dependents.is_empty();
+                    && !workload.dependencies().blocking_dependents.is_empty();
                 if is_blocked || !workload.is_alive() && !will_start(cx, workload) {
                     // Skip a dependent that is not running and will not start, since neither it nor
                     // its own dependents use the workload. Also skip one whose own stop or removal
@@ -130,7 +121,7 @@ impl DependencyGraph {
                     OnUpdate::Ignore => continue,
                     OnUpdate::Restart => true,
                     // The dependent is about to be replaced anyway, so it can be stopped.
-                    OnUpdate::Wait => workload.dependencies.readiness.update_pending,
+                    OnUpdate::Wait => workload.dependencies().readiness.update_pending,
                 };
                 // A dependent with its own pending update is not stopped until that update is
                 // ready, so that it is stopped only once.
@@ -138,7 +129,7 @@ impl DependencyGraph {
                 found.until = found.until.into_iter().chain(until).min();
                 let should_run = workload.record().desired == Desired::Running;
                 found.must_wait |= match restarts && should_run {
-                    true => is_job || workload.dependencies.readiness.preparing_update,
+                    true => is_job || workload.dependencies().readiness.preparing_update,
                     false => needs_dependencies(cx, workload),
                 };
                 if found.all.insert(other.clone()) && restarts {
@@ -151,7 +142,9 @@ impl DependencyGraph {
 }
 
 fn is_stopped_for_update_of(cx: &Cx, uid: &Uid, other: &Uid) -> bool {
-    cx.workloads.get(uid).is_some_and(|workload| workload.dependencies.stopped_for.contains(other))
+    cx.workloads
+        .get(uid)
+        .is_some_and(|workload| workload.dependencies().stopped_for.contains(other))
 }
 
 /// Returns whether the workload is a running job, which would have to start over if it were
@@ -160,7 +153,7 @@ fn is_stopped_for_update_of(cx: &Cx, uid: &Uid, other: &Uid) -> bool {
 fn is_running_job(cx: &Cx, workload: &Workload) -> (bool, Option<BootInstant>) {
     let policy = workload.record().manifest.spec.restart.policy;
     if policy == RestartPolicy::Always
-        || workload.dependencies.readiness.update_pending
+        || workload.dependencies().readiness.update_pending
         || !workload.is_alive()
     {
         return (false, None);
@@ -178,11 +171,9 @@ fn is_running_job(cx: &Cx, workload: &Workload) -> (bool, Option<BootInstant>) {
 /// minute.
 pub(crate) fn release_affected_dependents(cx: &mut Cx, uid: &Uid) {
     let Some(workload) = cx.workloads.get_mut(uid) else { return };
-    let affected = mem::take(&mut workload.dependencies.affected_dependents);
+    let affected = workload.take_affected_dependents();
     for other in affected {
-        cx.update(&other, |workload, _| {
-            workload.dependencies.affected_by.remove(uid);
-        });
+        cx.update(&other, |workload, _| workload.leave_update_of(uid));
         release_from_update(cx, &other, uid);
     }
 }
@@ -190,19 +181,16 @@ pub(crate) fn release_affected_dependents(cx: &mut Cx, uid: &Uid) {
 /// Records that workload `uid` no longer has to stay stopped for the update of workload
 /// `other`.
 fn release_from_update(cx: &mut Cx, uid: &Uid, other: &Uid) {
-    let wait_expires_at = cx.deadline_in(limits::DEPENDENTS_WAIT_MS);
-    let Some(workload) = cx.workloads.get_mut(uid) else { return };
-    if workload.dependencies.stopped_for.remove(other)
-        && workload.dependencies.stopped_for.is_empty()
+    let now = cx.now();
+    if cx.workloads.get_mut(uid).is_some_and(|workload| workload.resume_after_update_of(other, now))
     {
-        workload.dependencies.wait_expires_at = Some(wait_expires_at);
         cx.workloads.mark(uid);
     }
 }
 
 /// Returns the updates for which `workload` is stopped, as unmet dependencies for its status.
 pub(super) fn awaited_updates(cx: &Cx, workload: &Workload) -> Vec<UnmetDependency> {
-    let updated = cx.workloads.select(&workload.dependencies.stopped_for);
+    let updated = cx.workloads.select(&workload.dependencies().stopped_for);
     let unmet = updated.map(|other| UnmetDependency {
         key: other.key().clone(),
         condition: Condition::Running,

@@ -7,15 +7,13 @@ use super::EngineMonitor;
 use super::lost_processes::recheck_lost;
 use crate::domain::ids::{ContainerId, ListId, Uid};
 use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
-use crate::domain::record::container::ContainerRecord;
+use crate::domain::protocol::event::ContainerEvent;
 use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::state::Cx;
 use crate::domain::status::condition::ConditionType;
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::Slot;
-use crate::domain::workload::timeouts::LastTimeout;
+use crate::domain::workload::{EventOutcome, Workload};
 use crate::limits;
 
 impl EngineMonitor {
@@ -27,10 +25,10 @@ impl EngineMonitor {
         // did not stop any container.
         self.missed_events &= !info.capabilities.live_restore;
         self.identity.set_reported_kind(&info.name);
-        let capabilities = info.capabilities;
+        cx.env.capabilities = info.capabilities;
         self.info = info;
         self.has_info = true;
-        cx.workloads.iter_mut().for_each(|workload| workload.set_capabilities(capabilities));
+
         // Only a container list can show what happened before the event stream was opened.
         self.next_list_at = Some(cx.now());
         self.list_in_flight = None;
@@ -99,11 +97,7 @@ impl EngineMonitor {
         self.error.clear();
         self.unreachable_since = None;
         // The engine is back, so cancel the retry delays that its outage caused.
-        for workload in cx.workloads.iter_mut() {
-            workload.operation.retry_at = None;
-            workload.operation.unknown_results = 0;
-            workload.operation.last_timeout = LastTimeout::None;
-        }
+        cx.workloads.iter_mut().for_each(Workload::on_engine_connected);
         cx.workloads.mark_all();
     }
 
@@ -119,22 +113,14 @@ impl EngineMonitor {
     /// Sets a deadline by which the agent's own start of a container must appear on the event
     /// stream. A missed deadline marks the stream as unreliable.
     pub(crate) fn expect_start_event(&self, cx: &mut Cx, uid: &Uid, id: &ContainerId) {
-        let deadline = cx.deadline_in(limits::START_EVENT_MS);
-        let stream_up = self.stream_up;
-        let Some(workload) = cx.workloads.get_mut(uid) else { return };
-        let already_received = mem::take(&mut workload.observed.start_event_received);
-        workload.observed.start_expected =
-            (stream_up && !already_received).then(|| (id.clone(), deadline));
+        let deadline = self.stream_up.then(|| cx.deadline_in(limits::START_EVENT_MS));
+        cx.update(uid, |workload, _| workload.expect_start_event(id, deadline));
     }
 
     pub(crate) fn check_start_event_received(&mut self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
-        let Some((_, deadline)) =
-            workload.observed.start_expected.take_if(|(_, deadline)| *deadline <= now)
-        else {
-            return;
-        };
+        let Some(deadline) = workload.take_missed_start_event(now) else { return };
         // An event stream that was opened after the start could not have reported it.
         let was_open = self.stream_since + Millis(limits::START_EVENT_MS) <= deadline;
         if self.stream_up && was_open && !self.stream_unreliable {
@@ -198,36 +184,10 @@ pub(crate) fn handle_container_event(cx: &mut Cx, event: &ContainerEvent) {
     let Some(uid) = known.cloned() else { return };
     let activity_seq = cx.workloads.activity_seq();
     let Some(workload) = cx.workloads.get_mut(&uid) else { return };
-    workload.observed.last_activity_seq = activity_seq;
-    if event.action == ContainerAction::Started && workload.consume_own_start_event(&event.id) {
-        return;
-    }
-    if workload.operation.in_flight.is_some()
-        && !workload.observed.events_during_op.contains(&event.id)
-    {
-        workload.observed.events_during_op.push(event.id.clone());
-    }
-    let is_event_container = |i: &ContainerRecord| i.id.as_ref() == Some(&event.id);
-    let matters = match event.action {
-        ContainerAction::Died | ContainerAction::Removed => {
-            !workload.cleanup.running_retired.is_empty()
-        }
-        // A retired container that starts running blocks the start of the workload's other
-        // containers.
-        ContainerAction::Started => true,
-        ContainerAction::OutOfMemory | ContainerAction::Changed => false,
-    };
-    if matters && workload.record().retired.iter().any(is_event_container) {
-        workload.retry_removals();
-        return cx.workloads.mark(&uid);
-    }
-    let Some(slot) = workload.slot_of(&event.id) else { return };
-    workload.operation.retry_at = None;
-    if slot == Slot::Retired && event.action == ContainerAction::Removed {
-        workload.pop_retired_if_idle();
-        cx.workloads.forget_container(&event.id);
-    } else {
-        workload.mark_stale(slot);
+    match workload.on_container_event(event, activity_seq) {
+        EventOutcome::Ignored => return,
+        EventOutcome::Changed => {}
+        EventOutcome::Removed => cx.workloads.forget_container(&event.id),
     }
     cx.workloads.mark(&uid);
 }

@@ -4,17 +4,16 @@
 use std::collections::BTreeSet;
 
 use super::EngineMonitor;
-use super::full_compare::record_from_summary;
 use crate::domain::ids::{ContainerName, StoreId, Uid, WorkloadKey};
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::response::{Rejection, Response};
 use crate::domain::record::Desired;
-use crate::domain::runtime::container::Observation;
+use crate::domain::record::container::ContainerRecord;
 use crate::domain::spec::hash::is_comparable;
 use crate::domain::state::Cx;
 use crate::domain::status::condition::ConditionType;
-use crate::domain::workload::{Slot, Workload};
+use crate::domain::workload::Workload;
 
 impl EngineMonitor {
     /// Records the stores of the other live agents on this host, whose containers are ignored.
@@ -55,17 +54,17 @@ impl EngineMonitor {
             workload.record().current.is_none() && workload.record().next.is_none();
         if !has_no_container
             || workload.record().desired == Desired::Deleted
-            || workload.persist.commit_pending
+            || workload.has_pending_commit()
         {
             return None;
         }
         let key = workload.key();
         let found = self.unclaimed.get(key)?;
         let hash = &found.labels.spec_hash;
-        if !force && (*hash != workload.desired_hash || !is_comparable(hash)) {
+        if !force && (*hash != *workload.desired_hash() || !is_comparable(hash)) {
             return None;
         }
-        let (key, mut instance) = (key.clone(), record_from_summary(found));
+        let (key, mut instance) = (key.clone(), ContainerRecord::from_summary(found));
         if force {
             // The user wants this store's spec to win, even if the other store had reached a higher
             // generation.
@@ -75,10 +74,7 @@ impl EngineMonitor {
         let id = found.id.clone();
         self.unclaimed.remove(&key);
         let text = format!("{key}: adopting container {} from another store", instance.name);
-        workload.committed_record_mut().current = Some(instance);
-        workload.set_observation(Slot::Current, Observation::Unknown);
-        workload.blocked_on = None;
-        workload.persist.dirty = true;
+        workload.adopt_foreign(instance);
         cx.workloads.index_container(&id, uid);
         cx.out.info(text);
         Some(name)

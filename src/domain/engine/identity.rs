@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::mem;
 
 use super::EngineMonitor;
-use super::full_compare::summary_matches;
 use crate::domain::ids::{EngineId, EngineKind, Uid, format_names};
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::Write;
@@ -355,7 +354,7 @@ fn workloads_with_containers(cx: &Cx, items: &[ContainerSummary]) -> BTreeSet<Ui
         };
         let uid = cx.workloads.container_owners().get(&summary.id).or_else(by_label);
         let Some(workload) = uid.and_then(|uid| cx.workloads.get(uid)) else { continue };
-        if workload.record().next.as_ref().is_none_or(|next| !summary_matches(summary, next)) {
+        if workload.record().next.as_ref().is_none_or(|next| !next.matches(summary)) {
             present_uids.insert(workload.uid().clone());
         }
     }

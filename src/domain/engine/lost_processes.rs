@@ -7,7 +7,7 @@ use crate::domain::ids::ContainerId;
 use crate::domain::record::container::ExitReason;
 use crate::domain::runtime::container::{ContainerDetails, ContainerState};
 use crate::domain::state::Cx;
-use crate::domain::workload::{Slot, Workload};
+use crate::domain::workload::Workload;
 
 impl EngineMonitor {
     /// Returns the inspect result for a container of `workload`, with the state replaced by
@@ -18,8 +18,7 @@ impl EngineMonitor {
         details: ContainerDetails,
     ) -> ContainerDetails {
         let is_lost = self.lost_processes.get(&details.id) == Some(&details.started_at_ns);
-        if !(is_lost || is_recorded_as_lost(workload, &details))
-            || !is_reported_alive(&details.state)
+        if !(is_lost || is_recorded_as_lost(workload, &details)) || !details.state.claims_process()
         {
             return details;
         }
@@ -35,12 +34,9 @@ impl EngineMonitor {
         let Some(slot) = workload.slot_of(id) else { return };
         let seen =
             workload.observation(slot).details().filter(|seen| seen.id == *id && seen.pid == pid);
-        let Some(seen) = seen.filter(|seen| is_reported_alive(&seen.state)) else { return };
+        let Some(seen) = seen.filter(|seen| seen.state.claims_process()) else { return };
         let started_at_ns = seen.started_at_ns;
-        // Inspect the container once more, because it may have exited normally and only the event
-        // was missed.
-        workload.mark_stale(slot);
-        workload.observed.last_activity_seq = activity_seq;
+        workload.on_process_gone(slot, activity_seq);
         let by_container = cx.workloads.container_owners();
         self.lost_processes.retain(|id, _| by_container.contains_key(id));
         self.lost_processes.insert(id.clone(), started_at_ns);
@@ -51,32 +47,11 @@ impl EngineMonitor {
 /// Inspects the containers with lost processes again. One may have been restarted while the event
 /// stream was down, which a container list cannot show because it says `running` either way.
 pub(super) fn recheck_lost(cx: &mut Cx) {
-    cx.workloads.mark_if(|workload| {
-        let mut lost = vec![Slot::Current, Slot::Next, Slot::Previous, Slot::Retired];
-        lost.retain(|slot| workload.is_process_lost(*slot));
-        lost.iter().for_each(|slot| workload.mark_stale(*slot));
-        !lost.is_empty()
-    });
-}
-
-/// Returns true if the engine believes that the container's process exists. Includes `stopping`,
-/// which Podman reports forever after an interrupted stop.
-pub(super) fn is_reported_alive(state: &ContainerState) -> bool {
-    matches!(state, ContainerState::Running | ContainerState::Stopping)
+    cx.workloads.mark_if(Workload::recheck_lost_processes);
 }
 
 /// Returns true if the workload's last recorded exit says that the process of this run was lost,
 /// possibly as detected by an earlier agent process.
 fn is_recorded_as_lost(workload: &Workload, details: &ContainerDetails) -> bool {
     workload.exit_of(details).is_some_and(|exit| exit.reason == ExitReason::ProcessLost)
-}
-
-impl Workload {
-    /// Returns true if the process of the container in `slot` is gone although the engine reports
-    /// it as running.
-    pub(super) fn is_process_lost(&self, slot: Slot) -> bool {
-        self.observation(slot)
-            .details()
-            .is_some_and(|details| details.state == ContainerState::ProcessLost)
-    }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::ids::{ContainerId, EngineId, EngineKind, ListId, StoreId, WorkloadKey};
 use crate::domain::record::migration::EngineMigration;
-use crate::domain::runtime::capabilities::{Capabilities, EngineInfo};
+use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::container::ContainerSummary;
 use crate::domain::status::node::NodeStatus;
 use crate::domain::time::BootInstant;
@@ -96,11 +96,6 @@ impl EngineMonitor {
     /// reconnected or was replaced.
     pub(crate) fn is_ready(&self) -> bool {
         self.up && self.listed && self.identity.is_verified()
-    }
-
-    /// Returns the capabilities that the engine last reported.
-    pub fn capabilities(&self) -> Capabilities {
-        self.info.capabilities
     }
 
     /// Returns true if events were lost in an outage and no container list has arrived since.

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use crate::domain::ids::{DnsLabel, OperationId};
-use crate::domain::reconcile::plan::Decision;
+use crate::domain::reconcile::decision::Decision;
 use crate::domain::record::Desired;
+use crate::domain::runtime::capabilities::Capabilities;
 use crate::domain::runtime::container::ContainerSummary;
 use crate::domain::state::QueueKey;
 use crate::domain::workload::{Slot, Workload};
@@ -35,12 +36,17 @@ pub(crate) struct GarbageCollector {
 impl GarbageCollector {
     /// Defers `decision` to the end of the reconcile pass if it only cleans up an exited container.
     /// Returns true if it was deferred.
-    pub(crate) fn try_defer(&mut self, workload: &Workload, decision: &Decision) -> bool {
+    pub(crate) fn try_defer(
+        &mut self,
+        workload: &Workload,
+        decision: &Decision,
+        engine: Capabilities,
+    ) -> bool {
         // The removal of a container that may still be running is not deferred, because it blocks
         // its replacement.
         let removes = matches!(decision, Decision::ReadOutput | Decision::Remove);
         // On containerd a restart begins with this removal, so it keeps its place in the order.
-        let begins_restart = workload.recreate_on_restart
+        let begins_restart = engine.recreate_on_restart
             && workload.has_no_container()
             && workload.record().desired == Desired::Running;
         let defer = removes

@@ -17,7 +17,7 @@ use crate::domain::status::task::TaskState;
 use crate::domain::status::workload::PullProgress;
 use crate::domain::tasks::Tasks;
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::{PullPhase, Slot};
+use crate::domain::workload::PullPhase;
 use crate::limits;
 
 /// All image pulls that a workload or a user's task is waiting for.
@@ -192,16 +192,12 @@ impl ImageManager {
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
         let (image, stall_timeout) = (
             workload.image_to_pull(),
-            stall_timeout_after(cx.env.timing.pull_stall, workload.pull.stalls),
+            stall_timeout_after(cx.env.timing.pull_stall, workload.pull().stalls),
         );
         self.leave_pull(cx, tasks, uid);
         self.pulls.join(uid, &image, stall_timeout);
         let phase = self.pulls.of(uid).map(|pull| pull.phase);
-        cx.update(uid, |workload, _| {
-            workload.pull.active = true;
-            workload.pull.error = None;
-            workload.pull.phase = phase.unwrap_or_default();
-        });
+        cx.update(uid, |workload, _| workload.begin_pull(phase.unwrap_or_default()));
         self.start_queued_pulls(cx, tasks);
         tasks.start(cx, uid);
     }
@@ -214,7 +210,7 @@ impl ImageManager {
         if is_same && workload.needs_pull() {
             return;
         }
-        cx.update(uid, |workload, _| workload.pull.active = false);
+        cx.update(uid, |workload, _| workload.leave_pull());
         self.leave_pull(cx, tasks, uid);
     }
 
@@ -229,7 +225,7 @@ impl ImageManager {
     pub(crate) fn cancel_all_pulls(&mut self, cx: &mut Cx, tasks: &mut Tasks) {
         let waiting: Vec<Uid> = self.pulls.by_workload.keys().cloned().collect();
         for uid in waiting {
-            cx.update(&uid, |workload, _| workload.pull.active = false);
+            cx.update(&uid, |workload, _| workload.leave_pull());
             self.leave_pull(cx, tasks, &uid);
         }
         let ids = self.pulls.by_task.keys().copied().collect();
@@ -254,7 +250,7 @@ impl ImageManager {
         pull.phase = phase;
         pull.last_progress_at = cx.now();
         for uid in pull.waiting.clone() {
-            cx.update(&uid, |workload, _| workload.pull.phase = phase);
+            cx.update(&uid, |workload, _| workload.on_pull_advanced(phase));
             cx.workloads.mark(&uid);
         }
         self.publish_progress(cx, tasks, id);
@@ -317,58 +313,10 @@ impl ImageManager {
         for uid in pull.waiting {
             cx.workloads.mark(&uid);
             cx.update(&uid, |workload, context| {
-                if !workload.pull.active {
-                    return;
-                }
-                workload.pull.error_reason =
-                    result.as_ref().err().and_then(|error| error.kind.pull_error_reason());
-                match workload.pull.error_reason {
-                    Some(PullErrorReason::Stalled) => {
-                        workload.pull.stalls = workload.pull.stalls.saturating_add(1)
-                    }
-                    // Keep the stall count after other errors, because a connection that breaks may
-                    // also be slow.
-                    Some(_) => {}
-                    None => workload.pull.stalls = 0,
-                }
-                match result {
-                    Ok(()) if pull.image != workload.record().manifest.spec.image_ref() => {
-                        workload.pull.active = false;
-                        workload.pull.pulled_old_image = Some(pull.image.clone());
-                    }
-                    Ok(()) => {
-                        workload.pull.active = false;
-                        workload.pull.pulled_generation = workload.record().generation;
-                        workload.pull.pulled_rebuild = workload.record().requests.rebuild.requested;
-                    }
-                    Err(error) if error.kind == EngineErrorKind::Unreachable => {
-                        workload.pull.active = false;
-                        workload.on_unknown_result(context);
-                    }
-                    Err(error) => workload.pull.error = Some((pull.image.clone(), error.clone())),
-                }
+                workload.on_pull_done(&pull.image, result, context)
             });
         }
         self.start_queued_pulls(cx, tasks);
-    }
-
-    /// Applies a failed pull to the workload once no engine operation is in flight. Failing the
-    /// attempt may move the current container out of its slot, so the result of an in-flight
-    /// operation would otherwise be attributed to the wrong container.
-    pub(crate) fn apply_pull_error(&self, cx: &mut Cx, uid: &Uid) {
-        cx.update(uid, |workload, context| {
-            let Some((image, error)) =
-                workload.pull.error.take_if(|_| workload.operation.in_flight.is_none())
-            else {
-                return;
-            };
-            let is_wanted = image == workload.image_to_pull() && workload.needs_pull();
-            let failed = mem::take(&mut workload.pull.active) && is_wanted;
-            if failed && !workload.fall_back_to_local_image(&error) {
-                workload.release_reserved_name();
-                workload.on_attempt_failed(Slot::Next, &error, context);
-            }
-        });
     }
 
     /// Cancels and fails the pulls that have made no progress within their stall timeout.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use super::ImageManager;
 use crate::domain::protocol::effect::Effect;
-use crate::domain::record::{BootScopedInstant, Retry};
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::image_ref::host_of;
 use crate::domain::spec::registry::{Registries, Registry};
@@ -76,20 +75,10 @@ impl ImageManager {
 }
 
 fn retry_pulls_of(cx: &mut Cx, hosts: &BTreeSet<String>) {
-    let at = BootScopedInstant { boot: cx.env.boot.clone(), instant: cx.now() };
     cx.workloads
         .retry_failed_starts(|workload| hosts.contains(host_of(&workload.image_to_pull().name)));
     cx.workloads.mark_if(|workload| {
-        let record = workload.record();
-        let retries = record
-            .errors
-            .failed_update
-            .as_ref()
-            .is_some_and(|failed| matches!(failed.retry, Retry::At(_)))
-            && hosts.contains(host_of(&record.manifest.spec.image));
-        if retries && let Some(failed) = &mut workload.record_mut().errors.failed_update {
-            failed.retry = Retry::At(at.clone());
-        }
-        retries
+        let image = &workload.record().manifest.spec.image;
+        hosts.contains(host_of(image)) && workload.retry_update_now(cx.env.context())
     });
 }

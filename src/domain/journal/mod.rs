@@ -6,7 +6,6 @@
 //! `OrphanCleanup` removes the containers that belong to no workload.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::mem;
 use std::sync::Arc;
 
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, Uid};
@@ -154,7 +153,7 @@ impl Journal {
     fn collect_resolutions(&mut self, cx: &mut Cx, uid: &Uid, writes: &mut Vec<Write>) -> Vec<Seq> {
         let mut seqs = self.pending_resolutions.remove(uid).unwrap_or_default();
         if let Some(workload) = cx.workloads.get_mut(uid) {
-            for container_name in mem::take(&mut workload.names.resolved) {
+            for container_name in workload.take_resolved_names() {
                 seqs.extend(self.by_container_name.remove(&container_name));
             }
         }
@@ -174,8 +173,8 @@ impl Journal {
         let (mut writes, mut delta) = (Vec::new(), JournalDelta::default());
         for uid in uids {
             let Some(workload) = cx.workloads.get_mut(uid) else { continue };
-            workload.persist.dirty = false;
-            writes.push(Write::Update(Arc::new(workload.record().clone())));
+
+            writes.push(Write::Update(workload.begin_write()));
             cx.store.cancel_flush(uid);
             delta.resolved.extend(self.collect_resolutions(cx, uid, &mut writes));
         }
@@ -212,18 +211,16 @@ impl Journal {
         self.schedule_late_create_checks(cx, uid);
         let can_write = !cx.store.is_failing();
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
-        workload.names.resolved.retain(|name| self.has_entry_for(name));
+        let has_resolved = workload.retain_resolved_names(|name| self.has_entry_for(name));
         // The commit that deletes the workload's record is about to resolve its entries too.
-        let is_being_deleted =
-            workload.record().desired == Desired::Deleted && workload.operation.in_flight.is_some();
-        if workload.persist.commit_pending || is_being_deleted || workload.names.resolved.is_empty()
-        {
+        let is_being_deleted = workload.record().desired == Desired::Deleted && workload.is_busy();
+        if workload.has_pending_commit() || is_being_deleted || !has_resolved {
             return;
         }
         if !can_write {
             // The next flush of the workload's record resolves the entries, once the store
             // recovers.
-            workload.persist.dirty = true;
+            workload.mark_dirty();
             return;
         }
         self.commit_records(cx, CommitKind::Bookkeeping, [uid], None);

@@ -6,14 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use super::Journal;
-use crate::domain::ids::{ContainerId, ContainerName, SpecHash, Uid};
-use crate::domain::record::container::ContainerRecord;
+use crate::domain::ids::{ContainerId, ContainerName, Uid};
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
-use crate::domain::record::resources::AppliedResources;
-use crate::domain::runtime::container::Observation;
 use crate::domain::state::Cx;
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
 /// The progress of the journal replay at startup.
@@ -142,36 +138,7 @@ impl Journal {
                 cx.now(),
             );
         };
-        match intent {
-            Intent::Create { .. } => {
-                let next =
-                    workload.record().next.as_ref().filter(|next| next.name == *container_name);
-                if next.is_some_and(|next| next.id.is_none()) {
-                    workload.names.unconfirmed_creates.push(container_name.clone());
-                    workload.retire_slot(Slot::Next);
-                } else if workload.owns(container_name) {
-                    workload.names.resolved.push(container_name.clone());
-                } else {
-                    workload.names.unconfirmed_creates.push(container_name.clone());
-                    workload.retire_by_name(container_name);
-                }
-            }
-            Intent::Replace { old, new, .. }
-                if workload.record().current.as_ref().is_some_and(|c| c.name == *old) =>
-            {
-                // The old container is still the current one, so remove the new container, whatever
-                // its state.
-                workload.names.resolved.push(old.clone());
-                workload.retire_by_name(new);
-            }
-            Intent::Remove { .. } | Intent::Replace { .. } if workload.owns(container_name) => {
-                workload.names.resolved.push(container_name.clone());
-            }
-            Intent::Remove { .. } | Intent::Replace { .. } => {
-                workload.retire_by_name(container_name);
-            }
-            Intent::Unreadable { .. } => {}
-        }
+        workload.replay(intent);
         cx.workloads.mark(uid);
     }
 
@@ -262,7 +229,7 @@ impl Journal {
     /// may still produce, after the first inspect found nothing.
     pub(super) fn schedule_late_create_checks(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
-        for name in mem::take(&mut workload.names.recheck) {
+        for name in workload.take_names_to_recheck() {
             self.schedule_late_create_check(cx, name);
         }
     }
@@ -285,41 +252,5 @@ fn container_of(intent: &Intent) -> Option<&ContainerId> {
     match intent {
         Intent::Remove { container, .. } | Intent::Replace { container, .. } => container.as_ref(),
         Intent::Create { .. } | Intent::Unreadable { .. } => None,
-    }
-}
-
-impl Workload {
-    /// Returns true if the named container is the workload's current container, the one being
-    /// created, or its rollback target.
-    pub(super) fn owns(&self, container_name: &ContainerName) -> bool {
-        let own = |i: &ContainerRecord| i.name == *container_name;
-        let previous = self.record().previous.as_ref().map(|previous| &previous.container);
-        let created = self.record().current.iter().chain(previous).filter(|i| i.id.is_some());
-        created.chain(&self.record().next).any(own)
-    }
-
-    /// Queues the named container for removal, unless it is already queued or the workload owns it.
-    /// The container is looked up by name instead of by an unverified ID, so that its labels have
-    /// to confirm who owns it.
-    fn retire_by_name(&mut self, container_name: &ContainerName) {
-        if self.owns(container_name)
-            || self.record().retired.iter().any(|i| i.name == *container_name)
-        {
-            return;
-        }
-        let container_name = ContainerRecord {
-            name: container_name.clone(),
-            id: None,
-            generation: 0,
-            rebuild: 0,
-            spec_hash: SpecHash::new(""),
-            run: None,
-            stable: false,
-            manifest: None,
-            image: None,
-            image_id: None,
-            resources: AppliedResources::default(),
-        };
-        self.retire(container_name, Observation::Unknown);
     }
 }

@@ -7,7 +7,6 @@ use crate::domain::protocol::commit::{CommitError, Write};
 use crate::domain::protocol::response::{Rejection, Response};
 use crate::domain::record::journal_entry::{Intent, Seq};
 use crate::domain::state::Cx;
-use crate::domain::workload::Slot;
 
 impl Journal {
     /// Retries one journal entry, or all failed entries, without waiting for the backoff. Entries
@@ -55,12 +54,7 @@ impl Journal {
         };
         self.orphan_cleanup.retry_now(container_name, cx.now());
         if let Some(workload) = cx.workloads.get_mut(uid) {
-            workload.operation.retry_at = None;
-            if !workload.cleanup.removal_error.is_empty() {
-                workload.cleanup.retired_deadline = None;
-                workload.cleanup.failed_removals = 0;
-                workload.mark_stale(Slot::Retired);
-            }
+            workload.on_retry_requested();
             cx.workloads.mark(uid);
         }
         true
@@ -102,15 +96,7 @@ impl Journal {
             return;
         };
         self.orphan_cleanup.remove(container_name);
-        let Some(workload) = cx.workloads.get_mut(uid) else { return };
-        // If an operation is in flight for the workload, its result decides what happens to the
-        // container.
-        if workload.operation.in_flight.is_none()
-            && workload.container(Slot::Retired).is_some_and(|i| i.name == *container_name)
-        {
-            workload.names.unconfirmed_creates.retain(|name| name != container_name);
-            workload.pop_retired();
-        }
+        cx.update(uid, |workload, _| workload.abandon_removal(container_name));
         cx.workloads.mark(uid);
     }
 }

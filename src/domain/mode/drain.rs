@@ -17,8 +17,7 @@ use crate::domain::reconcile::drain::is_stopped;
 use crate::domain::state::Cx;
 use crate::domain::status::condition::ConditionType;
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::Workload;
-use crate::domain::workload::dependency_state::DrainRank;
+use crate::domain::workload::{DrainRank, Workload};
 use crate::limits;
 
 /// The progress of a drain, which stops all workloads before the agent exits.
@@ -64,8 +63,7 @@ impl Drain {
 
     /// Returns true if it is the workload's turn to stop.
     pub(super) fn may_stop(&self, workload: &Workload) -> bool {
-        !self.finished
-            && (self.timed_out || self.current_rank == Some(DrainRank::in_drain(workload)))
+        !self.finished && (self.timed_out || self.current_rank == Some(workload.drain_rank()))
     }
 
     pub(super) fn next_deadline(&self) -> Option<BootInstant> {
@@ -92,9 +90,8 @@ impl NodeMode {
     pub(crate) fn begin_drain(&mut self, cx: &mut Cx, per_container: Option<Millis>) {
         assign_drain_ranks(cx);
         let remaining = cx.workloads.iter().filter(|workload| !is_stopped(workload));
-        let remaining: BTreeSet<_> = remaining
-            .map(|workload| (DrainRank::in_drain(workload), workload.uid().clone()))
-            .collect();
+        let remaining: BTreeSet<_> =
+            remaining.map(|workload| (workload.drain_rank(), workload.uid().clone())).collect();
         let text = format!(
             "draining: stopping {} within {}; a second signal leaves the rest running",
             format_workload_count(remaining.len()),
@@ -117,7 +114,7 @@ impl NodeMode {
         cx.set_condition(ConditionType::Draining, text.to_owned());
         if let Some(grace) = per_container {
             let latest = cx.now() + grace;
-            cx.workloads.iter_mut().for_each(|workload| shorten_stops(workload, latest));
+            cx.workloads.iter_mut().for_each(|workload| workload.shorten_stops(latest));
         }
         cx.workloads.mark_all();
     }
@@ -128,7 +125,7 @@ impl NodeMode {
         assign_drain_ranks(cx);
         let remaining: Vec<Uid> = drain.ranks.keys().cloned().collect();
         for workload in remaining.iter().filter_map(|uid| cx.workloads.get(uid)) {
-            drain.insert(workload.uid(), DrainRank::in_drain(workload));
+            drain.insert(workload.uid(), workload.drain_rank());
         }
     }
 
@@ -141,7 +138,7 @@ impl NodeMode {
         if is_stopped(workload) {
             drain.remove(uid);
         } else {
-            drain.insert(uid, DrainRank::in_drain(workload));
+            drain.insert(uid, workload.drain_rank());
         }
     }
 
@@ -161,7 +158,7 @@ impl NodeMode {
         let Some(drain) = self.drain.as_mut().filter(is_overdue) else { return false };
         drain.timed_out = true;
         for (_, uid) in &drain.remaining {
-            cx.update(uid, |workload, _| shorten_stops(workload, now));
+            cx.update(uid, |workload, _| workload.shorten_stops(now));
             cx.workloads.mark(uid);
         }
         true
@@ -224,13 +221,6 @@ impl NodeMode {
         };
         cx.out.emit(Effect::Log(level, text));
         cx.out.emit(Effect::Drained(outcome));
-    }
-}
-
-/// Makes the workload's stops that are in progress escalate to SIGKILL no later than `latest`.
-fn shorten_stops(workload: &mut Workload, latest: BootInstant) {
-    for deadline in workload.stop_deadlines_mut() {
-        *deadline = deadline.map(|at| at.min(latest));
     }
 }
 

@@ -34,7 +34,7 @@ impl NodeMode {
     /// workload's turn to stop.
     pub fn mode_for(&self, workload: &Workload) -> Mode {
         match (&self.drain, &self.quiesced) {
-            (Some(drain), _) => Mode::Draining(drain.may_stop(workload)),
+            (Some(drain), _) => Mode::Draining { may_stop: drain.may_stop(workload) },
             (None, Some(_)) => Mode::Quiesced,
             (None, None) => Mode::Reconciling,
         }

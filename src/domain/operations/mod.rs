@@ -10,8 +10,7 @@ use crate::domain::journal::WriteAhead;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::operation::OperationKind;
 use crate::domain::state::Cx;
-use crate::domain::workload::timeouts::LastTimeout;
-use crate::domain::workload::{BlockedOn, Dispatch, InFlight, InFlightKind, Workload};
+use crate::domain::workload::{Dispatch, InFlight, InFlightKind, Workload};
 use crate::limits;
 use start_limiter::StartLimiter;
 
@@ -72,12 +71,8 @@ impl Operations {
         };
         let workload = cx.workloads.get_mut(uid)?;
         let resource_update = op.resource_update().cloned();
-        workload.operation.in_flight = Some(InFlight { id, kind, dispatch, resource_update });
-        workload.observed.last_activity_seq = activity_seq;
-        if !matches!(workload.blocked_on, Some(BlockedOn::HostPath(_))) {
-            workload.blocked_on = None;
-        }
-        if workload.operation.last_timeout != LastTimeout::None {
+        workload.begin_operation(InFlight { id, kind, dispatch, resource_update }, activity_seq);
+        if workload.calls_time_out() {
             self.slow_operation = Some(id);
         }
         self.start_limiter.begin(id, kind, workload);
@@ -97,10 +92,7 @@ impl Operations {
         self.start_limiter.end(operation);
         let activity_seq = cx.workloads.activity_seq();
         let workload = cx.workloads.get_mut(&uid)?;
-        let in_flight = workload.operation.in_flight.take_if(|current| current.id == operation)?;
-        workload.observed.last_activity_seq = activity_seq;
-        workload.operation.last_timeout =
-            workload.operation.last_timeout.after(in_flight.kind, timed_out);
+        let in_flight = workload.finish_operation(operation, timed_out, activity_seq)?;
         self.release(cx, operation);
         cx.workloads.mark(&uid);
         Some((uid, in_flight))
@@ -112,7 +104,7 @@ impl Operations {
         self.owners.remove(&operation);
         self.start_limiter.end(operation);
         if self.slow_operation.take_if(|slow| *slow == operation).is_some() {
-            cx.workloads.mark_if(|workload| workload.operation.last_timeout != LastTimeout::None);
+            cx.workloads.mark_if(|workload| workload.calls_time_out());
         }
     }
 
@@ -126,8 +118,8 @@ impl Operations {
     ) {
         if !durable {
             self.cancel(cx, uid, operation);
-        } else if let Some(in_flight) = in_flight_mut(cx, uid, operation) {
-            in_flight.dispatch = Dispatch::Sent;
+        } else {
+            cx.update(uid, |workload, _| workload.on_write_ahead_committed(operation));
         }
         cx.workloads.mark(uid);
     }
@@ -135,44 +127,21 @@ impl Operations {
     /// Cancels an engine operation whose write-ahead commit failed. The operation was never sent,
     /// and the workload is planned again later.
     fn cancel(&mut self, cx: &mut Cx, uid: &Uid, operation: OperationId) {
-        if in_flight_mut(cx, uid, operation)
-            .is_none_or(|in_flight| in_flight.dispatch == Dispatch::Sent)
+        let workload = cx.workloads.get_mut(uid);
+        if workload
+            .is_some_and(|workload| workload.on_write_ahead_failed(operation, cx.env.context()))
         {
-            // The operation did not wait for its commit and may have finished already. Only the
-            // record has to be written again.
-            if let Some(workload) = cx.workloads.get_mut(uid) {
-                workload.persist.dirty = true;
-            }
-            return;
-        }
-        self.release(cx, operation);
-        let retry_at = cx.retry_at();
-        if let Some(workload) = cx.workloads.get_mut(uid) {
-            let in_flight = workload.operation.in_flight.take();
-            let is_stop = in_flight.is_some_and(|f| matches!(f.kind, InFlightKind::Signal(_)));
-            if is_stop && !workload.stop.is_repeated {
-                // The stop signal was never sent, so clear the stop request. An exit from now on is
-                // the container's own, and a container that becomes healthy before the retry is not
-                // stopped.
-                workload.committed_record_mut().requests.stop = None;
-            }
-            workload.stop.deadline = None;
-            workload.persist.dirty = true;
-            workload.operation.retry_at = Some(retry_at);
+            self.release(cx, operation);
         }
     }
 
     /// Lets a container start proceed without its commit if it has waited too long for the store.
     pub(crate) fn release_overdue_start(&self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
-        let Some(in_flight) =
-            cx.workloads.get_mut(uid).and_then(|workload| workload.operation.in_flight.as_mut())
-        else {
-            return;
-        };
-        if matches!(in_flight.dispatch, Dispatch::AfterCommitOr(at) if at <= now) {
-            in_flight.dispatch = Dispatch::Sent;
-            cx.out.emit(Effect::Release(in_flight.id));
+        if let Some(start) =
+            cx.workloads.get_mut(uid).and_then(|workload| workload.take_overdue_start(now))
+        {
+            cx.out.emit(Effect::Release(start));
         }
     }
 
@@ -181,29 +150,14 @@ impl Operations {
     pub(crate) fn abandon_overdue_output_read(&mut self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
-        let Some(&InFlight { id: operation, kind, .. }) = workload.operation.in_flight.as_ref()
-        else {
-            return;
-        };
-        if matches!(kind, InFlightKind::ReadOutput(until) if until <= now) {
-            workload.operation.in_flight = None;
-            workload.store_failure_output("");
-            self.release(cx, operation);
+        if let Some(read) = workload.take_overdue_output_read(now) {
+            self.release(cx, read);
         }
     }
 
     /// Returns true if the workload must wait because its engine calls have been timing out. All
     /// such workloads share a single operation slot.
     pub(crate) fn must_wait_for_slow_slot(&self, workload: &Workload) -> bool {
-        workload.operation.last_timeout != LastTimeout::None && self.slow_operation.is_some()
+        workload.calls_time_out() && self.slow_operation.is_some()
     }
-}
-
-fn in_flight_mut<'a>(
-    cx: &'a mut Cx,
-    uid: &Uid,
-    operation: OperationId,
-) -> Option<&'a mut InFlight> {
-    let in_flight = cx.workloads.get_mut(uid)?.operation.in_flight.as_mut()?;
-    (in_flight.id == operation).then_some(in_flight)
 }

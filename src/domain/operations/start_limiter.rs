@@ -12,8 +12,7 @@ use crate::domain::ids::{OperationId, Uid};
 use crate::domain::record::Desired;
 use crate::domain::state::{Cx, QueueKey, Rank};
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::timeouts::LastTimeout;
-use crate::domain::workload::{InFlightKind, Slot, Workload};
+use crate::domain::workload::{Deferral, InFlightKind, Slot, Workload};
 use crate::limits;
 
 /// The in-flight engine operations that may be followed by a container start, indexed by operation
@@ -53,9 +52,7 @@ fn prepares_start(workload: &Workload, kind: InFlightKind) -> bool {
         InFlightKind::Remove => !workload.may_be_running(Slot::Current),
         _ => false,
     };
-    may_precede_start
-        && workload.record().desired == Desired::Running
-        && workload.operation.last_timeout == LastTimeout::None
+    may_precede_start && workload.record().desired == Desired::Running && !workload.calls_time_out()
 }
 
 /// The container starts in flight, and the workloads waiting for a start slot.
@@ -132,9 +129,11 @@ impl Operations {
     pub(crate) fn try_acquire_start_slot(&mut self, cx: &mut Cx, uid: &Uid) -> bool {
         let Some(workload) = cx.workloads.get_mut(uid) else { return false };
         let admitted = self.start_limiter.try_admit(QueueKey::of(workload));
-        workload.dependencies.awaits_start_slot = !admitted;
-        if !admitted && workload.persist.dirty {
-            cx.store.expedite_flush();
+        if !admitted {
+            workload.defer(Deferral::StartSlot);
+            if workload.is_dirty() {
+                cx.store.expedite_flush();
+            }
         }
         admitted
     }

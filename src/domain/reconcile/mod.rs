@@ -1,5 +1,8 @@
 //! Read-only functions of one workload: the next action to take, and the status to publish.
 
+pub mod decision;
 pub mod drain;
 pub mod plan;
 pub mod status_builder;
+pub mod stop;
+mod update;

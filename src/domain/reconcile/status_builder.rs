@@ -16,8 +16,7 @@ use crate::domain::status::state::{RuntimeState, State};
 use crate::domain::status::workload::{PullProgress, RolloutPhase, WorkloadStatus};
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Context;
-use crate::domain::workload::timeouts::LastTimeout;
-use crate::domain::workload::{BlockedOn, InFlightKind, PullPhase, Slot, Workload};
+use crate::domain::workload::{BlockedOn, Deferral, InFlightKind, PullPhase, Slot, Workload};
 
 /// A workload's state, runtime state and reason, plus the deadline that the reason refers to.
 struct StatusSummary {
@@ -60,9 +59,9 @@ pub fn build_status(
         Desired::Running => summarize_desired_running(workload, context),
     };
     let record = workload.record();
-    let details = workload.observed.current.details();
+    let details = workload.details(Slot::Current);
     let live = details.filter(|details| details.state.is_live());
-    let previous = workload.observed.previous.details().filter(|details| details.state.is_live());
+    let previous = workload.details(Slot::Previous).filter(|details| details.state.is_live());
     let run = record.current.as_ref().and_then(|current| current.run.as_ref());
     let status = WorkloadStatus {
         uid: record.uid.clone(),
@@ -77,17 +76,17 @@ pub fn build_status(
         state: summary.state,
         reason: summary.reason,
         next_attempt: summary.deadline,
-        awaits_resume: workload.awaits_resume,
-        unmet_dependencies: workload.dependencies.unmet.clone(),
-        blocking_dependents: workload.dependencies.blocking_dependents.clone(),
+        awaits_resume: workload.is_deferred(Deferral::Quiesced),
+        unmet_dependencies: workload.dependencies().unmet.clone(),
+        blocking_dependents: workload.dependencies().blocking_dependents.clone(),
         state_since: state_since(workload, summary.state, context),
         observed_at: None,
-        is_unresponsive: workload.operation.last_timeout != LastTimeout::None,
+        is_unresponsive: workload.calls_time_out(),
         runtime_state: summary.runtime,
         health: workload.health().map(|verdict| verdict.health),
         pull: pull.filter(|_| is_downloading(workload)).map(|pull| pull.0),
-        pull_progress_at: pull.and_then(|(_, moved_at)| moved_at).filter(|_| workload.pull.active),
-        pull_error_reason: workload.pull.error_reason.filter(|_| is_failing(workload)),
+        pull_progress_at: pull.and_then(|(_, moved_at)| moved_at).filter(|_| workload.is_pulling()),
+        pull_error_reason: workload.pull().error_reason.filter(|_| is_failing(workload)),
         container: record.current.as_ref().and_then(|current| current.id.clone()),
         limits: workload.limits(),
         container_name: workload.container(Slot::Current).map(|current| current.name.to_string()),
@@ -121,7 +120,7 @@ pub fn build_status(
         failure_count: record.backoff.failures,
         is_verifying_rollout: record.previous.is_some(),
         rollout_phase: rollout_phase(workload),
-        rejected_resize: workload.rollout.rejected_resize.clone(),
+        rejected_resize: workload.rollout().rejected_resize.clone(),
         failed_update: workload
             .failed_update()
             .map(|failed| (failed.generation, failed.reason.clone())),
@@ -139,7 +138,7 @@ pub fn build_status(
 /// Returns when the workload entered `state`, which is now if its last published state was
 /// different.
 fn state_since(workload: &Workload, state: State, context: Context) -> BootInstant {
-    let before = workload.status.as_ref().filter(|before| before.state == state);
+    let before = workload.status().filter(|before| before.state == state);
     before.map_or(context.now.instant, |before| before.state_since)
 }
 
@@ -173,10 +172,10 @@ fn observed_at(workload: &Workload, status: &WorkloadStatus, now: Now) -> Option
         return None;
     }
     let facts = |of: &WorkloadStatus| (of.pid, of.started_at_ms, of.health, of.exit_code);
-    let before = workload.status.as_deref();
+    let before = workload.status();
     let unchanged = before
         .filter(|before| before.container == status.container && facts(before) == facts(status));
-    let is_observed = workload.observed.current != Observation::Unknown;
+    let is_observed = *workload.observation(Slot::Current) != Observation::Unknown;
     unchanged.and_then(|before| before.observed_at).or(is_observed.then_some(now.instant))
 }
 
@@ -207,41 +206,41 @@ fn summarize_engine_lost(workload: &Workload) -> StatusSummary {
 fn summarize_stopping(workload: &Workload, cause: StopCause) -> StatusSummary {
     let reason = StatusReason::Stopping { cause, killed: workload.was_killed() };
     summary(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, reason)
-        .until(workload.stop.deadline)
+        .until(workload.stop_state().deadline)
 }
 
 fn summarize_waiting_for_dependents(workload: &Workload) -> StatusSummary {
     let reason = StatusReason::WaitingForDependents {
         removal: workload.record().desired == Desired::Deleted,
-        dependents: workload.dependencies.blocking_dependents.clone(),
+        dependents: workload.dependencies().blocking_dependents.clone(),
     };
     summary(State::StoppingWaitingToStop, RuntimeState::Running, reason)
 }
 
 fn summarize_deleted(workload: &Workload) -> StatusSummary {
-    if !workload.cleanup.removal_error.is_empty() {
-        let reason = StatusReason::RemovalFailed(workload.cleanup.removal_error.clone());
+    if !workload.cleanup().removal_error.is_empty() {
+        let reason = StatusReason::RemovalFailed(workload.cleanup().removal_error.clone());
         return summary(State::StoppingDeleteFailed, RuntimeState::Deleting, reason)
-            .until(workload.cleanup.retired_deadline);
+            .until(workload.cleanup().retired_deadline);
     }
-    if !workload.dependencies.blocking_dependents.is_empty() {
+    if !workload.dependencies().blocking_dependents.is_empty() {
         return summarize_waiting_for_dependents(workload);
     }
     let stopping = workload.may_be_running(Slot::Current) || workload.may_be_running(Slot::Next);
-    if stopping && workload.stop.deadline.is_some() {
+    if stopping && workload.stop_state().deadline.is_some() {
         return summarize_stopping(workload, StopCause::Removal);
     }
     summary(State::StoppingRequestedAtRuntime, RuntimeState::Deleting, StatusReason::Removing)
 }
 
 fn summarize_stopped(workload: &Workload) -> StatusSummary {
-    if workload.needs_inspect(Slot::Current) && workload.observed.current.details().is_none() {
+    if workload.needs_inspect(Slot::Current) && workload.details(Slot::Current).is_none() {
         not_inspected()
     } else if !workload.may_be_running(Slot::Current) {
         summary(State::StoppedOk, RuntimeState::Stopped, StatusReason::Stopped)
-    } else if !workload.dependencies.blocking_dependents.is_empty() {
+    } else if !workload.dependencies().blocking_dependents.is_empty() {
         summarize_waiting_for_dependents(workload)
-    } else if workload.stop.deadline.is_some() {
+    } else if workload.stop_state().deadline.is_some() {
         summarize_stopping(workload, StopCause::Request)
     } else {
         let reason = StatusReason::StopRequested;
@@ -250,7 +249,7 @@ fn summarize_stopped(workload: &Workload) -> StatusSummary {
 }
 
 fn summarize_desired_running(workload: &Workload, context: Context) -> StatusSummary {
-    let state = match &workload.observed.current {
+    let state = match workload.observation(Slot::Current) {
         Observation::Present(details) => &details.state,
         Observation::Unknown if !workload.has_no_container() => return not_inspected(),
         Observation::Unknown | Observation::Absent => {
@@ -285,7 +284,7 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
         let cause = match unhealthy.filter(|_| workload.stop_is_for_health()) {
             Some(error) => StopCause::Unhealthy { error, rollback: workload.can_roll_back() },
             None if workload.must_stop_for_timeout() => StopCause::Timeout,
-            None if workload.restart.shutting_down => StopCause::Shutdown,
+            None if workload.restart_state().shutting_down => StopCause::Shutdown,
             None => StopCause::RestartOrUpdate,
         };
         return summarize_stopping(workload, cause);
@@ -319,11 +318,11 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
     let idle = idle_runtime_state(workload);
     let pulling_or_idle = if is_downloading(workload) { RuntimeState::Pulling } else { idle };
     // If the engine rejected the container, show that error instead of the wait for dependencies.
-    if !workload.dependencies.unmet.is_empty() && workload.record().backoff.rejections == 0 {
-        let reason = StatusReason::WaitingForDependencies(workload.dependencies.unmet.clone());
+    if !workload.dependencies().unmet.is_empty() && workload.record().backoff.rejections == 0 {
+        let reason = StatusReason::WaitingForDependencies(workload.dependencies().unmet.clone());
         return summary(State::PendingWaitingToStart, pulling_or_idle, reason);
     }
-    if let Some(blocked_on) = &workload.blocked_on {
+    if let Some(blocked_on) = workload.blocked_on() {
         let reason = match blocked_on {
             BlockedOn::HostPath(error) => StatusReason::HostPathUnavailable(error.clone()),
             BlockedOn::OldWorkloadRemoval => StatusReason::WaitingForOldWorkload,
@@ -334,8 +333,8 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
     let (runtime, reason) = match in_flight_kind(workload) {
         Some(InFlightKind::Create) => (RuntimeState::Creating, StatusReason::Creating),
         Some(InFlightKind::Start(_)) => (RuntimeState::Starting, StatusReason::Starting),
-        _ if workload.dependencies.awaits_start_slot => (idle, StatusReason::StartQueued),
-        _ if workload.pull.active => (pulling_or_idle, StatusReason::Pulling(pull(workload))),
+        _ if workload.is_deferred(Deferral::StartSlot) => (idle, StatusReason::StartQueued),
+        _ if workload.is_pulling() => (pulling_or_idle, StatusReason::Pulling(pull(workload))),
         _ if workload.needs_update() => (RuntimeState::Updating, updating(workload)),
         _ => return summarize_idle(workload, context),
     };
@@ -344,7 +343,7 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
 
 /// Returns the runtime state of a container that is not running and has no operation in progress.
 fn idle_runtime_state(workload: &Workload) -> RuntimeState {
-    match workload.observed.current.details().map(|details| &details.state) {
+    match workload.details(Slot::Current).map(|details| &details.state) {
         Some(ContainerState::Created) => RuntimeState::Created,
         Some(ContainerState::Removing) => RuntimeState::Deleting,
         Some(_) => RuntimeState::Exiting,
@@ -405,42 +404,42 @@ fn summarize_exited(workload: &Workload, exit: Exit, context: Context) -> Status
 }
 
 fn in_flight_kind(workload: &Workload) -> Option<InFlightKind> {
-    workload.operation.in_flight.as_ref().map(|operation| operation.kind)
+    workload.in_flight_kind()
 }
 
 fn is_downloading(workload: &Workload) -> bool {
-    workload.pull.active && workload.pull.phase != PullPhase::Queued
+    workload.is_pulling() && workload.pull().phase != Some(PullPhase::Queued)
 }
 
 fn pull(workload: &Workload) -> Pull {
     let record = workload.record();
-    let stage = match workload.pull.phase {
-        PullPhase::Queued => PullStage::Queued,
-        PullPhase::Downloading => PullStage::Downloading {
+    let stage = match workload.pull().phase {
+        None | Some(PullPhase::Queued) => PullStage::Queued,
+        Some(PullPhase::Downloading) => PullStage::Downloading {
             attempt: record.backoff.failures + 1,
-            last_failure: workload.pull.error_reason.filter(|_| record.backoff.failures > 0),
+            last_failure: workload.pull().error_reason.filter(|_| record.backoff.failures > 0),
         },
-        PullPhase::Syncing => PullStage::Syncing,
+        Some(PullPhase::Syncing) => PullStage::Syncing,
     };
     Pull { image: record.manifest.spec.image.clone(), stage }
 }
 
 fn updating(workload: &Workload) -> StatusReason {
-    let (record, dependencies) = (workload.record(), &workload.dependencies);
+    let (record, dependencies) = (workload.record(), workload.dependencies());
     let replacement = match &record.current {
-        Some(current) if current.spec_hash == workload.desired_hash => Replacement::Rebuild,
+        Some(current) if current.spec_hash == *workload.desired_hash() => Replacement::Rebuild,
         _ => Replacement::Update(record.generation),
     };
     let step = match in_flight_kind(workload) {
-        _ if workload.pull.active => UpdateStep::Pulling(pull(workload)),
+        _ if workload.is_pulling() => UpdateStep::Pulling(pull(workload)),
         _ if !dependencies.unmet.is_empty() => {
             UpdateStep::WaitingForDependencies(dependencies.unmet.clone())
         }
         _ if !dependencies.blocking_dependents.is_empty() => {
             UpdateStep::WaitingForDependents(dependencies.blocking_dependents.clone())
         }
-        _ if dependencies.awaits_start_slot => UpdateStep::StartQueued,
-        _ if workload.awaits_resume => UpdateStep::Quiesced,
+        _ if workload.is_deferred(Deferral::StartSlot) => UpdateStep::StartQueued,
+        _ if workload.is_deferred(Deferral::Quiesced) => UpdateStep::Quiesced,
         Some(InFlightKind::Preflight(_)) => UpdateStep::Preflight,
         Some(InFlightKind::Create) => UpdateStep::Creating,
         Some(InFlightKind::Start(Slot::Next)) => UpdateStep::Starting,

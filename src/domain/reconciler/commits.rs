@@ -7,7 +7,7 @@ use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::CommitError;
 use crate::domain::protocol::effect::Effect;
 use crate::domain::status::condition::ConditionType;
-use crate::domain::workload::InFlightKind;
+use crate::domain::workload::Workload;
 
 impl Reconciler {
     pub(super) fn on_committed(&mut self, commit: CommitId, result: Result<(), CommitError>) {
@@ -55,16 +55,7 @@ impl Reconciler {
             self.tasks.end_all_of_removed(&mut self.cx, uid);
             return self.remove(uid);
         }
-        let retry_at = self.cx.retry_at();
-        if let Some(workload) = self.cx.workloads.get_mut(uid) {
-            if matches!(
-                workload.operation.in_flight.as_ref().map(|f| f.kind),
-                Some(InFlightKind::DeleteRecord(_))
-            ) {
-                workload.operation.in_flight = None;
-            }
-            workload.operation.retry_at = Some(retry_at);
-        }
+        self.cx.update(uid, Workload::on_record_deletion_failed);
         self.cx.workloads.mark(uid);
     }
 
@@ -73,10 +64,10 @@ impl Reconciler {
         let mut uids = self.cx.store.take_due_flush(self.cx.now(), self.cx.env.timing.row_write);
         uids.retain(|uid| {
             let Some(workload) = self.cx.workloads.get(uid) else { return false };
-            if workload.persist.commit_pending {
+            if workload.has_pending_commit() {
                 self.cx.store.queue_flush(uid);
             }
-            !workload.persist.commit_pending
+            !workload.has_pending_commit()
         });
         if !uids.is_empty() {
             self.journal.commit_records(

@@ -32,6 +32,7 @@ use crate::domain::record::migration::EngineMigration;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::resources::{Capacity, ResourceManager};
+use crate::domain::runtime::capabilities::Capabilities;
 use crate::domain::sources::Sources;
 use crate::domain::sources::directory::DirectorySource;
 use crate::domain::spec::registry::Registries;
@@ -132,7 +133,15 @@ impl Reconciler {
     /// that state.
     pub fn new(initial: InitialState, now: Now) -> (Self, Vec<Effect>) {
         let InitialState { node, store, boot, timing, .. } = initial;
-        let env = Env { node, store, boot, now, timing, suspended: false };
+        let env = Env {
+            node,
+            store,
+            boot,
+            now,
+            timing,
+            capabilities: Capabilities::default(),
+            suspended: false,
+        };
         let mut store = Persistence::default();
         store.set_complete(initial.store_complete);
         let mut reconciler = Self {
@@ -293,8 +302,7 @@ impl Reconciler {
     }
 
     /// Adds a workload to the table and the dependency index, and marks it as due.
-    fn insert(&mut self, mut workload: Workload) {
-        workload.set_capabilities(self.engine.capabilities());
+    fn insert(&mut self, workload: Workload) {
         let uid = workload.uid().clone();
         self.cx.workloads.insert(workload);
         self.dependencies.index(&mut self.cx, &uid);
@@ -311,7 +319,7 @@ impl Reconciler {
         self.engine.stop_waiting(uid);
         self.cx.store.cancel_flush(uid);
         self.resources.assign_cpus(&mut self.cx);
-        if workload.probe.target.is_some() {
+        if workload.probe_target().is_some() {
             self.cx.out.emit(Effect::Probe(uid.clone(), None));
         }
         self.publish_removed(&workload);

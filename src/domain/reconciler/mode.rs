@@ -14,8 +14,7 @@ impl Reconciler {
         let engine_up = self.engine.is_up();
         let mut reclassified = BTreeSet::new();
         for workload in self.cx.workloads.iter_mut() {
-            workload.restart.shutting_down = true;
-            if workload.reclassify_recent_exits(engine_up, context) {
+            if workload.on_shutdown(engine_up, context) {
                 reclassified.insert(workload.uid().clone());
             }
         }

@@ -6,9 +6,11 @@ use std::mem;
 use super::Reconciler;
 use crate::domain::ids::Uid;
 use crate::domain::protocol::effect::Effect;
-use crate::domain::reconcile::plan::{self, Decision, PlanContext};
+use crate::domain::reconcile::decision::{self, Decision};
+use crate::domain::reconcile::plan::{self, PlanContext};
+use crate::domain::reconcile::stop;
 use crate::domain::record::Desired;
-use crate::domain::workload::Workload;
+use crate::domain::workload::{Deferral, Workload};
 use crate::limits;
 
 /// The work done by reconcile passes since the counters were last read.
@@ -30,7 +32,7 @@ impl Reconciler {
     /// plan.
     pub(super) fn schedule_requeue(&mut self, uid: &Uid) {
         let Some(workload) = self.cx.workloads.get(uid) else { return };
-        self.cx.workloads.set_requeue(uid, plan::requeue_at(workload, self.cx.env.context()));
+        self.cx.workloads.set_requeue(uid, workload.next_deadline(self.cx.env.context()));
     }
 
     pub(super) fn run_pass(&mut self) {
@@ -78,9 +80,7 @@ impl Reconciler {
         let context = self.cx.env.context();
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         self.pass_stats.due += 1;
-        workload.dependencies.awaits_start_slot = false;
-        workload.awaits_resume = false;
-        workload.apply_timers(context);
+        workload.begin_pass(context);
         if !is_idle {
             workload.retry_update(context);
         }
@@ -90,7 +90,7 @@ impl Reconciler {
         self.operations.abandon_overdue_output_read(&mut self.cx, uid);
         self.engine.adopt(&mut self.cx, uid, false);
         self.images.leave_pull_if_unneeded(&mut self.cx, &mut self.tasks, uid);
-        self.images.apply_pull_error(&mut self.cx, uid);
+        self.cx.update(uid, Workload::apply_pull_error);
         self.dependencies.update_old_revision_active(&mut self.cx, uid);
         self.resources.detect_rejected_resize(&mut self.cx, uid);
         // Each iteration either changes the record in preparation for an engine operation or sends
@@ -101,7 +101,7 @@ impl Reconciler {
             let decision = plan::plan(workload, &self.plan_context(workload));
             if decision == Decision::Nothing
                 || self.operations.must_wait_for_slow_slot(workload)
-                || self.gc.try_defer(workload, &decision)
+                || self.gc.try_defer(workload, &decision, self.cx.env.capabilities)
             {
                 break;
             }
@@ -110,14 +110,14 @@ impl Reconciler {
                 break;
             }
             if decision == Decision::Quiesced {
-                self.cx.update(uid, |workload, _| workload.awaits_resume = true);
+                self.cx.update(uid, |workload, _| workload.defer(Deferral::Quiesced));
                 break;
             }
             if iteration == 8 {
                 self.cx.out.warn(format!("bug: planning did not converge: {decision:?}"));
                 break;
             }
-            let starts = plan::leads_to_start(workload, &decision);
+            let starts = decision::leads_to_start(workload, &decision);
             is_waiting =
                 !self.mode.is_draining() && !self.dependencies.allows(&mut self.cx, uid, &decision);
             if is_waiting
@@ -148,12 +148,11 @@ impl Reconciler {
     /// Removes the containers left by older revisions while the workload's new revision waits for
     /// other workloads.
     fn clean_up_while_waiting(&mut self, uid: &Uid) {
-        let Some(workload) =
-            self.cx.workloads.get(uid).filter(|workload| workload.operation.in_flight.is_none())
+        let Some(workload) = self.cx.workloads.get(uid).filter(|workload| !workload.is_busy())
         else {
             return;
         };
-        let decision = plan::plan_retired(workload, self.cx.now());
+        let decision = stop::plan_retired(workload, self.cx.now());
         self.execute(uid, decision);
     }
 

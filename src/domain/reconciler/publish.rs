@@ -20,7 +20,7 @@ impl Reconciler {
         let pull = self.images.pull_progress(uid);
         let context = self.cx.env.context();
         let status = status_builder::build_status(workload, context, pull);
-        let before = workload.status.as_ref();
+        let before = workload.status();
         if before.is_some_and(|before| **before == status) {
             return;
         }
@@ -28,7 +28,7 @@ impl Reconciler {
         let health = before.and_then(|before| before.health);
         let reason = self.transition_reason.refine(before.map(|before| &**before), &status);
         let status = Arc::new(status);
-        workload.status = Some(status.clone());
+        workload.on_published(status.clone());
         let has_changed =
             from != Some(status.state) || status.health.is_some() && status.health != health;
         let transition = has_changed.then(|| self.transition(&status, from, status.state, reason));
@@ -42,7 +42,7 @@ impl Reconciler {
 
     pub(super) fn publish_removed(&mut self, workload: &Workload) {
         self.cx.out.emit(Effect::Publish(workload.uid().clone(), None));
-        if let Some(status) = &workload.status {
+        if let Some(status) = workload.status() {
             let transition = self.transition(
                 status,
                 Some(status.state),

@@ -11,11 +11,9 @@ use crate::domain::mode::draining_rejection;
 use crate::domain::protocol::commit::CommitError;
 use crate::domain::protocol::request::{Request, WorkloadAction};
 use crate::domain::protocol::response::{Rejection, Response};
-use crate::domain::record::Desired;
 use crate::domain::resources::reapply_resources;
-use crate::domain::spec::hash::spec_hash;
 use crate::domain::status::condition::ConditionType;
-use crate::domain::workload::{Slot, Workload};
+use crate::domain::workload::Workload;
 use crate::limits;
 
 impl Reconciler {
@@ -91,10 +89,7 @@ impl Reconciler {
         if let WorkloadAction::Kill(signal) = action {
             // A signal is not desired state, so there is nothing to commit.
             let task = self.tasks.open_for_action(&mut self.cx, action, uid, "");
-            self.cx.update(uid, |workload, _| {
-                workload.stop.pending_kill = Some((task, signal.clone()));
-                workload.operation.retry_at = None;
-            });
+            self.cx.update(uid, |workload, _| workload.on_signal_requested(task, signal.clone()));
             self.cx.workloads.mark(uid);
             return Ok(Response::Accepted(task).into());
         }
@@ -102,9 +97,7 @@ impl Reconciler {
         // workload alone ends that wait.
         if !cascade || *action == WorkloadAction::Stop {
             for uid in proposal.changes.iter().filter_map(PendingChange::uid) {
-                self.cx.update(uid, |workload, _| {
-                    workload.dependencies.stops_after_dependents = cascade
-                });
+                self.cx.update(uid, |workload, _| workload.on_action_requested(cascade));
             }
         }
         Ok(proposal)
@@ -214,11 +207,9 @@ impl Reconciler {
         let can_commit = self.can_commit_changes();
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some(at) = workload.auto_remove_at() else { return };
-        let must_wait = workload.operation.retry_at.is_some_and(|at| at > now)
-            || workload.persist.commit_pending;
-        if at <= now && !must_wait {
+        if at <= now && !workload.must_wait(now) {
             // Set a retry time first, so that a failed commit is not retried immediately.
-            workload.operation.retry_at = Some(if can_commit { later } else { soon });
+            workload.postpone_until(if can_commit { later } else { soon });
             if can_commit {
                 let text =
                     format!("removing finished one-off run {}", workload.record().manifest.key);
@@ -333,29 +324,9 @@ impl Reconciler {
         self.dependencies.unindex(&mut self.cx, uid);
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         change_record(workload.committed_record_mut(), change);
-        match change {
-            PendingChange::Action(_, WorkloadAction::Rebuild) => {
-                workload.rollout.stopped_until_rebuilt = !workload.may_be_running(Slot::Current);
-            }
-            // The user wants the workload running now, so do not wait for the rebuild's image pull,
-            // which may take hours.
-            PendingChange::Action(_, WorkloadAction::Start | WorkloadAction::Restart) => {
-                workload.rollout.stopped_until_rebuilt = false
-            }
-            _ => {}
-        }
-        let starts = matches!(change, PendingChange::Action(_, WorkloadAction::Start))
-            && !workload.is_alive();
-        if starts || workload.record().desired != Desired::Running {
-            workload.dependencies.revoke_admission();
-        }
-        workload.desired_hash = spec_hash(&workload.record().manifest);
-        workload.update_observed_generation();
-        workload.blocked_on = None;
-        workload.operation.retry_at = None;
-        workload.rollout.preflight_generation = None;
-        workload.operation.unknown_results = 0;
-        workload.restart.recent_exits.clear();
+        let action =
+            if let PendingChange::Action(_, action) = change { Some(action) } else { None };
+        workload.reset_for_new_spec(action);
         self.engine.on_spec_changed(uid);
         self.dependencies.index(&mut self.cx, uid);
         self.cx.workloads.index_key(uid);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::domain::ids::{ContainerId, ContainerName, SpecHash};
 use crate::domain::record::BootScopedInstant;
 use crate::domain::record::resources::AppliedResources;
-use crate::domain::runtime::container::{ContainerDetails, ContainerState};
+use crate::domain::runtime::container::{ContainerDetails, ContainerState, ContainerSummary};
 use crate::domain::runtime::health::Health;
 use crate::domain::spec::workload::WorkloadManifest;
 use crate::domain::time::{BootInstant, Millis};
@@ -45,11 +45,41 @@ pub struct ContainerRecord {
 }
 
 impl ContainerRecord {
+    /// Returns the record of a container that has no ID yet.
+    pub fn new(name: ContainerName, generation: u64, spec_hash: SpecHash) -> Self {
+        Self {
+            name,
+            id: None,
+            generation,
+            rebuild: 0,
+            spec_hash,
+            run: None,
+            stable: false,
+            manifest: None,
+            image: None,
+            image_id: None,
+            resources: AppliedResources::default(),
+        }
+    }
+
     /// Returns the container's image ID, which is known once it or another container of the same
     /// revision has run.
     pub fn known_image_id(&self) -> Option<&str> {
         let observed = self.run.as_ref().map(|run| &*run.image_id).filter(|id| !id.is_empty());
         observed.or(self.image_id.as_deref())
+    }
+
+    /// Returns the record of a listed container, as far as its labels describe it.
+    pub fn from_summary(summary: &ContainerSummary) -> Self {
+        let labels = &summary.labels;
+        let record =
+            Self::new(labels.container_name.clone(), labels.generation, labels.spec_hash.clone());
+        Self { id: Some(summary.id.clone()), ..record }
+    }
+
+    /// Returns true if `summary` lists this container: by its ID, or by its name while it has none.
+    pub fn matches(&self, summary: &ContainerSummary) -> bool {
+        self.id.as_ref().map_or(summary.labels.container_name == self.name, |id| *id == summary.id)
     }
 }
 

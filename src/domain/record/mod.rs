@@ -15,7 +15,7 @@ use std::sync::Arc;
 use crate::domain::ids::{BootId, ContainerId, Origin, Source, Uid};
 use crate::domain::message::Message;
 use crate::domain::record::container::{
-    ContainerRecord, Exit, NextStart, RollbackTarget, StopRequest,
+    ContainerRecord, Exit, NextStart, RollbackTarget, Run, StopRequest,
 };
 use crate::domain::record::one_off::OneOffRun;
 use crate::domain::record::restart_history::RestartHistory;
@@ -104,6 +104,11 @@ impl WorkloadRecord {
         let previous = self.previous.iter().map(|previous| &previous.container);
         let created = self.current.iter().chain(previous).filter(|one| one.id.is_some());
         created.chain(&self.next).chain(&self.retired)
+    }
+
+    /// Returns the last observed run of the current container.
+    pub fn current_run(&self) -> Option<&Run> {
+        self.current.as_ref()?.run.as_ref()
     }
 
     /// Creates the record of a newly accepted workload: generation 1, desired state running, and no

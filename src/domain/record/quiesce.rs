@@ -41,8 +41,12 @@ mod tests {
     fn expires_at_its_deadline_or_on_reboot() {
         let (boot, other) = (BootId::new("a"), BootId::new("b"));
         let timing = &crate::domain::timing::Timing::DEFAULT;
-        let at =
-            |boot, ms| Context { now: Now { instant: BootInstant(ms), wall_ms: 0 }, boot, timing };
+        let at = |boot, ms| Context {
+            now: Now { instant: BootInstant(ms), wall_ms: 0 },
+            boot,
+            timing,
+            engine: Default::default(),
+        };
         let first = Quiesce::begin(None, Millis(500), at(&boot, 1_000));
         assert!(!first.is_expired(at(&boot, 1_499)) && first.is_expired(at(&boot, 1_500)));
         assert!(first.is_expired(at(&other, 1_000)));

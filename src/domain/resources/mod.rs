@@ -181,11 +181,9 @@ impl ResourceManager {
             // is given all CPUs explicitly.
             let current = workload.record().current.as_ref();
             let is_older =
-                current.is_some_and(|current| current.spec_hash != workload.desired_hash);
+                current.is_some_and(|current| current.spec_hash != *workload.desired_hash());
             let cores = cores.or_else(|| is_older.then(|| all_cpus.clone()));
-            let has_changed = workload.dependencies.assigned_cpus != cores;
-            workload.dependencies.assigned_cpus = cores;
-            has_changed
+            workload.assign_cpus(cores)
         });
     }
 
@@ -193,15 +191,11 @@ impl ResourceManager {
     /// new ones.
     pub(crate) fn detect_rejected_resize(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
-        let runs_desired_spec = workload
-            .record()
-            .current
-            .as_ref()
-            .is_some_and(|c| c.spec_hash == workload.desired_hash);
+        let runs_desired_spec = workload.current_has_desired_spec();
         if workload.record().pre_resize_manifest.is_some()
             && runs_desired_spec
             && workload.update_in_backoff()
-            && !workload.persist.commit_pending
+            && !workload.has_pending_commit()
         {
             self.rejected_resizes.insert(uid.clone());
         }
@@ -220,7 +214,7 @@ pub(crate) fn reapply_resources(cx: &mut Cx, uids: &[Uid]) -> Response {
         cx.update(uid, |workload, _| {
             workload.invalidate_limits();
             // Rewrite the record too, because the stored row may be what differs.
-            workload.persist.dirty = true;
+            workload.mark_dirty();
         });
         cx.workloads.mark(uid);
     }
@@ -252,7 +246,7 @@ fn exclusive_cpuset<'a>(cx: &'a Cx, uid: &Uid) -> Option<&'a str> {
         .current
         .as_ref()
         .and_then(|current| current.resources.limits.cpuset.as_deref());
-    workload.dependencies.assigned_cpus.as_deref().or(applied)
+    workload.assigned_cpus().or(applied)
 }
 
 /// Returns the CPUs that manifests list explicitly in `cpuset`.

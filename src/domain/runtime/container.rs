@@ -63,6 +63,12 @@ impl ContainerState {
             Self::Unknown(_) => true,
         }
     }
+
+    /// Returns true if the engine believes that the container's process exists. Includes
+    /// `stopping`, which Podman reports forever after an interrupted stop.
+    pub fn claims_process(&self) -> bool {
+        matches!(self, Self::Running | Self::Stopping)
+    }
 }
 
 /// The labels that the agent sets on a container to identify its workload and store.

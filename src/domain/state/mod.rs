@@ -1,11 +1,10 @@
 //! The state that all components of the reconciler share while they handle an event.
 
-use std::mem;
-
 use crate::domain::ids::{BootId, CommitId, StoreId, Uid};
 use crate::domain::persistence::{CommitKind, Persistence};
 use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::effect::Effect;
+use crate::domain::runtime::capabilities::Capabilities;
 use crate::domain::status::condition::ConditionType;
 use crate::domain::time::{BootInstant, Millis, Now};
 use crate::domain::timing::{Context, Timing};
@@ -27,6 +26,8 @@ pub(crate) struct Env {
     /// The time of the event being handled.
     pub now: Now,
     pub timing: Timing,
+    /// How the connected engine differs from Docker. Only `EngineMonitor` changes this.
+    pub capabilities: Capabilities,
     /// True while the agent is quiesced or draining. No new engine work starts then, except
     /// inspects and the drain's stops. Only `NodeMode` changes this.
     pub suspended: bool,
@@ -35,7 +36,7 @@ pub(crate) struct Env {
 impl Env {
     /// Returns the part of the environment that a workload's state transitions need.
     pub fn context(&self) -> Context<'_> {
-        Context { now: self.now, boot: &self.boot, timing: &self.timing }
+        Context { now: self.now, boot: &self.boot, timing: &self.timing, engine: self.capabilities }
     }
 }
 
@@ -83,10 +84,10 @@ impl Cx {
     /// flush if the workload requires it.
     pub fn queue_flush_if_dirty(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
-        if workload.persist.dirty {
+        if workload.is_dirty() {
             self.store.queue_flush(uid);
         }
-        if mem::take(&mut workload.persist.flush_now) {
+        if workload.take_flush_request() {
             self.store.expedite_flush();
         }
     }
@@ -94,7 +95,7 @@ impl Cx {
     /// Queues a workload's record for the next flush, because a write of it has failed.
     pub fn rewrite_record(&mut self, uid: &Uid) {
         if let Some(workload) = self.workloads.get_mut(uid) {
-            workload.persist.dirty = true;
+            workload.mark_dirty();
             self.store.queue_flush(uid);
         }
     }

@@ -1,7 +1,6 @@
 //! Holds all workloads, their indexes, and the queue of those that are due to be reconciled.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
 
 use rustc_hash::FxHashMap;
 
@@ -214,15 +213,7 @@ impl WorkloadTable {
     /// Cancels the backoff of the workloads that failed to start and match `is_affected`, so that
     /// they retry immediately.
     pub fn retry_failed_starts(&mut self, is_affected: impl Fn(&Workload) -> bool) {
-        self.mark_if(|workload| {
-            let backoff = &workload.record().backoff;
-            let is_retrying = backoff.failures > 0 && backoff.rejections == 0;
-            let retries = is_retrying && backoff.until.is_some() && is_affected(workload);
-            if retries {
-                workload.record_mut().backoff.until = None;
-            }
-            retries
-        });
+        self.mark_if(|workload| is_affected(workload) && workload.retry_failed_start());
     }
 
     /// Takes the first due workload out of the queue.
@@ -243,10 +234,12 @@ impl WorkloadTable {
 
     /// Sets or clears the time at which a workload becomes due if no event marks it earlier.
     pub fn set_requeue(&mut self, uid: &Uid, at: Option<BootInstant>) {
-        let Some(workload) = self.get_mut(uid).filter(|workload| workload.requeue_at != at) else {
+        let Some(workload) = self.get_mut(uid) else { return };
+        let old = workload.requeue(at);
+        if old == at {
             return;
-        };
-        if let Some(old) = mem::replace(&mut workload.requeue_at, at) {
+        }
+        if let Some(old) = old {
             self.requeue_deadlines.remove(&(old, uid.clone()));
         }
         self.requeue_deadlines.extend(at.map(|at| (at, uid.clone())));

@@ -3,38 +3,34 @@
 //! None of this state is persisted. After an agent restart, a workload that is not running waits
 //! for its dependencies like a new one.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use crate::domain::ids::{SpecHash, Uid, WorkloadKey};
+use crate::domain::time::Millis;
+use crate::domain::timing::Context;
+use crate::limits;
 
 use crate::domain::record::Desired;
 use crate::domain::spec::dependency::{Condition, UnmetDependency};
 use crate::domain::status::state::State;
 use crate::domain::status::workload::WorkloadStatus;
 use crate::domain::time::BootInstant;
-use crate::domain::workload::{InFlightKind, Slot, Workload};
+use crate::domain::workload::{Slot, Workload};
 
 /// A workload's current relation to its dependencies and dependents.
 #[derive(Debug, Default)]
 pub struct DependencyState {
     /// The generation whose dependencies were met, so that it was allowed to start. Its restarts do
     /// not wait for dependencies again, unless the workload was stopped on request or interrupted.
-    pub admitted_generation: Option<u64>,
+    admitted_generation: Option<u64>,
     /// The revision that was last observed running. If it is older than the desired revision, the
     /// restart policy restarts it without waiting for dependencies, unless it was stopped on
     /// request or interrupted.
-    pub last_running_revision: Option<SpecHash>,
+    last_running_revision: Option<SpecHash>,
     /// True if the old revision exited while the desired revision was waiting for its dependencies.
     /// The old revision is kept running until the desired one may start.
-    pub old_revision_active: bool,
-    /// True if the workload is ready to start, but the maximum number of concurrent starts is
-    /// already in flight.
-    pub awaits_start_slot: bool,
-    /// The CPUs assigned to the workload when any workload has dedicated CPUs. `None` means all
-    /// CPUs.
-    pub assigned_cpus: Option<Arc<str>>,
+    pub(super) old_revision_active: bool,
+
     /// The unmet dependencies that keep the workload from starting.
     pub unmet: Vec<UnmetDependency>,
     /// A workload that was stopped for a dependency's update waits for all its dependencies again.
@@ -44,14 +40,13 @@ pub struct DependencyState {
     pub blocking_dependents: Vec<WorkloadKey>,
     /// True if the workload must stop only after its dependents have stopped.
     pub stops_after_dependents: bool,
-    /// The workload's position in the stop order of a drain.
-    pub drain_rank: Option<DrainRank>,
+
     /// The readiness that was last reported to the workload's dependents.
     pub readiness: Readiness,
     /// The dependents that block this workload's update or are stopped for it.
     pub affected_dependents: BTreeSet<Uid>,
     /// When this workload's update stops waiting for one of the dependents that block it.
-    pub dependents_wait_deadline: Option<BootInstant>,
+    pub(super) dependents_wait_deadline: Option<BootInstant>,
     /// The dependencies whose pending updates affect this workload.
     pub affected_by: BTreeSet<Uid>,
     /// The dependencies for whose updates this workload is stopped. It does not start again until
@@ -62,21 +57,22 @@ pub struct DependencyState {
 impl DependencyState {
     /// Records that `generation` was allowed to start or is running, so it no longer waits for its
     /// dependencies.
-    pub fn admit(&mut self, generation: u64) {
+    fn admit(&mut self, generation: u64) {
         self.admitted_generation = Some(generation);
         self.wait_expires_at = None;
     }
 
     /// Returns true if the workload was recently stopped for a dependency's update, and so waits
     /// for its dependencies again.
-    pub fn waits_after_dependency_update(&self) -> bool {
+    fn waits_after_dependency_update(&self) -> bool {
         !self.stopped_for.is_empty() || self.wait_expires_at.is_some()
     }
 
     /// Makes the workload wait for its dependencies again before its next start.
-    pub fn revoke_admission(&mut self) {
-        (self.admitted_generation, self.last_running_revision, self.wait_expires_at) =
-            (None, None, None);
+    pub(super) fn revoke_admission(&mut self) {
+        self.admitted_generation = None;
+        self.last_running_revision = None;
+        self.wait_expires_at = None;
     }
 }
 
@@ -101,6 +97,7 @@ impl Readiness {
         status: &WorkloadStatus,
         needs_dependencies: bool,
         is_update_stalled: bool,
+        context: Context,
     ) -> Self {
         // If an event arrived and the container has not been inspected since, it may already have
         // exited.
@@ -113,14 +110,14 @@ impl Readiness {
                 && workload.needs_update()
                 && !is_update_stalled,
             needs_dependencies,
-            preparing_update: workload.is_preparing_update(),
+            preparing_update: workload.is_preparing_update(context),
         }
     }
 
-    /// Returns the parts of a dependent's readiness that determine whether it blocks the update of
-    /// a dependency.
-    pub fn update_blocking_flags(&self) -> [bool; 3] {
-        [self.needs_dependencies, self.update_pending, self.preparing_update]
+    /// Returns true if the change from `before` may affect whether the workload blocks the update
+    /// of a dependency.
+    pub fn blocks_differently_from(self, before: Self) -> bool {
+        Self { conditions_met: before.conditions_met, ..self } != before
     }
 
     /// Returns true if the workload meets `condition`, so a dependent waiting for it may start.
@@ -130,6 +127,11 @@ impl Readiness {
 }
 
 impl Workload {
+    /// Returns the workload's relation to its dependencies and dependents.
+    pub fn dependencies(&self) -> &DependencyState {
+        &self.dependencies
+    }
+
     /// Returns true if the workload was allowed to start and does not have to wait for its
     /// dependencies again.
     pub fn is_admitted(&self) -> bool {
@@ -141,7 +143,7 @@ impl Workload {
 
     /// Returns true if the current container is from an older revision than the desired one, and
     /// that revision has been observed running.
-    pub fn is_on_old_revision(&self) -> bool {
+    fn is_on_old_revision(&self) -> bool {
         let hash = self.record.current.as_ref().map(|current| &current.spec_hash);
         hash.is_some()
             && hash != Some(&self.desired_hash)
@@ -151,24 +153,19 @@ impl Workload {
     /// Returns true if a container of the workload may be running or is being started. Containers
     /// on a lost engine do not count, because they cannot be observed or stopped.
     pub fn is_alive(&self) -> bool {
-        let is_starting = self
-            .operation
-            .in_flight
-            .as_ref()
-            .is_some_and(|f| matches!(f.kind, InFlightKind::Start(_)));
         let may_be_running = self.may_be_running(Slot::Current) || self.may_be_running(Slot::Next);
-        is_starting || may_be_running && !self.is_engine_lost()
+        self.is_starting() || may_be_running && !self.is_engine_lost()
     }
 
     /// Returns true if the running container will be replaced as soon as the new image is pulled
     /// and the new container is created.
-    fn is_preparing_update(&self) -> bool {
+    fn is_preparing_update(&self, context: Context) -> bool {
         let should_run = self.record.desired == Desired::Running && self.is_alive();
         let needs_next =
             self.needs_update() && !self.previous_matches_desired() && self.blocked_on.is_none();
-        let is_ready = match self.recreate_on_restart {
+        let is_ready = match context.engine.recreate_on_restart {
             true => self.preflight_passed(),
-            false => self.observed.next.details().is_some(),
+            false => self.details(Slot::Next).is_some(),
         };
         should_run && needs_next && !is_ready
     }
@@ -177,45 +174,116 @@ impl Workload {
     /// it for long.
     pub fn is_being_replaced(&self) -> bool {
         let is_due = self.needs_update() || self.record.current.is_none();
-        let survived_sigkill =
-            self.stop.killed.is_some() && self.stop.killed == self.record.requests.stop;
+
         let is_failing = self.record.backoff.failures > 0
             || self.operation.unknown_results > 0
-            || survived_sigkill;
-        let is_waiting = self.pull.active || self.blocked_on.is_some() || self.is_engine_lost();
+            || self.was_killed();
+        let is_waiting = self.is_pulling() || self.blocked_on.is_some() || self.is_engine_lost();
         self.record.desired == Desired::Running && is_due && !is_failing && !is_waiting
     }
-}
 
-/// A workload's position in the stop order of a drain. Workloads with the same rank are stopped in
-/// parallel.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct DrainRank {
-    start_order: Reverse<(u8, u32)>,
-    /// Number of dependency edges between this workload and a dependent with the same
-    /// `start_order`. Dependents stop first.
-    dependency_depth: u32,
-}
-
-impl DrainRank {
-    /// Returns a workload's rank without regard to dependencies: the workload that starts last
-    /// stops first. This is the only definition of that order.
-    fn from_start_order(workload: &Workload) -> Self {
-        let start_order = Reverse((
-            workload.record.source.reconcile_order(),
-            workload.record.manifest.spec.schedule,
-        ));
-        Self { start_order, dependency_depth: 0 }
+    /// Expires the workload's dependency waits. Returns true if its old revision has exited and
+    /// could be restarted while the desired revision waits for dependencies.
+    pub fn reconsider_old_revision(&mut self, now: BootInstant) -> bool {
+        self.dependencies.wait_expires_at.take_if(|at| *at <= now);
+        if self.is_busy() {
+            return false;
+        }
+        self.dependencies.old_revision_active = false;
+        self.is_on_old_revision()
+            && !self.dependencies.waits_after_dependency_update()
+            && !self.has_finished()
+            && !self.is_alive()
+            && self.needs_update()
+            && !self.rebuild_pending()
     }
 
-    /// Returns the workload's rank in the current drain, in which no workload stops before its
-    /// dependents.
-    pub fn in_drain(workload: &Workload) -> Self {
-        workload.dependencies.drain_rank.unwrap_or_else(|| Self::from_start_order(workload))
+    /// Keeps restarting the old revision until the desired one may start.
+    pub fn keep_old_revision(&mut self) {
+        self.dependencies.old_revision_active = true;
     }
 
-    /// Returns the rank that is stopped directly after this one.
-    pub fn after(self) -> Self {
-        Self { dependency_depth: self.dependency_depth + 1, ..self }
+    /// Records which workloads this one is waiting for, for its status.
+    pub fn wait_for(&mut self, unmet: Vec<UnmetDependency>, dependents: Vec<WorkloadKey>) {
+        self.dependencies.unmet = unmet;
+        self.dependencies.blocking_dependents = dependents;
+    }
+
+    /// Records that no dependency keeps the workload from beginning a new run.
+    pub fn on_dependencies_met(&mut self) {
+        self.dependencies.unmet.clear();
+    }
+
+    /// Records that no dependent blocks the workload's stop or removal.
+    pub fn on_dependents_stopped(&mut self) {
+        self.dependencies.blocking_dependents.clear();
+    }
+
+    /// Records that the container in `slot` may start, so that its restarts do not wait for
+    /// dependencies again. A workload that was stopped for a dependency's update is not admitted.
+    pub fn admit_start(&mut self, slot: Slot) {
+        if !self.dependencies.stopped_for.is_empty() {
+            return;
+        }
+        if slot != Slot::Current || self.current_has_desired_spec() {
+            self.dependencies.admit(self.record.generation);
+        }
+        self.dependencies.wait_expires_at = None;
+    }
+
+    /// Stores what the dependents see of the workload, and admits a revision that is running.
+    pub fn publish_readiness(&mut self, readiness: Readiness) {
+        self.dependencies.readiness = readiness;
+        if self.status().is_some_and(|status| status.state == State::RunningOk) {
+            let record = &self.record;
+            self.dependencies.last_running_revision =
+                record.current.as_ref().map(|current| current.spec_hash.clone());
+            if record.observed_generation == record.generation {
+                self.dependencies.admit(record.generation);
+            }
+        }
+    }
+
+    /// Records a request for the workload. Its stop waits for its dependents only if the latest
+    /// request cascades to them.
+    pub fn on_action_requested(&mut self, cascade: bool) {
+        self.dependencies.stops_after_dependents = cascade;
+    }
+
+    /// Records the dependents that the workload's update affects, and when it stops waiting for one
+    /// of them.
+    pub fn on_update_planned(&mut self, dependents: BTreeSet<Uid>, deadline: Option<BootInstant>) {
+        self.dependencies.affected_dependents = dependents;
+        self.dependencies.dependents_wait_deadline = deadline;
+    }
+
+    /// Takes the dependents that the workload's update affected, once it is over or postponed.
+    pub fn take_affected_dependents(&mut self) -> BTreeSet<Uid> {
+        std::mem::take(&mut self.dependencies.affected_dependents)
+    }
+
+    /// Records that the pending update of `dependency` affects this workload.
+    pub fn join_update_of(&mut self, dependency: &Uid) {
+        self.dependencies.affected_by.insert(dependency.clone());
+    }
+
+    /// Records that the update of `dependency` no longer affects this workload.
+    pub fn leave_update_of(&mut self, dependency: &Uid) {
+        self.dependencies.affected_by.remove(dependency);
+    }
+
+    /// Keeps the workload stopped until the update of `dependency` has finished.
+    pub fn stop_for_update_of(&mut self, dependency: &Uid) {
+        self.dependencies.stopped_for.insert(dependency.clone());
+    }
+
+    /// Ends the stop for the update of `dependency`. Returns true if that was the last such stop.
+    pub fn resume_after_update_of(&mut self, dependency: &Uid, now: BootInstant) -> bool {
+        let state = &mut self.dependencies;
+        let resumes = state.stopped_for.remove(dependency) && state.stopped_for.is_empty();
+        if resumes {
+            state.wait_expires_at = Some(now + Millis(limits::DEPENDENTS_WAIT_MS));
+        }
+        resumes
     }
 }

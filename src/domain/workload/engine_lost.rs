@@ -2,7 +2,6 @@
 //! different ID or data root. The containers are not recreated until the lost engine has had time
 //! to return, or the user confirms that it will not.
 
-use super::restart::policy;
 use super::{Slot, Workload};
 use crate::domain::record::{BootScopedInstant, Desired};
 use crate::domain::runtime::container::Observation;
@@ -19,17 +18,6 @@ impl Workload {
         self.record.engine_lost_since.is_some() && self.record.desired != Desired::Deleted
     }
 
-    /// Returns true if the workload has exited and its restart policy does not restart it, as with
-    /// a completed job.
-    pub fn has_finished(&self) -> bool {
-        let policy = self.record.manifest.spec.restart.policy;
-        self.record
-            .runs
-            .last_exit
-            .as_ref()
-            .is_some_and(|exit| !policy::should_restart(policy, exit))
-    }
-
     /// Returns when the workload stops waiting for the lost engine. Returns `None` if it has named
     /// volumes on that engine, because then only the user can end the wait.
     pub fn engine_lost_deadline(&self) -> Option<BootInstant> {
@@ -39,7 +27,7 @@ impl Workload {
     }
 
     /// Returns the names of the volumes that the workload mounts.
-    pub(crate) fn named_volumes(&self) -> impl Iterator<Item = &str> {
+    pub fn named_volumes(&self) -> impl Iterator<Item = &str> {
         self.record.manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
             MountSource::Volume(name) => Some(name.as_str()),
             MountSource::Host { .. } => None,
@@ -50,9 +38,8 @@ impl Workload {
     /// the previous one.
     pub fn mark_engine_lost(&mut self, context: Context) {
         let since = BootScopedInstant::after(Millis(0), context);
-        self.record.engine_lost_since = Some(since);
-        self.persist.dirty = true;
-        for slot in [Slot::Current, Slot::Next, Slot::Previous, Slot::Retired] {
+        self.record_mut().engine_lost_since = Some(since);
+        for slot in Slot::ALL {
             self.set_observation(slot, Observation::Unknown);
         }
         self.observed.untracked.clear();
@@ -67,8 +54,7 @@ impl Workload {
     /// Ends the wait for a lost engine. A container that exited in the meantime counts as
     /// interrupted along with its engine, not as crashed.
     pub fn clear_engine_lost(&mut self) {
-        self.record.engine_lost_since = None;
-        self.persist.dirty = true;
+        self.record_mut().engine_lost_since = None;
         self.observed.missed_events = true;
         self.pull.pulled_generation = 0;
         self.operation.retry_at = None;

@@ -1,21 +1,102 @@
-//! Handles container events that arrive while an engine operation for the same workload is in
-//! flight.
+//! Handles the engine's container events, which are hints that a container must be inspected.
 
-use super::{InFlightKind, Workload};
 use crate::domain::ids::ContainerId;
+use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
+use crate::domain::runtime::container::ContainerState;
+use crate::domain::time::BootInstant;
+use crate::domain::workload::observe::ExpectedStart;
+use crate::domain::workload::{InFlightKind, Slot, Workload};
+
+/// What the reconciler has to do after a container event.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum EventOutcome {
+    /// The event says nothing new about the workload.
+    Ignored,
+    /// The workload must be planned again.
+    Changed,
+    /// A retired container is gone for good, and the workload must be planned again.
+    Removed,
+}
 
 impl Workload {
+    /// Handles an event for one of the workload's containers.
+    pub fn on_container_event(
+        &mut self,
+        event: &ContainerEvent,
+        activity_seq: u64,
+    ) -> EventOutcome {
+        let ContainerEvent { id, action, .. } = event;
+        self.observed.last_activity_seq = activity_seq;
+        if *action == ContainerAction::Started && self.consume_own_start_event(id) {
+            return EventOutcome::Ignored;
+        }
+        if self.is_busy() && !self.observed.events_during_op.contains(id) {
+            self.observed.events_during_op.push(id.clone());
+        }
+        let affects_removals = match action {
+            ContainerAction::Died | ContainerAction::Removed => {
+                !self.cleanup.running_retired.is_empty()
+            }
+            // A retired container that starts running blocks the start of the workload's other
+            // containers.
+            ContainerAction::Started => true,
+            ContainerAction::OutOfMemory | ContainerAction::Changed => false,
+        };
+        if affects_removals && self.record.retired.iter().any(|old| old.id.as_ref() == Some(id)) {
+            self.retry_removals();
+            return EventOutcome::Changed;
+        }
+        let Some(slot) = self.slot_of(id) else { return EventOutcome::Ignored };
+        self.operation.retry_at = None;
+        if slot != Slot::Retired || *action != ContainerAction::Removed {
+            self.mark_stale(slot);
+            return EventOutcome::Changed;
+        }
+        // The result of an operation in flight reports the removal itself.
+        if !self.is_busy() {
+            self.pop_retired();
+        }
+        EventOutcome::Removed
+    }
+
+    /// Handles a report that the process of the container in `slot` is gone. The container is
+    /// inspected once more, because it may have exited normally and only the event was missed.
+    pub fn on_process_gone(&mut self, slot: Slot, activity_seq: u64) {
+        self.mark_stale(slot);
+        self.observed.last_activity_seq = activity_seq;
+    }
+
+    /// Flags the containers whose process was lost for inspection. Returns true if there are any.
+    pub fn recheck_lost_processes(&mut self) -> bool {
+        let mut lost = Slot::ALL.to_vec();
+        lost.retain(|&slot| self.is_in_state(slot, &ContainerState::ProcessLost));
+        lost.iter().for_each(|&slot| self.mark_stale(slot));
+        !lost.is_empty()
+    }
+
     /// Returns true if a start event for container `id` was caused by the agent's own start, and
     /// marks that event as received. Such an event needs no further inspect.
-    pub fn consume_own_start_event(&mut self, id: &ContainerId) -> bool {
-        if let Some(InFlightKind::Start(slot)) =
-            self.operation.in_flight.as_ref().map(|flight| flight.kind)
-            && self.container(slot).and_then(|i| i.id.as_ref()) == Some(id)
+    fn consume_own_start_event(&mut self, id: &ContainerId) -> bool {
+        if let Some(InFlightKind::Start(slot)) = self.in_flight_kind()
+            && self.container_id(slot) == Some(id)
         {
             self.observed.start_event_received = true;
             return true;
         }
-        self.observed.start_expected.take_if(|(expected, _)| expected == id).is_some()
+        self.observed.start_expected.take_if(|expected| expected.container == *id).is_some()
+    }
+
+    /// Expects the event for the agent's own start of a container, unless it has already arrived.
+    /// There is no `deadline` while the event stream is down.
+    pub fn expect_start_event(&mut self, id: &ContainerId, deadline: Option<BootInstant>) {
+        let is_received = std::mem::take(&mut self.observed.start_event_received);
+        let expected = deadline.map(|deadline| ExpectedStart { container: id.clone(), deadline });
+        self.observed.start_expected = expected.filter(|_| !is_received);
+    }
+
+    /// Returns the deadline of an expected start event once, if it has passed.
+    pub fn take_missed_start_event(&mut self, now: BootInstant) -> Option<BootInstant> {
+        Some(self.observed.start_expected.take_if(|expected| expected.deadline <= now)?.deadline)
     }
 
     /// Marks containers as stale if an event arrived for them during the operation that just

@@ -21,7 +21,7 @@ const EXIT_NOT_STARTED: i32 = 125;
 impl Workload {
     /// Returns when a one-off run will exceed its timeout. Returns `None` if a stop, restart or
     /// rebuild is already pending, because that takes precedence.
-    pub(crate) fn timeout_at(&self, context: Context) -> Option<BootInstant> {
+    pub(super) fn timeout_at(&self, context: Context) -> Option<BootInstant> {
         let one_off = self.record.one_off.filter(|one_off| !one_off.timed_out)?;
         let is_stopping = self.stop_is_recorded(Slot::Current)
             || self.rebuild_pending()
@@ -31,7 +31,7 @@ impl Workload {
 
     /// Marks a one-off run as timed out once its timeout has passed. The flag is persisted before
     /// the container is stopped.
-    pub(crate) fn check_timeout(&mut self, context: Context) {
+    pub(super) fn check_timeout(&mut self, context: Context) {
         if self.timeout_at(context).is_some_and(|at| at <= context.now.instant)
             && let Some(one_off) = &mut self.record.one_off
         {
@@ -41,18 +41,14 @@ impl Workload {
     }
 
     /// Returns true if a one-off run has timed out and its container is still running.
-    pub(crate) fn must_stop_for_timeout(&self) -> bool {
-        let is_running = self
-            .observed
-            .current
-            .details()
-            .is_some_and(|details| details.state == ContainerState::Running);
-        is_running && self.record.one_off.is_some_and(|one_off| one_off.timed_out)
+    pub fn must_stop_for_timeout(&self) -> bool {
+        self.is_in_state(Slot::Current, &ContainerState::Running)
+            && self.record.one_off.is_some_and(|one_off| one_off.timed_out)
     }
 
     /// Returns `exit` unchanged, unless the one-off run timed out. A timeout overrides any other
     /// reason for the exit.
-    pub(crate) fn override_if_timed_out(&self, exit: Exit) -> Exit {
+    pub(super) fn override_if_timed_out(&self, exit: Exit) -> Exit {
         let one_off = self.record.one_off.filter(|one_off| one_off.timed_out);
         let Some(timeout) = one_off.and_then(|one_off| one_off.timeout) else { return exit };
         let error = format!("timed out after {timeout} and was stopped");
@@ -62,15 +58,14 @@ impl Workload {
 
     /// Returns true if the workload has run before, which shows that its prerequisites existed and
     /// can be expected to return.
-    pub(crate) fn ran_before(&self) -> bool {
-        let run = self.record.current.as_ref().and_then(|current| current.run.as_ref());
-        run.is_some()
-            || self.record.runs.last_exit.as_ref().is_some_and(|exit| exit.started_at_ns.is_some())
+    pub(super) fn ran_before(&self) -> bool {
+        let exit = self.record.runs.last_exit.as_ref();
+        self.record.current_run().is_some() || exit.is_some_and(|exit| exit.started_at_ns.is_some())
     }
 
     /// Finishes a one-off run with a failure exit code if `error` is permanent or no attempts are
     /// left. Returns true if it did.
-    pub(crate) fn finish_failed_one_off(&mut self, slot: Slot, error: &EngineError) -> bool {
+    pub(super) fn finish_failed_one_off(&mut self, slot: Slot, error: &EngineError) -> bool {
         let is_final = matches!(
             error.kind,
             EngineErrorKind::InvalidSpec | EngineErrorKind::Pull(_) | EngineErrorKind::HostPath
@@ -79,7 +74,7 @@ impl Workload {
         if self.record.one_off.is_none() || !is_last {
             return false;
         }
-        let container = self.container(slot).and_then(|record| record.id.clone());
+        let container = self.container_id(slot).cloned();
         let code = if error.exit_code == 0 { EXIT_NOT_STARTED } else { error.exit_code };
         let reason = ExitReason::Exited { code, error: error.to_string() };
         self.record.runs.last_exit = Some(Exit::new(container, 0, reason));
@@ -92,13 +87,13 @@ impl Workload {
 
     /// Returns true if the workload is a one-off run that has finished, whether or not its
     /// container ever started.
-    pub(crate) fn is_finished_one_off(&self) -> bool {
+    pub fn is_finished_one_off(&self) -> bool {
         self.record.one_off.is_some() && self.has_finished()
     }
 
     /// Returns when the agent removes a finished one-off run, in case the waiting client does not
     /// remove it first.
-    pub(crate) fn auto_remove_at(&self) -> Option<BootInstant> {
+    pub fn auto_remove_at(&self) -> Option<BootInstant> {
         self.record.one_off.filter(|one_off| one_off.auto_remove)?;
         let status = self.status.as_ref().filter(|_| self.record.desired != Desired::Deleted)?;
         let is_finished = match status.state {

@@ -1,10 +1,12 @@
 //! Changes a container's resource limits in place, without recreating it. A running container is
 //! resized immediately, and a stopped one before its next start.
 
+use std::sync::Arc;
+
 use crate::domain::message::Message;
+use crate::domain::protocol::operation::OperationKind;
 use crate::domain::record::container::ContainerRecord;
 use crate::domain::record::resources::{AppliedResources, ResourceUpdate};
-use crate::domain::record::{BootScopedInstant, FailedUpdate, FailureOutput, Retry};
 use crate::domain::runtime::container::ContainerState;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::spec::workload::Resources;
@@ -18,9 +20,7 @@ impl Workload {
     /// Returns the resource limits that `container` should have. It keeps its own limits if it
     /// belongs to another revision, or if the engine rejected the desired ones.
     fn desired_limits_for(&self, container: &ContainerRecord) -> Resources {
-        let uses_desired_spec =
-            container.spec_hash == self.desired_hash && !self.update_in_backoff();
-        let limits = if uses_desired_spec {
+        let limits = if self.is_desired_spec(&container.spec_hash) {
             &self.record.manifest.spec.resources
         } else {
             &container.resources.limits
@@ -36,11 +36,30 @@ impl Workload {
         }
     }
 
+    /// Records that the running container is about to be resized, and returns the engine call.
+    pub fn prepare_resize(&mut self) -> Option<OperationKind> {
+        let update = self.pending_resize(Slot::Current)?;
+        let id = self.details(Slot::Current)?.id.clone();
+        self.mark_limits_unconfirmed(Slot::Current, update.to.clone());
+        Some(OperationKind::Resize(id, Box::new(update)))
+    }
+
+    /// Returns the CPUs assigned to the workload, or `None` if it may use all CPUs.
+    pub fn assigned_cpus(&self) -> Option<&str> {
+        self.assigned_cpus.as_deref()
+    }
+
+    /// Assigns CPUs to the workload, and returns true if they differ from those it had.
+    pub fn assign_cpus(&mut self, cpus: Option<Arc<str>>) -> bool {
+        std::mem::replace(&mut self.assigned_cpus, cpus) != self.assigned_cpus
+    }
+
     /// Records that the limits `sent` are about to be applied to the container in `slot`. Its
     /// actual limits are unknown until the engine responds.
-    pub fn mark_limits_unconfirmed(&mut self, slot: Slot, sent: Resources) {
+    pub(super) fn mark_limits_unconfirmed(&mut self, slot: Slot, sent: Resources) {
         if let Some(container) = self.container_mut(slot) {
-            (container.resources.resized, container.resources.unconfirmed) = (true, Some(sent));
+            container.resources.resized = true;
+            container.resources.unconfirmed = Some(sent);
             self.persist.dirty = true;
         }
     }
@@ -48,43 +67,30 @@ impl Workload {
     /// Forces the current container's limits to be applied again, because they were changed outside
     /// the agent.
     pub fn invalidate_limits(&mut self) {
-        let Some(known) =
-            self.record.current.as_ref().map(|container| container.resources.limits.clone())
-        else {
-            return;
-        };
+        // Rewrite the record in any case, because the stored row may be what differs.
+        let Some(current) = &mut self.record_mut().current else { return };
         let any = Resources {
             cpus_milli: Some(0),
             memory_bytes: Some(0),
             cpuset: Some(String::new()),
-            ..known
+            ..current.resources.limits.clone()
         };
+        current.resources.retry_at = None;
         self.mark_limits_unconfirmed(Slot::Current, any);
-        if let Some(container) = &mut self.record.current {
-            container.resources.retry_at = None;
-        }
     }
 
     /// Returns `limits` with the cpuset that the agent assigned to the workload, unless the
     /// manifest sets its own.
-    pub(crate) fn with_assigned_cpus(&self, limits: &Resources) -> Resources {
-        let explicit_cpuset = &self.record.manifest.spec.resources.cpuset;
-        let cores = self
-            .dependencies
-            .assigned_cpus
-            .as_deref()
-            .filter(|_| explicit_cpuset.is_none())
-            .map(str::to_owned);
-        Resources {
-            cpuset: cores.or_else(|| limits.cpuset.clone()),
-            cpu_bind: false,
-            ..limits.clone()
-        }
+    pub(super) fn with_assigned_cpus(&self, limits: &Resources) -> Resources {
+        let assigned =
+            self.assigned_cpus().filter(|_| self.record.manifest.spec.resources.cpuset.is_none());
+        let cpuset = assigned.or(limits.cpuset.as_deref()).map(str::to_owned);
+        Resources { cpuset, cpu_bind: false, ..limits.clone() }
     }
 
     /// Returns the resource update that the container in `slot` needs, or `None` if it already has
     /// the right limits.
-    pub fn pending_resize(&self, slot: Slot) -> Option<ResourceUpdate> {
+    fn pending_resize(&self, slot: Slot) -> Option<ResourceUpdate> {
         let container = self.container(slot)?;
         let desired = self.desired_limits_for(container);
         let differs =
@@ -93,7 +99,7 @@ impl Workload {
     }
 
     /// Returns the resource update to apply before the container in `slot` is started, if any.
-    pub(crate) fn limits_for_start(&self, slot: Slot) -> Option<ResourceUpdate> {
+    pub(super) fn limits_for_start(&self, slot: Slot) -> Option<ResourceUpdate> {
         let container = self.container(slot)?;
         let reapply =
             || ResourceUpdate::new(&container.resources, self.desired_limits_for(container));
@@ -101,7 +107,7 @@ impl Workload {
     }
 
     /// Returns true if the current container should be resized now.
-    pub(crate) fn should_resize(&self, now: BootInstant) -> bool {
+    pub fn should_resize(&self, now: BootInstant) -> bool {
         let current = self.record.current.as_ref();
         let in_backoff =
             current.and_then(|container| container.resources.retry_at).is_some_and(|at| at > now);
@@ -109,14 +115,14 @@ impl Workload {
     }
 
     /// Returns when a resize that the engine rejected may be retried.
-    pub(crate) fn resize_retry_at(&self) -> Option<BootInstant> {
+    pub(super) fn resize_retry_at(&self) -> Option<BootInstant> {
         self.record.current.as_ref()?.resources.retry_at.filter(|_| self.needs_resize())
     }
 
     /// Returns true if the current container is running with different resource limits than it
     /// should have.
-    pub(crate) fn needs_resize(&self) -> bool {
-        let state = self.observed.current.details().map(|details| &details.state);
+    fn needs_resize(&self) -> bool {
+        let state = self.details(Slot::Current).map(|details| &details.state);
         let is_running = matches!(state, Some(ContainerState::Running | ContainerState::Paused));
         is_running && self.pending_resize(Slot::Current).is_some()
     }
@@ -140,81 +146,74 @@ impl Workload {
         self.update_observed_generation();
     }
 
-    /// Records that the engine rejected the resource update `sent`. The container keeps its old
-    /// limits, which are applied again because the update may have been partly applied.
-    pub fn on_resize_rejected(
+    /// Handles a failed attempt to apply the resource update `sent` to the running container.
+    pub fn on_resize_failed(
         &mut self,
-        sent: &ResourceUpdate,
+        sent: Option<&ResourceUpdate>,
         error: &EngineError,
         context: Context,
     ) {
+        match (error.kind, sent) {
+            // The container is no longer running. It gets the new limits before its next start.
+            (EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict, _) => {
+                self.mark_stale(Slot::Current)
+            }
+            (kind, _) if kind.is_result_unknown() => self.inspect_later(Slot::Current, context),
+            (_, Some(sent)) => self.on_resize_rejected(sent, error, context),
+            (_, None) => {}
+        }
+    }
+
+    /// Records that the engine rejected the resource update `sent`. The container keeps its old
+    /// limits, which are applied again because the update may have been partly applied.
+    fn on_resize_rejected(&mut self, sent: &ResourceUpdate, error: &EngineError, context: Context) {
         let Some(container) = self.container(Slot::Current) else { return };
-        let (uses_desired_spec, old_limits) =
-            (container.spec_hash == self.desired_hash, container.resources.limits.clone());
+
         if self.desired_limits_for(container) != sent.to {
             // The desired limits have changed since this update was sent.
             return;
         }
-        self.persist.dirty = true;
+        let old_limits = &container.resources.limits;
         let desired = &self.record.manifest.spec.resources;
         let without_cpuset =
             |of: &Resources| Resources { cpuset: None, cpu_bind: false, ..of.clone() };
         let is_user_requested =
-            desired.cpuset.is_some() || without_cpuset(&old_limits) != without_cpuset(desired);
-        if !uses_desired_spec || self.update_in_backoff() || !is_user_requested {
+            desired.cpuset.is_some() || without_cpuset(old_limits) != without_cpuset(desired);
+        if !self.is_desired_spec(&container.spec_hash) || !is_user_requested {
             // The user did not request this update: it either restored the container's old limits
             // or moved it off other workloads' dedicated CPUs. Leave the container as it is and
             // retry much later.
             let at = context.now.instant + backoff::update_delay(u32::MAX);
             if let Some(container) = self.container_mut(Slot::Current) {
-                (container.resources.unconfirmed, container.resources.retry_at) = (None, Some(at));
+                container.resources.unconfirmed = None;
+                container.resources.retry_at = Some(at);
             }
             return self.record_error(error.to_string(), context);
         }
-        self.record_rejected_resize(error, context);
-    }
-
-    fn record_rejected_resize(&mut self, error: &EngineError, context: Context) {
-        let cause = error.to_string();
-        self.record_error(cause.clone(), context);
+        self.record_error(error.to_string(), context);
         // Name the generation, because the agent undoes the resize by creating another one.
         let generation = self.record.generation;
-        self.record.errors.last = format!("generation {generation} was rejected: {cause}").into();
-        self.rollout.rejected_resize = Some(RejectedResize { generation, message: cause.clone() });
-        let attempts = self.failed_update().map_or(0, |failed| failed.attempts).saturating_add(1);
-        let instant = context.now.instant + backoff::update_delay(attempts);
-        let at = BootScopedInstant { boot: context.boot.clone(), instant };
-        self.record.errors.failed_update = Some(FailedUpdate {
-            generation,
-            reason: cause.into(),
-            at_ms: context.now.wall_ms,
-            attempts,
-            output: FailureOutput::for_container(None),
-            retry: if error.kind == EngineErrorKind::InvalidSpec {
-                Retry::Never
-            } else {
-                Retry::At(at)
-            },
-        });
+        self.record.errors.last = format!("generation {generation} was rejected: {error}").into();
+        self.rollout.rejected_resize =
+            Some(RejectedResize { generation, message: error.to_string() });
+        self.record.errors.failed_update =
+            Some(self.next_failed_update(&error.into(), None, context));
     }
 
     /// Advances `observed_generation` once the container matches the desired generation, whether it
     /// was recreated or kept.
-    pub fn update_observed_generation(&mut self) {
+    pub(super) fn update_observed_generation(&mut self) {
         let resize_pending = self.needs_resize() || self.update_in_backoff();
-        if self.record.pre_resize_manifest.is_some() && self.pending_resize(Slot::Current).is_none()
-        {
+        let is_resizing = self.record.pre_resize_manifest.is_some();
+        if is_resizing && self.pending_resize(Slot::Current).is_none() {
             // The resize succeeded, so drop the manifest saved for undoing it, unless the container
             // only kept its old limits because the new ones were rejected.
             self.record.pre_resize_manifest.take_if(|_| !resize_pending);
         }
-        let record = &mut self.record;
-        let running = self.observed.current.details().is_some_and(|r| r.started_at_ns != 0);
-        let matches = record.current.as_ref().is_some_and(|c| c.spec_hash == self.desired_hash);
-        if running && matches && !resize_pending && record.observed_generation != record.generation
-        {
-            record.observed_generation = record.generation;
-            self.persist.dirty = true;
+        let has_run = self.details(Slot::Current).is_some_and(|details| details.started_at_ns != 0);
+        let is_behind = self.record.observed_generation != self.record.generation;
+        if has_run && self.current_has_desired_spec() && !resize_pending && is_behind {
+            self.record_mut().observed_generation = self.record.generation;
         }
     }
 }

@@ -1,5 +1,4 @@
-//! Manages a workload's retired containers, which are queued for removal, and releases container
-//! names that were reserved but not used.
+//! Manages a workload's retired containers, which are queued for removal.
 
 use super::restart::backoff;
 use super::{Slot, Workload};
@@ -8,9 +7,34 @@ use crate::domain::record::container::ContainerRecord;
 use crate::domain::runtime::container::Observation;
 use crate::domain::time::BootInstant;
 
+/// Progress in removing the workload's retired containers and its network.
+#[derive(Debug, Default)]
+pub struct CleanupState {
+    /// When the first container awaiting removal is force-removed after its stop signal, or when a
+    /// failed removal is retried.
+    pub retired_deadline: Option<BootInstant>,
+    /// No container is removed before this time, because the store failed to write the journal
+    /// entry for the removal.
+    pub removal_retry_at: Option<BootInstant>,
+    /// The error from the last failed attempt to remove a retired container.
+    pub removal_error: String,
+    /// Retired containers that could not be removed and were running when last inspected.
+    pub running_retired: Vec<ContainerName>,
+    /// Number of consecutive failed container removals. Once it reaches the number of retired
+    /// containers, each has been tried.
+    pub failed_removals: usize,
+    /// True once the application's network has been removed during this workload's removal.
+    pub network_removed: bool,
+}
+
 impl Workload {
+    /// Returns the progress in removing the workload's retired containers and its network.
+    pub fn cleanup(&self) -> &CleanupState {
+        &self.cleanup
+    }
+
     /// Queues `container` for removal. `observation` is its last observed state.
-    pub fn retire(&mut self, container: ContainerRecord, observation: Observation) {
+    pub(super) fn retire(&mut self, container: ContainerRecord, observation: Observation) {
         let container = ContainerRecord { manifest: None, ..container };
         if self.record.retired.is_empty() {
             self.set_observation(Slot::Retired, observation);
@@ -21,8 +45,7 @@ impl Workload {
             self.cleanup.retired_deadline = None;
         }
         self.cleanup.failed_removals = 0;
-        self.record.retired.push(container);
-        self.persist.dirty = true;
+        self.record_mut().retired.push(container);
     }
 
     /// Records that removing the first retired container failed. The other retired containers are
@@ -67,7 +90,7 @@ impl Workload {
     }
 
     /// Records that the first container awaiting removal is not running.
-    pub fn mark_retired_not_running(&mut self) {
+    pub(super) fn mark_retired_not_running(&mut self) {
         if let Some(first) = self.record.retired.first() {
             self.cleanup.running_retired.retain(|name| *name != first.name);
         }
@@ -75,49 +98,14 @@ impl Workload {
 
     /// Cancels the removal backoff, because an event arrived for a container that could not be
     /// removed.
-    pub fn retry_removals(&mut self) {
+    pub(super) fn retry_removals(&mut self) {
         self.cleanup.retired_deadline = None;
         self.cleanup.failed_removals = 0;
         self.mark_stale(Slot::Retired);
     }
 
-    /// Records that the container called `name` was created and that its ID is in the workload's
-    /// record.
-    pub fn on_created(&mut self, slot: Slot, name: ContainerName) {
-        self.names.unconfirmed_creates.retain(|unconfirmed| *unconfirmed != name);
-        if slot != Slot::Retired {
-            self.names.resolved.push(name);
-        }
-    }
-
-    /// Records that the result of a create is unknown, so the engine may still create a container
-    /// under the reserved name.
-    pub fn mark_create_unconfirmed(&mut self) {
-        if let Some(next) = &self.record.next
-            && !self.names.unconfirmed_creates.contains(&next.name)
-        {
-            self.names.unconfirmed_creates.push(next.name.clone());
-        }
-    }
-
-    /// Releases the reserved container name if no container has it and no unconfirmed create is
-    /// pending. A name whose container has disappeared is also released, so that one name never
-    /// refers to two containers.
-    pub fn release_reserved_name(&mut self) {
-        let Some(next) = &self.record.next else { return };
-        let may_be_created =
-            next.id.is_none() && self.names.unconfirmed_creates.contains(&next.name);
-        let absent =
-            self.observed.next == Observation::Absent && !self.observed.stale[Slot::Next as usize];
-        if absent && !may_be_created {
-            self.names.resolved.push(next.name.clone());
-            self.record.next = None;
-            self.persist.dirty = true;
-        }
-    }
-
     /// Queues the container in `slot` for removal.
-    pub fn retire_slot(&mut self, slot: Slot) {
+    pub(super) fn retire_slot(&mut self, slot: Slot) {
         if slot == Slot::Next {
             self.release_reserved_name();
         }
@@ -127,12 +115,9 @@ impl Workload {
             Slot::Previous => self.record.previous.take().map(|previous| previous.container),
             Slot::Retired => None,
         };
-        let may_exist = |one: &ContainerRecord| slot == Slot::Next || one.id.is_some();
+        let may_exist = |container: &ContainerRecord| slot == Slot::Next || container.id.is_some();
         if let Some(container) = taken.filter(may_exist) {
-            let stale = self.observed.stale[slot as usize];
-            let observation =
-                if stale { Observation::Unknown } else { self.observation(slot).clone() };
-            self.set_observation(slot, Observation::Unknown);
+            let observation = self.take_observation(slot);
             self.retire(container, observation);
         }
     }
@@ -153,5 +138,51 @@ impl Workload {
         self.cleanup.retired_deadline = None;
         self.cleanup.removal_error.clear();
         self.cleanup.failed_removals = 0;
+    }
+
+    /// Queues the container in `slot` for removal because it is no longer wanted, and lets a
+    /// container that is already created take its place.
+    pub fn discard(&mut self, slot: Slot) {
+        if slot == Slot::Current && self.needs_update() {
+            // The old revision's restart backoff does not apply to the new revision.
+            self.record.backoff.until = None;
+        }
+        self.retire_slot(slot);
+        self.promote_if_created();
+    }
+
+    /// Forgets the current container, which no longer exists, so that a new one is created.
+    pub fn forget_current(&mut self) {
+        self.record_mut().current = None;
+        self.set_observation(Slot::Current, Observation::Unknown);
+    }
+
+    /// Postpones a removal that cannot be journaled now, without blocking the workload's other
+    /// operations. The record is written again, which shows when the store has recovered.
+    pub fn postpone_removal(&mut self, until: BootInstant) {
+        self.cleanup.removal_retry_at = Some(until);
+        self.persist.dirty = true;
+    }
+
+    /// Records that the application's network was removed, or that the agent has given up on it.
+    pub fn on_network_removal_done(&mut self) {
+        self.cleanup.network_removed = true;
+    }
+
+    /// Cancels the delay before the next attempt, because the user asked to retry a journal entry.
+    pub fn on_retry_requested(&mut self) {
+        self.operation.retry_at = None;
+        if !self.cleanup.removal_error.is_empty() {
+            self.retry_removals();
+        }
+    }
+
+    /// Gives up on removing the named container, because the user dropped its journal entry. If an
+    /// operation is in flight, its result decides what happens to the container.
+    pub fn abandon_removal(&mut self, name: &ContainerName) {
+        if !self.is_busy() && self.record.retired.first().is_some_and(|first| first.name == *name) {
+            self.names.unconfirmed_creates.retain(|unconfirmed| unconfirmed != name);
+            self.pop_retired();
+        }
     }
 }

@@ -1,26 +1,138 @@
 //! Tracks stop signals that were sent, and containers that do not exit in response.
 
 use super::{Slot, Workload};
+use crate::domain::ids::{ContainerId, TaskId};
 use crate::domain::record::Desired;
+use crate::domain::record::container::StopRequest;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::limits;
 
+/// Stop signals that were sent or requested, and the deadlines after which SIGKILL follows.
+#[derive(Debug, Default)]
+pub struct StopState {
+    /// When SIGKILL follows the stop signal that was sent to the container.
+    pub deadline: Option<BootInstant>,
+    /// True if the latest stop was already in the record when it was planned, so its signal may
+    /// have been sent before.
+    pub(super) is_repeated: bool,
+    /// The container run that was sent SIGKILL because it did not exit after its stop signal.
+    killed: Option<StopRequest>,
+    /// Set while the record has a stop request for a container that should now keep running. An
+    /// exit before this time is attributed to that request.
+    pub(super) unconfirmed_until: Option<BootInstant>,
+    /// When SIGKILL follows the stop signal sent to the previous container, which was started
+    /// outside the agent.
+    pub previous_deadline: Option<BootInstant>,
+    /// A signal that a user requested and that has not been sent yet.
+    pub pending_kill: Option<UserSignal>,
+}
+
+/// A signal that a user requested with `bargee kill`.
+#[derive(Debug)]
+pub struct UserSignal {
+    /// The task that reports whether the signal was sent.
+    pub task: TaskId,
+    pub signal: String,
+}
+
 impl Workload {
-    /// Returns the deadlines of all stops in progress: for the current, the first retired and the
-    /// previous container.
-    pub fn stop_deadlines_mut(&mut self) -> [&mut Option<BootInstant>; 3] {
-        [
-            &mut self.stop.deadline,
-            &mut self.cleanup.retired_deadline,
-            &mut self.stop.previous_deadline,
-        ]
+    /// Returns the signals that were sent or requested, and their deadlines.
+    pub fn stop_state(&self) -> &StopState {
+        &self.stop
+    }
+
+    /// Returns the stop signal configured for the container in `slot`. The manifest's signal does
+    /// not apply to retired and previous containers, which may come from other revisions.
+    pub fn stop_signal(&self, slot: Slot) -> Option<&String> {
+        let configured = self.record.manifest.spec.stop.signal.as_ref().filter(|_| slot.may_run());
+        configured.or_else(|| self.details(slot)?.stop_signal.as_ref())
+    }
+
+    /// Records that the stop signal is about to be sent to the container in `slot`, and returns the
+    /// container's ID. During a drain, `drain_grace` replaces the manifest's grace period.
+    pub fn prepare_stop(
+        &mut self,
+        slot: Slot,
+        drain_grace: Option<Millis>,
+        context: Context,
+    ) -> Option<ContainerId> {
+        let details = self.details(slot)?;
+        let (id, started_at_ns) = (details.id.clone(), details.started_at_ns);
+        let grace = drain_grace.unwrap_or(self.record.manifest.spec.stop.grace);
+        *self.stop_deadline_mut(slot) = Some(context.now.instant + grace);
+        if slot.may_run() {
+            let unhealthy =
+                drain_grace.is_none() && slot == Slot::Current && self.stop_is_for_health();
+            if unhealthy {
+                self.record_unhealthy_stop(context);
+            }
+            self.stop.is_repeated = self.stop_is_recorded(slot);
+            let record = self.record_mut();
+            record.requests.stop =
+                Some(StopRequest { container: id.clone(), started_at_ns, unhealthy });
+            record.removal_unblocked = record.desired == Desired::Deleted;
+        }
+        Some(id)
+    }
+
+    /// Records that SIGKILL is about to be sent to the container in `slot`, and returns its ID.
+    pub fn prepare_kill(&mut self, slot: Slot, now: BootInstant) -> Option<ContainerId> {
+        let id = self.details(slot)?.id.clone();
+        *self.stop_deadline_mut(slot) = Some(now + Millis(limits::KILL_RETRY_MS));
+        if slot.may_run() {
+            self.stop.killed.clone_from(&self.record.requests.stop);
+        }
+        Some(id)
+    }
+
+    /// Handles a failed attempt to send a stop signal or SIGKILL to the container in `slot`.
+    pub fn on_signal_failed(&mut self, slot: Slot, error: &EngineError, context: Context) {
+        match error.kind {
+            // The container is no longer running. An inspect confirms that.
+            EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict => self.mark_stale(slot),
+            _ => self.inspect_later(slot, context),
+        }
+    }
+
+    /// Queues a signal that a user requested, to be sent without delay.
+    pub fn on_signal_requested(&mut self, task: TaskId, signal: String) {
+        self.stop.pending_kill = Some(UserSignal { task, signal });
+        self.operation.retry_at = None;
+    }
+
+    /// Takes the signal that a user requested, in order to send or discard it.
+    pub fn take_user_signal(&mut self) -> Option<UserSignal> {
+        self.stop.pending_kill.take()
+    }
+
+    fn stop_deadline_mut(&mut self, slot: Slot) -> &mut Option<BootInstant> {
+        match slot {
+            Slot::Current | Slot::Next => &mut self.stop.deadline,
+            Slot::Retired => &mut self.cleanup.retired_deadline,
+            Slot::Previous => &mut self.stop.previous_deadline,
+        }
+    }
+
+    /// Shortens the grace periods of the stops in progress, so that they end by `latest`.
+    pub fn shorten_stops(&mut self, latest: BootInstant) {
+        for slot in [Slot::Current, Slot::Retired, Slot::Previous] {
+            let deadline = self.stop_deadline_mut(slot);
+            *deadline = deadline.map(|at| at.min(latest));
+        }
+    }
+
+    /// Forgets the stop of the current container, which has exited or was replaced.
+    pub(super) fn clear_stop(&mut self) {
+        self.record.requests.stop = None;
+        self.stop.deadline = None;
     }
 
     /// Returns true if the record has a stop request for exactly the container run that was last
     /// observed in `slot`.
     pub fn stop_is_recorded(&self, slot: Slot) -> bool {
-        let stop = self.record.requests.stop.as_ref().zip(self.observation(slot).details());
+        let stop = self.record.requests.stop.as_ref().zip(self.details(slot));
         stop.is_some_and(|(stop, run)| {
             stop.container == run.id && stop.started_at_ns == run.started_at_ns
         })
@@ -41,7 +153,7 @@ impl Workload {
     /// signal may never have been sent. An exit soon afterward is attributed to the request. If the
     /// container outlasts the grace period, the request is dropped and a later exit counts
     /// normally.
-    pub(crate) fn expire_unconfirmed_stop(&mut self, context: Context) {
+    pub(super) fn expire_unconfirmed_stop(&mut self, context: Context) {
         let still_running =
             self.stop_is_recorded(Slot::Current) && self.may_be_running(Slot::Current);
         let should_run = self.record.desired == Desired::Running;
@@ -54,8 +166,7 @@ impl Workload {
         let until = *self.stop.unconfirmed_until.get_or_insert(until);
         if until <= context.now.instant {
             self.stop.unconfirmed_until = None;
-            self.record.requests.stop = None;
-            self.persist.dirty = true;
+            self.record_mut().requests.stop = None;
         }
     }
 }

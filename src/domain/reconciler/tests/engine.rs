@@ -133,17 +133,7 @@ fn exit_inspected_across_engine_restart_is_an_interruption() {
         world.hanging_calls.clear();
         world.engine.is_unreachable = true;
         world.feed(Event::StreamDown(unreachable_error()));
-        let step = world
-            .reconciler
-            .cx
-            .workloads
-            .get(&uid)
-            .unwrap()
-            .operation
-            .in_flight
-            .as_ref()
-            .unwrap()
-            .id;
+        let step = world.reconciler.cx.workloads.get(&uid).unwrap().in_flight().unwrap().id;
         let response = Event::OperationDone(step, Ok(OperationResult::Found(Box::new(details))));
         if listed_before {
             revive_engine(&mut world);

@@ -236,7 +236,7 @@ fn unconfirmed_creates_with_same_name_are_tracked_once() {
     world.apply(&[&workload("web", |_| {})]);
     world.advance(600_000);
     let unconfirmed =
-        world.reconciler.cx.workloads.iter().map(|w| w.names.unconfirmed_creates.len()).max();
+        world.reconciler.cx.workloads.iter().map(|w| w.unconfirmed_creates().len()).max();
     assert!(world.call_count("create") > 5 && unconfirmed <= Some(1), "{unconfirmed:?}");
 }
 

@@ -12,7 +12,6 @@ use crate::domain::record::container::{Run, RunHealth, StopRequest};
 use crate::domain::runtime::container::{ContainerDetails, ContainerState};
 use crate::domain::runtime::health::{Health, HealthResult};
 use crate::domain::runtime::probe::{ProbeResult, ProbeTarget};
-use crate::domain::spec::hash::is_comparable;
 use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy};
 use crate::domain::spec::workload::{CrashLoopPolicy, RestartPolicy, Spec, WorkloadManifest};
 use crate::domain::time::BootInstant;
@@ -31,43 +30,47 @@ impl Spec {
     /// Returns true if an unhealthy container should be restarted. That is never the case with the
     /// restart policy `never`.
     fn restarts_unhealthy(&self) -> bool {
-        let check = self.check().is_some_and(|c| c.on_unhealthy == OnUnhealthy::Restart);
+        let check =
+            self.check().is_some_and(|container| container.on_unhealthy == OnUnhealthy::Restart);
         check && self.restart.policy != RestartPolicy::Never
     }
+}
+
+/// The health probe that the agent runs for the workload, on engines that do not run probes.
+#[derive(Debug, Default)]
+pub(super) struct ProbeState {
+    /// The container run that the agent's health prober was told to probe.
+    target: Option<ProbeTarget>,
+    /// The latest result from the agent's health prober.
+    result: Option<ProbeResult>,
 }
 
 impl Workload {
     /// Returns the health of the running container, whether its check comes from the manifest or
     /// from the image.
     pub fn health(&self) -> Option<&HealthResult> {
-        let running = self
-            .observed
-            .current
-            .details()
-            .filter(|details| details.state == ContainerState::Running);
-        running.and_then(|details| details.health.as_ref())
+        self.details(Slot::Current)
+            .filter(|details| details.state == ContainerState::Running)?
+            .health
+            .as_ref()
     }
 
     /// Returns the manifest of the container in `slot`, if it has a health check that the agent
     /// must run itself.
-    fn manifest_to_probe(&self, slot: Slot) -> Option<&Arc<WorkloadManifest>> {
-        let container = self.container(slot).filter(|_| self.agent_runs_probes)?;
-        let uses_desired_spec =
-            container.spec_hash == self.desired_hash || !is_comparable(&container.spec_hash);
-        let manifest = &self.record.manifest;
-        let manifest = if uses_desired_spec { Some(manifest) } else { container.manifest.as_ref() };
-        manifest.filter(|manifest| manifest.spec.check().is_some())
+    fn manifest_to_probe(&self, slot: Slot, context: Context) -> Option<&Arc<WorkloadManifest>> {
+        self.manifest_of(slot)
+            .filter(|manifest| context.engine.agent_runs_probes && manifest.spec.check().is_some())
     }
 
     /// Returns true if the agent, and not the engine, runs the health check of the container in
     /// `slot`.
-    pub(crate) fn is_probed(&self, slot: Slot) -> bool {
-        self.manifest_to_probe(slot).is_some()
+    pub(super) fn is_probed(&self, slot: Slot, context: Context) -> bool {
+        self.manifest_to_probe(slot, context).is_some()
     }
 
     /// Returns the container run that the agent should probe, if any.
-    pub(crate) fn desired_probe_target(&self, context: Context) -> Option<ProbeTarget> {
-        let manifest = self.manifest_to_probe(Slot::Current)?;
+    fn desired_probe_target(&self, context: Context) -> Option<ProbeTarget> {
+        let manifest = self.manifest_to_probe(Slot::Current, context)?;
         let run = self.active_run(context)?;
         Some(ProbeTarget {
             container: self.record.current.as_ref()?.id.clone()?,
@@ -77,14 +80,37 @@ impl Workload {
         })
     }
 
+    /// Returns the container run that the agent's health prober was told to probe.
+    pub fn probe_target(&self) -> Option<&ProbeTarget> {
+        self.probe.target.as_ref()
+    }
+
+    /// Selects the container run to probe, and returns true if the prober must be told.
+    pub fn update_probe_target(&mut self, context: Context) -> bool {
+        let target = self.desired_probe_target(context);
+        std::mem::replace(&mut self.probe.target, target) != self.probe.target
+    }
+
+    /// Stores a probe result, and returns true if it is a reason to inspect the container.
+    pub fn on_probe_result(&mut self, result: ProbeResult, context: Context) -> bool {
+        let is_new = self.health() != Some(&result.health) || self.awaits_probe_result(context);
+        self.probe.result = Some(result);
+        is_new
+    }
+
     /// Fills in the health of an inspected container whose health check the agent runs. Uses the
     /// latest probe result, or else the health that a previous agent process recorded.
-    pub(crate) fn add_probe_result(&self, slot: Slot, details: &mut ContainerDetails) {
-        if details.state != ContainerState::Running || !self.is_probed(slot) {
+    pub(super) fn add_probe_result(
+        &self,
+        slot: Slot,
+        details: &mut ContainerDetails,
+        context: Context,
+    ) {
+        if details.state != ContainerState::Running || !self.is_probed(slot, context) {
             return;
         }
         let probed = self.probe_result_for(&details.id, details.started_at_ns);
-        let probed = probed.map(|judged| judged.health.clone());
+        let probed = probed.map(|result| result.health.clone());
         let recorded = || {
             let health = self.known_health(slot, details)?;
             Some(HealthResult { health, last_failure: Message::default() })
@@ -97,20 +123,20 @@ impl Workload {
     /// Returns this agent process's latest probe result for the given container run.
     fn probe_result_for(&self, id: &ContainerId, started_at_ns: u64) -> Option<&ProbeResult> {
         let result = self.probe.result.as_ref();
-        result.filter(|j| (&j.container, j.started_at_ns) == (id, started_at_ns))
+        result.filter(|result| result.container == *id && result.started_at_ns == started_at_ns)
     }
 
     /// Returns true if an update is being verified and this agent process has no probe result for
     /// the new container yet. The health stored by an earlier process may be outdated. It is
     /// accepted anyway if a newer revision is pending, because that replaces the container
     /// regardless.
-    pub(crate) fn awaits_probe_result(&self) -> bool {
+    pub(super) fn awaits_probe_result(&self, context: Context) -> bool {
         let current = self.record.current.as_ref();
         let container_run =
             current.and_then(|container| container.id.as_ref().zip(container.run.as_ref()));
         self.is_verifying_rollout()
             && !self.needs_update()
-            && self.is_probed(Slot::Current)
+            && self.is_probed(Slot::Current, context)
             && container_run
                 .is_none_or(|(id, run)| self.probe_result_for(id, run.started_at_ns).is_none())
     }
@@ -122,14 +148,14 @@ impl Workload {
     /// Returns the health of `run` if it counts toward stability. A check that only the image
     /// defines does not count, because the user did not ask for it. If the manifest has changed
     /// since, the running revision may have had its own check, so its health does count.
-    pub(crate) fn relevant_health<'a>(&self, run: &'a Run) -> Option<&'a RunHealth> {
+    pub(super) fn relevant_health<'a>(&self, run: &'a Run) -> Option<&'a RunHealth> {
         let has_check = self.record.manifest.spec.check().is_some();
         run.health.as_ref().filter(|_| has_check || !self.is_on_desired_revision())
     }
 
     /// Returns since when `run` has been ready: running, and healthy if the manifest defines a
     /// health check. Returns `None` if it is not ready.
-    pub(crate) fn ready_since(&self, run: &Run) -> Option<BootInstant> {
+    pub(super) fn ready_since(&self, run: &Run) -> Option<BootInstant> {
         match self.relevant_health(run) {
             None => Some(run.since.instant),
             Some(checked) => (checked.health == Health::Healthy).then_some(checked.since),
@@ -137,14 +163,14 @@ impl Workload {
     }
 
     /// Returns the previously recorded health of the container run that `details` describes.
-    pub(crate) fn known_health(&self, slot: Slot, details: &ContainerDetails) -> Option<Health> {
+    pub(super) fn known_health(&self, slot: Slot, details: &ContainerDetails) -> Option<Health> {
         let run = self.container(slot)?.run.as_ref()?;
         let known = run.health.as_ref().filter(|_| run.started_at_ns == details.started_at_ns);
         known.map(|known| known.health)
     }
 
     /// Records an error each time a health check defined in the manifest turns unhealthy.
-    pub(crate) fn record_health_change(&mut self, before: Option<Health>, context: Context) {
+    pub(super) fn record_health_change(&mut self, before: Option<Health>, context: Context) {
         let became_unhealthy = self.is_unhealthy() && before != Some(Health::Unhealthy);
         let has_check = self.record.manifest.spec.check().is_some();
         let should_run = self.record.desired == Desired::Running;
@@ -157,7 +183,7 @@ impl Workload {
 
     /// Records the health check failure just before an unhealthy container is stopped. The failure
     /// may not be recorded yet if it began while the workload had another desired state.
-    pub fn record_unhealthy_stop(&mut self, context: Context) {
+    pub(super) fn record_unhealthy_stop(&mut self, context: Context) {
         let message = self.health().and_then(HealthResult::error_message);
         if let Some(message) = message.filter(|new| *new != self.record.errors.current) {
             self.record_error(message, context);
@@ -191,13 +217,13 @@ impl Workload {
     /// Returns true if the current container is being stopped because it is unhealthy, and not
     /// because of an update.
     pub fn stop_is_for_health(&self) -> bool {
-        let replaced = self.needs_update() && !self.pull.active;
+        let replaced = self.needs_update() && !self.is_pulling();
         self.must_stop_for_health() && !replaced
     }
 
     /// Returns true if the exit caused by `stop` counts as a restart for being unhealthy, which
     /// requires that no other stop or restart was requested since.
-    pub(crate) fn is_health_restart(&self, stop: &StopRequest, context: Context) -> bool {
+    pub(super) fn is_health_restart(&self, stop: &StopRequest, context: Context) -> bool {
         let record = &self.record;
         stop.unhealthy
             && record.desired == Desired::Running

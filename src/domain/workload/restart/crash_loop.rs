@@ -4,12 +4,12 @@
 use crate::domain::spec::workload::CrashLoopPolicy;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
-use crate::domain::workload::{BlockedOn, Workload};
+use crate::domain::workload::Workload;
 use crate::limits;
 
 impl Workload {
     /// Counts an automatic restart, and flags a crash loop if there were too many recently.
-    pub(crate) fn count_restart(&mut self, context: Context) {
+    pub(in crate::domain::workload) fn count_restart(&mut self, context: Context) {
         self.record.runs.restart_count += 1;
         self.record.runs.crash_looping |=
             self.record.runs.restart_history.record(context.boot, context.now.instant);
@@ -20,8 +20,7 @@ impl Workload {
     /// has to wait for a host path.
     pub fn gave_up_on_crash_loop(&self, context: Context) -> bool {
         let runs = &self.record.runs;
-        let is_starting = self.record.backoff.failures > 0
-            || matches!(self.blocked_on, Some(BlockedOn::HostPath(_)));
+        let is_starting = self.record.backoff.failures > 0 || self.awaits_host_path();
         runs.crash_looping
             && runs.last_exit.as_ref().is_some_and(|exit| !exit.forces_restart())
             && runs.boot.as_ref() == Some(context.boot)
@@ -37,10 +36,9 @@ impl Workload {
     }
 
     /// Clears the crash-loop state once the container has run long enough.
-    pub(crate) fn expire_crash_loop(&mut self, context: Context) {
+    pub(in crate::domain::workload) fn expire_crash_loop(&mut self, context: Context) {
         if self.crash_loop_ends_at(context).is_some_and(|at| at <= context.now.instant) {
-            self.record.runs.clear_crash_loop();
-            self.persist.dirty = true;
+            self.record_mut().runs.clear_crash_loop();
         }
     }
 }

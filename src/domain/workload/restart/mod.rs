@@ -8,3 +8,70 @@ pub mod exit;
 pub mod policy;
 pub mod shutdown_exits;
 pub(crate) mod stable;
+
+use crate::domain::ids::ContainerId;
+use crate::domain::time::BootInstant;
+use crate::domain::timing::Context;
+use crate::domain::workload::Workload;
+use crate::domain::workload::failure_log::LoggedState;
+use crate::domain::workload::restart::shutdown_exits::ExitUndo;
+use crate::domain::workload::restart::stable::StableUndo;
+use crate::limits;
+
+/// In-memory state for classifying container exits and counting failures.
+#[derive(Debug, Default)]
+pub struct RestartState {
+    /// True once the agent has been told to shut down. Every container exit discovered from then on
+    /// counts as part of the shutdown.
+    pub shutting_down: bool,
+    /// The state before each exit of the last few seconds, kept to undo the exit's effects if a
+    /// shutdown follows.
+    pub(super) recent_exits: Vec<ExitUndo>,
+    /// The backoff state from before the current run was marked stable, kept in case that run had
+    /// already exited.
+    pub(super) stable_undo: Option<StableUndo>,
+    /// Number of failures recorded since the agent started. Tasks compare it with its earlier value
+    /// to detect new failures.
+    pub failures: u64,
+    /// The failures and crash-loop state that have already been logged.
+    pub(super) logged: LoggedState,
+    /// The container whose start failed, if any.
+    pub(super) failed_to_start: Option<ContainerId>,
+}
+
+impl Workload {
+    /// Returns the in-memory state for classifying exits and counting failures.
+    pub fn restart_state(&self) -> &RestartState {
+        &self.restart
+    }
+
+    /// Returns true if the workload will not be started again automatically, because of its restart
+    /// policy, repeated rejections by the engine, or a crash loop.
+    pub fn will_not_restart(&self, context: Context) -> bool {
+        self.has_finished() || self.retries_exhausted() || self.gave_up_on_crash_loop(context)
+    }
+
+    /// Returns true if the workload has exited and its restart policy does not restart it, as with
+    /// a completed job.
+    pub fn has_finished(&self) -> bool {
+        let policy = self.record.manifest.spec.restart.policy;
+        self.record
+            .runs
+            .last_exit
+            .as_ref()
+            .is_some_and(|exit| !policy::should_restart(policy, exit))
+    }
+
+    /// Returns true if the engine has rejected the container five times in a row, after which the
+    /// agent stops retrying.
+    pub fn retries_exhausted(&self) -> bool {
+        self.record.backoff.rejections >= limits::MAX_REJECTIONS
+    }
+
+    /// Returns when the workload's backoff ends, if that is in the future and the backoff began in
+    /// this boot.
+    pub fn backoff_deadline(&self, context: Context) -> Option<BootInstant> {
+        let wait = self.record.backoff.until.as_ref()?;
+        (wait.boot == *context.boot && wait.instant > context.now.instant).then_some(wait.instant)
+    }
+}

@@ -26,7 +26,7 @@ pub struct ExitUndo {
 impl Workload {
     /// Saves the restart and error state before a container exit is counted, in case a shutdown
     /// follows.
-    pub(crate) fn save_exit_undo(&mut self, context: Context) {
+    pub(in crate::domain::workload) fn save_exit_undo(&mut self, context: Context) {
         let record = &self.record;
         let before = ExitUndo {
             at: context.now.instant,
@@ -45,7 +45,8 @@ impl Workload {
     ///
     /// A job that already succeeded must not run twice just because the agent restarts. So if
     /// `engine_is_up`, its success stands unless the next agent finds that the device rebooted.
-    pub(crate) fn reclassify_recent_exits(&mut self, engine_is_up: bool, context: Context) -> bool {
+    pub fn on_shutdown(&mut self, engine_is_up: bool, context: Context) -> bool {
+        self.restart.shutting_down = true;
         let mut recent = std::mem::take(&mut self.restart.recent_exits).into_iter();
         let Some(before) = recent.find(|before| is_recent(before.at, context)) else {
             return false;

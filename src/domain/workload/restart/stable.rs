@@ -3,7 +3,7 @@
 //! message.
 
 use crate::domain::message::Message;
-use crate::domain::record::container::{ContainerRecord, Run};
+use crate::domain::record::container::Run;
 use crate::domain::runtime::container::ContainerState;
 use crate::domain::time::{BootInstant, Millis, Now};
 use crate::domain::timing::Context;
@@ -22,10 +22,9 @@ pub struct StableUndo {
 impl Workload {
     /// Returns the current container's run, if the container is running and was first observed in
     /// this boot.
-    pub(crate) fn active_run(&self, context: Context) -> Option<&Run> {
-        let running =
-            self.observed.current.details().is_some_and(|r| r.state == ContainerState::Running);
-        let run = self.record.current.as_ref()?.run.as_ref()?;
+    pub fn active_run(&self, context: Context) -> Option<&Run> {
+        let running = self.is_in_state(Slot::Current, &ContainerState::Running);
+        let run = self.record.current_run()?;
         (running && run.since.boot == *context.boot).then_some(run)
     }
 
@@ -43,7 +42,7 @@ impl Workload {
         // A container that keeps running after a stop request does not become stable.
         let is_stopping = self.stop_is_recorded(Slot::Current);
         let counts = (not_yet_stable || self.has_failures_to_clear())
-            && !self.awaits_probe_result()
+            && !self.awaits_probe_result(context)
             && !is_stopping;
         let run = self.active_run(context).filter(|_| counts);
         run.and_then(|run| self.ready_since(run)).map(|since| since + context.timing.stable)
@@ -51,7 +50,7 @@ impl Workload {
 
     /// Returns true if the running container has been ready for long enough to be marked stable
     /// now.
-    pub(crate) fn is_stable(&self, context: Context) -> bool {
+    pub fn is_stable(&self, context: Context) -> bool {
         self.stable_at(context).is_some_and(|at| at <= context.now.instant)
     }
 
@@ -65,7 +64,7 @@ impl Workload {
     /// backoff, and a backward jump gives at most the observed length.
     fn run_end(&self, run: &Run, now: Now) -> BootInstant {
         let observed =
-            self.observed.current.details().filter(|seen| seen.started_at_ns == run.started_at_ns);
+            self.details(Slot::Current).filter(|seen| seen.started_at_ns == run.started_at_ns);
         match observed.map_or(0, |seen| seen.ended_at_ns) {
             0 => now.instant,
             ended_at_ns => {
@@ -75,12 +74,12 @@ impl Workload {
     }
 
     /// Returns how long `run`, which began in this boot, lasted or has lasted so far.
-    pub(crate) fn run_duration(&self, run: &Run, now: Now) -> Millis {
+    pub(super) fn run_duration(&self, run: &Run, now: Now) -> Millis {
         self.run_end(run, now).since(run.since.instant)
     }
 
     /// Returns true if `run`, which has ended, was stable at any point.
-    pub(crate) fn was_stable(&self, run: &Run, context: Context) -> bool {
+    pub(super) fn was_stable(&self, run: &Run, context: Context) -> bool {
         let (now, stable) = (context.now, context.timing.stable);
         match self.relevant_health(run) {
             None => self.run_duration(run, now) >= stable,
@@ -90,15 +89,12 @@ impl Workload {
 
     /// Restores the backoff and the stable flag if the current run was marked stable but had in
     /// fact already exited.
-    pub(crate) fn undo_mark_stable(&mut self) {
+    pub(super) fn undo_mark_stable(&mut self) {
         let Some(undo) = self.restart.stable_undo.take() else { return };
-        let current = self.record.current.as_mut();
-        let run =
-            |container: &&mut ContainerRecord| container.run.as_ref().map(|run| run.started_at_ns);
-        if let Some(container) =
-            current.filter(|container| run(container) == Some(undo.started_at_ns))
+        if let Some(current) = &mut self.record.current
+            && current.run.as_ref().is_some_and(|run| run.started_at_ns == undo.started_at_ns)
         {
-            container.stable = undo.was_stable;
+            current.stable = undo.was_stable;
             self.record.backoff.exponent = self.record.backoff.exponent.max(undo.backoff_exponent);
         }
     }
@@ -115,14 +111,10 @@ impl Workload {
         self.failed_update().map(|failed| failed.reason.clone()).unwrap_or_default()
     }
 
-    /// Applies the workload's expired timers: the end of a crash loop, an unconfirmed stop, a
-    /// one-off timeout, and becoming stable. A container whose update is being verified is
-    /// inspected before it is marked stable, because it cannot be rolled back afterward.
-    pub fn apply_timers(&mut self, context: Context) {
-        self.expire_crash_loop(context);
-        self.expire_unconfirmed_stop(context);
-        self.check_timeout(context);
-        if !self.is_stable(context) || self.observed.stale[Slot::Current as usize] {
+    /// Marks the container as stable once it qualifies. A container whose update is being verified
+    /// is inspected first, because it cannot be rolled back afterward.
+    pub(in crate::domain::workload) fn check_stable(&mut self, context: Context) {
+        if !self.is_stable(context) || self.is_stale(Slot::Current) {
             return;
         }
         if self.is_verifying_rollout() {
@@ -131,24 +123,18 @@ impl Workload {
         self.save_stable_undo();
         self.mark_stable();
         self.record.backoff.exponent = 0;
-        self.record.errors.current = self.persistent_error();
-        self.persist.dirty = true;
+        self.record_mut().errors.current = self.persistent_error();
     }
 
     /// Saves the backoff state before the run is marked stable, because the container may have
     /// exited without the agent knowing yet.
     fn save_stable_undo(&mut self) {
-        let container = self.record.current.as_ref();
-        let Some((container, run)) =
-            container.and_then(|container| Some((container, container.run.as_ref()?)))
-        else {
-            return;
-        };
-        let (started_at_ns, backoff_exponent, was_stable) =
-            (run.started_at_ns, self.record.backoff.exponent, container.stable);
+        let Some(current) = &self.record.current else { return };
+        let Some(&Run { started_at_ns, .. }) = current.run.as_ref() else { return };
         if self.restart.stable_undo.is_none_or(|known| known.started_at_ns != started_at_ns) {
+            let backoff_exponent = self.record.backoff.exponent;
             self.restart.stable_undo =
-                Some(StableUndo { started_at_ns, backoff_exponent, was_stable });
+                Some(StableUndo { started_at_ns, backoff_exponent, was_stable: current.stable });
         }
     }
 }

@@ -10,13 +10,14 @@ impl Workload {
     /// container is removed.
     pub fn pending_output_container(&self) -> Option<&ContainerId> {
         let FailureOutput::Pending(id) = &self.failed_update()?.output else { return None };
-        let is_retired = self.record.retired.iter().any(|one| one.id.as_ref() == Some(id));
+        let is_retired =
+            self.record.retired.iter().any(|container| container.id.as_ref() == Some(id));
         (is_retired && self.record.desired != Desired::Deleted).then_some(id)
     }
 
     /// Returns true if the next container to be removed belongs to a failed update and its output
     /// has not been read yet.
-    pub(crate) fn must_read_output(&self) -> bool {
+    pub fn must_read_output(&self) -> bool {
         let first = self.record.retired.first().and_then(|first| first.id.as_ref());
         first.is_some() && first == self.pending_output_container()
     }

@@ -4,4 +4,111 @@
 pub mod failure_output;
 pub(crate) mod rebuild;
 pub mod recreate;
+pub(super) mod rollback;
 pub(crate) mod verify;
+
+use crate::domain::record::Desired;
+use crate::domain::spec::hash::is_comparable;
+use crate::domain::spec::workload::Port;
+use crate::domain::status::workload::RejectedResize;
+use crate::domain::workload::{Slot, Workload};
+
+/// In-memory state of the current update or rebuild.
+#[derive(Debug, Default)]
+pub struct RolloutState {
+    /// The number of the last rebuild that failed since the agent started.
+    pub rebuild_failed: u64,
+    /// The last rebuild whose image pull failed.
+    rebuild_pull_error: Option<RebuildPullError>,
+    /// True if the container was not running when a rebuild was requested. It then stays stopped
+    /// while the image is pulled.
+    pub stopped_until_rebuilt: bool,
+    /// The generation for which the update's preflight check has passed.
+    pub(super) preflight_generation: Option<u64>,
+    /// The last resize that the engine rejected since the agent started.
+    pub rejected_resize: Option<RejectedResize>,
+}
+
+#[derive(Debug)]
+struct RebuildPullError {
+    rebuild: u64,
+    message: String,
+}
+
+impl Workload {
+    /// Returns the in-memory state of the current update or rebuild.
+    pub fn rollout(&self) -> &RolloutState {
+        &self.rollout
+    }
+
+    /// Returns true if the current container should be replaced now, because it differs from the
+    /// desired spec or a rebuild was requested.
+    pub fn needs_update(&self) -> bool {
+        let Some(current) = &self.record.current else { return false };
+        if self.rebuild_pending() {
+            return true;
+        }
+        if self.update_in_backoff() || self.dependencies.old_revision_active {
+            return false;
+        }
+        if !is_comparable(&current.spec_hash) {
+            // The spec hash was computed by another agent version and cannot be compared. Use the
+            // generation, so that an agent upgrade recreates nothing.
+            return current.generation < self.record.generation;
+        }
+        current.spec_hash != self.desired_hash && current.generation <= self.record.generation
+    }
+
+    /// Returns true if the desired state has changed so that the container in `slot` should no
+    /// longer be created or started.
+    pub(super) fn is_superseded(&self, slot: Slot) -> bool {
+        let is_outdated = match slot {
+            // The current container is still wanted while the update's image is being pulled.
+            Slot::Current => self.needs_update() && !self.is_pulling(),
+            Slot::Next if self.next_precedes_rebuild() => true,
+            // The current container already matches the desired state, so no new one is needed.
+            Slot::Next if !self.has_no_container() && !self.needs_update() => true,
+            Slot::Next | Slot::Retired | Slot::Previous => self
+                .container(slot)
+                .is_some_and(|container| container.spec_hash != *self.next_hash()),
+        };
+        is_outdated || self.record.desired != Desired::Running
+    }
+
+    /// Returns the host ports that an update needs and that the running container does not already
+    /// use.
+    pub fn ports_to_check(&self) -> Vec<Port> {
+        if !self.needs_update() {
+            return Vec::new();
+        }
+        let details = self.details(Slot::Current).filter(|details| details.state.is_live());
+        let in_use: Vec<_> = details
+            .iter()
+            .flat_map(|seen| &seen.ports)
+            .filter_map(|port| host_port(port))
+            .collect();
+        let desired = self.record.manifest.spec.ports.iter();
+        let is_new = |port: &&Port| {
+            port.host_port.is_some_and(|number| !in_use.contains(&(number, port.protocol.as_str())))
+        };
+        desired.filter(is_new).cloned().collect()
+    }
+
+    /// Returns true if the preflight check for the update to the current generation has passed.
+    pub fn preflight_passed(&self) -> bool {
+        self.rollout.preflight_generation == Some(self.record.generation)
+    }
+
+    /// Records that the preflight check for the update to `generation` has passed.
+    pub fn on_preflight_passed(&mut self, generation: u64) {
+        self.rollout.preflight_generation = Some(generation);
+    }
+}
+
+/// Returns the host port and protocol of a published port in the form `0.0.0.0:8080->80/tcp`.
+fn host_port(published: &str) -> Option<(u16, &str)> {
+    let (host, inner) = published.split_once("->")?;
+    let (_, number) = host.rsplit_once(':')?;
+    let (_, protocol) = inner.rsplit_once('/')?;
+    Some((number.parse().ok()?, protocol))
+}

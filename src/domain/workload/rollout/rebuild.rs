@@ -5,6 +5,7 @@
 use crate::domain::runtime::error::EngineError;
 use crate::domain::spec::workload::PullPolicy;
 use crate::domain::workload::Workload;
+use crate::domain::workload::rollout::RebuildPullError;
 
 impl Workload {
     /// Returns true if a rebuild was requested and has not completed.
@@ -20,56 +21,38 @@ impl Workload {
         self.rebuild_pending() && older && !self.recreates_same_revision()
     }
 
-    /// Returns true if the image must be pulled before a container is created: once per rebuild,
-    /// and once per generation with `pull: always`. A generation that has already run was pulled,
-    /// possibly by an earlier agent process.
-    pub fn must_pull_before_create(&self) -> bool {
-        let record = &self.record;
-        let rebuild =
-            self.rebuild_pending() && self.pull.pulled_rebuild != record.requests.rebuild.requested;
-        let is_pulled =
-            [self.pull.pulled_generation, record.observed_generation].contains(&record.generation);
-        match record.manifest.spec.pull {
-            PullPolicy::Never => false,
-            PullPolicy::Missing => rebuild,
-            PullPolicy::Always => rebuild || !is_pulled,
-        }
-    }
-
     /// Handles a failed pull for a rebuild, and returns true if the rebuild continues with the
     /// local image. With `pull: missing` it does, so that a rebuild works offline. If there is no
     /// local image, the pull is tried once more and that failure counts.
-    pub(crate) fn fall_back_to_local_image(&mut self, error: &EngineError) -> bool {
+    pub(in crate::domain::workload) fn fall_back_to_local_image(
+        &mut self,
+        error: &EngineError,
+    ) -> bool {
         let rebuild = self.record.requests.rebuild.requested;
         let use_local_image = self.rebuild_pending()
             && self.pull.pulled_rebuild != rebuild
             && self.record.manifest.spec.pull == PullPolicy::Missing;
         if use_local_image {
             self.pull.pulled_rebuild = rebuild;
-            self.rollout.rebuild_pull_error = Some((rebuild, error.to_string()));
+            self.rollout.rebuild_pull_error =
+                Some(RebuildPullError { rebuild, message: error.to_string() });
         }
         use_local_image
     }
 
     /// Returns a note for the user if the given rebuild used the local image because the pull
     /// failed, and an empty string otherwise.
-    pub(crate) fn rebuild_message(&self, rebuild: u64) -> String {
+    pub fn rebuild_message(&self, rebuild: u64) -> String {
         let pull_error =
-            self.rollout.rebuild_pull_error.as_ref().filter(|(number, _)| *number == rebuild);
-        pull_error.map_or_else(String::new, |(_, reason)| {
-            format!("rebuilt from the local image because the pull failed: {reason}")
+            self.rollout.rebuild_pull_error.as_ref().filter(|error| error.rebuild == rebuild);
+        pull_error.map_or_else(String::new, |error| {
+            format!("rebuilt from the local image because the pull failed: {}", error.message)
         })
-    }
-
-    /// Marks the given rebuild as completed, because its container has become the current one.
-    pub(crate) fn complete_rebuild(&mut self, rebuild: u64) {
-        self.record.requests.rebuild.completed =
-            self.record.requests.rebuild.completed.max(rebuild);
     }
 
     /// Marks the pending rebuild as failed. A rebuild is not retried; the failure is reported to
     /// the user who requested it.
-    pub(crate) fn fail_rebuild(&mut self) {
+    pub(in crate::domain::workload) fn fail_rebuild(&mut self) {
         if self.rebuild_pending() && !self.next_precedes_rebuild() {
             self.record.requests.rebuild.complete();
             self.rollout.rebuild_failed = self.record.requests.rebuild.requested;
@@ -79,7 +62,7 @@ impl Workload {
 
     /// Marks the given rebuild as failed because its container never ran, unless a newer rebuild
     /// was requested.
-    pub(crate) fn fail_rebuild_if_latest(&mut self, rebuild: u64) {
+    pub(super) fn fail_rebuild_if_latest(&mut self, rebuild: u64) {
         if rebuild > 0 && rebuild == self.record.requests.rebuild.requested {
             self.rollout.rebuild_failed = rebuild;
         }

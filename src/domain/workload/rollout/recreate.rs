@@ -11,15 +11,13 @@ use crate::domain::ids::{ContainerName, SpecHash};
 use crate::domain::record::container::{ContainerRecord, RollbackTarget};
 use crate::domain::record::resources::AppliedResources;
 use crate::domain::record::{Backoff, WorkloadRecord};
-use crate::domain::runtime::capabilities::Capabilities;
 use crate::domain::runtime::container::Observation;
 use crate::domain::spec::hash::{is_comparable, spec_hash};
-use crate::domain::spec::workload::{Image, Resources, WorkloadManifest};
+use crate::domain::spec::workload::{Resources, WorkloadManifest};
+use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
 impl Workload {
-    // --- queries ---
-
     /// Returns true if the workload has no current container on the engine.
     pub fn has_no_container(&self) -> bool {
         self.record.current.as_ref().is_none_or(|current| current.id.is_none())
@@ -34,7 +32,7 @@ impl Workload {
     /// Returns true if the next container recreates the existing revision, and is not an update to
     /// a new one.
     pub fn recreates_same_revision(&self) -> bool {
-        self.revision_to_recreate().is_some() && (self.pull.active || !self.needs_update())
+        self.revision_to_recreate().is_some() && (self.is_pulling() || !self.needs_update())
     }
 
     /// Returns the spec hash of the next container to be created.
@@ -53,31 +51,14 @@ impl Workload {
         revision.and_then(|revision| revision.manifest.as_ref()).unwrap_or(&self.record.manifest)
     }
 
-    /// Returns the image to pull: that of the pending update if there is one, and otherwise that of
-    /// the next container.
-    pub fn image_to_pull(&self) -> Image {
-        let update = self.needs_update();
-        let manifest = if update { &self.record.manifest } else { self.next_manifest() };
-        manifest.spec.image_ref()
-    }
-
     /// Returns the record for the next container, which will be created under `name`.
-    pub(crate) fn new_container_record(&self, name: ContainerName) -> ContainerRecord {
+    pub fn new_container_record(&self, name: ContainerName) -> ContainerRecord {
         let record = &self.record;
+        let limits = self.with_assigned_cpus(&self.next_manifest().spec.resources);
         let fresh = ContainerRecord {
-            name,
-            id: None,
-            generation: record.generation,
             rebuild: record.requests.rebuild.requested,
-            spec_hash: self.next_hash().clone(),
-            run: None,
-            stable: false,
-            manifest: None,
-            image: None,
-            image_id: None,
-            resources: AppliedResources::at_creation(
-                self.with_assigned_cpus(&self.next_manifest().spec.resources),
-            ),
+            resources: AppliedResources::at_creation(limits),
+            ..ContainerRecord::new(name, record.generation, self.next_hash().clone())
         };
         let Some(revision) = self.revision_to_recreate().filter(|_| self.recreates_same_revision())
         else {
@@ -97,54 +78,41 @@ impl Workload {
 
     /// Returns true if the current container failed to start and must be recreated, because the
     /// engine cannot start it a second time.
-    pub(crate) fn must_recreate_after_failed_start(&self) -> bool {
-        let current = self.container(Slot::Current).and_then(|current| current.id.as_ref());
-        self.recreate_on_restart
+    pub fn must_recreate_after_failed_start(&self, context: Context) -> bool {
+        let current = self.container_id(Slot::Current);
+        context.engine.recreate_on_restart
             && current.is_some()
             && current == self.restart.failed_to_start.as_ref()
     }
 
     /// Returns the revision of `container`, which is its record without the ID, or `None` if its
     /// manifest is no longer known.
-    fn revision_of(&self, made: &ContainerRecord) -> Option<ContainerRecord> {
+    fn revision_of(&self, container: &ContainerRecord) -> Option<ContainerRecord> {
         // A spec hash from an older agent version cannot be compared, so use the generation to
         // recognize the desired revision.
         let has_legacy_hash =
-            !is_comparable(&made.spec_hash) && made.generation >= self.record.generation;
-        let is_desired = has_legacy_hash || made.spec_hash == self.desired_hash;
-        if !is_desired && made.manifest.is_none() {
+            !is_comparable(&container.spec_hash) && container.generation >= self.record.generation;
+        let is_desired = has_legacy_hash || container.spec_hash == self.desired_hash;
+        if !is_desired && container.manifest.is_none() {
             return None;
         }
-        let hash = if is_desired { &self.desired_hash } else { &made.spec_hash };
-        Some(ContainerRecord { id: None, spec_hash: hash.clone(), ..made.clone() })
+        let hash = if is_desired { &self.desired_hash } else { &container.spec_hash };
+        Some(ContainerRecord { id: None, spec_hash: hash.clone(), ..container.clone() })
     }
 
     /// Returns true if the engine recreates containers on restart and the current container's
     /// manifest is known, so it can be recreated after removal.
-    pub(crate) fn can_be_recreated(&self) -> bool {
-        let current = self.record.current.as_ref().filter(|_| self.recreate_on_restart);
+    pub(super) fn can_be_recreated(&self, context: Context) -> bool {
+        let current = self.record.current.as_ref().filter(|_| context.engine.recreate_on_restart);
         current.is_some_and(|current| self.revision_of(current).is_some())
-    }
-
-    /// Returns true if the preflight check for the update to the current generation has passed.
-    pub fn preflight_passed(&self) -> bool {
-        self.rollout.preflight_generation == Some(self.record.generation)
-    }
-
-    // --- state changes ---
-
-    /// Copies the engine capabilities that affect this workload.
-    pub fn set_capabilities(&mut self, capabilities: Capabilities) {
-        self.recreate_on_restart = capabilities.recreate_on_restart;
-        self.agent_runs_probes = capabilities.agent_runs_probes;
     }
 
     /// Queues the exited current container for removal, and keeps its revision so that an identical
     /// container can be created.
-    pub fn retire_for_restart(&mut self) {
+    pub fn retire_for_restart(&mut self, context: Context) {
         let Some(current) = &self.record.current else { return };
-        let revision = self.revision_of(current).filter(|_| self.recreate_on_restart);
-        let is_absent = self.observed.current == Observation::Absent;
+        let revision = self.revision_of(current).filter(|_| context.engine.recreate_on_restart);
+        let is_absent = self.is_absent(Slot::Current);
         self.retire_slot(Slot::Current);
         if is_absent && let Some(gone) = self.record.retired.last_mut() {
             // The container's ID no longer exists, so look up any remains of it by name.
@@ -158,9 +126,9 @@ impl Workload {
     /// Queues the exited current container for removal so that the desired revision can be created.
     /// Its revision becomes the rollback target, unless it never became stable; then any existing
     /// rollback target is kept.
-    pub fn retire_for_update(&mut self) {
+    pub fn retire_for_update(&mut self, context: Context) {
         let Some(current) = &self.record.current else { return };
-        let revision = self.revision_of(current).filter(|_| self.has_rollback_candidate());
+        let revision = self.revision_of(current).filter(|_| self.has_rollback_candidate(context));
         let last_exit = self.record.runs.last_exit.take();
         if let Some(container) = revision.filter(|_| !self.is_verifying_rollout()) {
             let observed_generation = self.record.observed_generation;
@@ -168,8 +136,7 @@ impl Workload {
                 Some(RollbackTarget { container, last_exit, observed_generation });
         }
         self.retire_slot(Slot::Current);
-        self.record.requests.stop = None;
-        self.stop.deadline = None;
+        self.clear_stop();
         self.record.requests.restart.complete();
         // The old revision's backoff does not apply to the new revision.
         self.record.backoff = Backoff::default();
@@ -177,36 +144,9 @@ impl Workload {
         self.persist.dirty = true;
     }
 
-    /// Makes `found` the workload's current container. It has the workload's labels but was not in
-    /// its record.
-    pub fn adopt_as_current(&mut self, found: ContainerRecord) {
-        if self.recreate_on_restart && !self.may_be_running(Slot::Current) {
-            self.retire_for_restart();
-        }
-        let hash = &found.spec_hash;
-        let is_other = |revision: &ContainerRecord| revision.spec_hash != *hash;
-        if self.revision_to_recreate().is_some_and(is_other) {
-            self.retire_for_update();
-        }
-        let previous = self.record.previous.as_ref().map(|previous| &previous.container);
-        let is_rollback_target = previous.is_some_and(|p| p.id.is_none() && p.spec_hash == *hash);
-        if self.has_no_container() && is_rollback_target && *hash != self.desired_hash {
-            self.roll_back();
-        }
-        let revision = self.revision_to_recreate().cloned();
-        self.retire_slot(Slot::Current);
-        let rebuild = revision.as_ref().map_or(found.rebuild, |revision| revision.rebuild);
-        self.record.current = Some(ContainerRecord { rebuild, ..found });
-        self.set_observation(Slot::Current, Observation::Unknown);
-        if let Some(revision) = revision {
-            self.inherit_revision(revision);
-        }
-        self.record.runs.last_exit = None;
-    }
-
     /// Copies the stable flag, manifest and image from `revision` to the current container, if that
     /// container was created from this revision.
-    pub(crate) fn inherit_revision(&mut self, revision: ContainerRecord) {
+    pub(in crate::domain::workload) fn inherit_revision(&mut self, revision: ContainerRecord) {
         let Some(current) = &mut self.record.current else { return };
         let created_for =
             |container: &ContainerRecord| (container.spec_hash.clone(), container.rebuild);

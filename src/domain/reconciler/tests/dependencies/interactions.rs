@@ -26,7 +26,7 @@ fn transition_log(world: &World) -> Vec<String> {
 pub(super) fn assert_no_dependency_waits(world: &World) {
     for w in world.reconciler.cx.workloads.iter() {
         let key = &w.record().manifest.key;
-        let state = &w.dependencies;
+        let state = w.dependencies();
         assert!(state.stopped_for.is_empty(), "{key} is still stopped for a dependency update");
         assert!(state.affected_by.is_empty(), "{key} still follows a dependency update");
         assert!(state.affected_dependents.is_empty(), "{key} still has affected dependents");

@@ -279,10 +279,8 @@ fn rollback_stops_running_container_before_starting_old_one() {
     world.advance(20_000);
     world.engine.calls.clear();
     let uid = world.status_of("web").uid.clone();
-    world
-        .reconciler
-        .cx
-        .update(&uid, |w, context| w.fail_verification("check failed", false, context));
+    let failure = crate::domain::workload::UpdateFailure::Retryable("check failed".into());
+    world.reconciler.cx.update(&uid, |w, context| w.fail_verification(failure, context));
     world.reconciler.cx.workloads.mark(&uid);
     world.feed(Event::Deadline);
     assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));

@@ -1,0 +1,90 @@
+//! The steps that planning can choose for a workload.
+
+use crate::domain::record::Desired;
+use crate::domain::workload::{BlockedOn, Slot, Workload};
+
+/// The next step for a workload: an engine operation, or a change to its record only.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Decision {
+    /// There is nothing to do until an event arrives or a deadline passes.
+    Nothing,
+    /// The workload has pending work, but reconciliation is paused.
+    Quiesced,
+    /// The workload has pending work, but must wait for its dependencies or dependents.
+    WaitForDependencies,
+    /// Inspect the container in this slot.
+    Inspect(Slot),
+    /// Mark the workload as blocked by this condition, and plan again when the condition may have
+    /// cleared.
+    Block(BlockedOn),
+    /// Pull the image from its registry.
+    Pull,
+    /// Check the preconditions of an update before the old container is stopped.
+    Preflight,
+    /// Create a container, reserving a name for it first unless one is already reserved.
+    Create,
+    /// Start the container in this slot.
+    Start(Slot),
+    /// Persist a stop request, then send the stop signal to the container in this slot.
+    Stop(Slot),
+    /// Send SIGKILL to the container in this slot, because its grace period has expired.
+    Kill(Slot),
+    /// Change the resource limits of the running container.
+    Resize,
+    /// Send the signal that a user requested with `bargee kill`.
+    OperatorKill,
+    /// Read the last lines of output from the next container to be removed.
+    ReadOutput,
+    /// Remove the first container that is awaiting removal.
+    Remove,
+    /// Queue the container in this slot for removal, because it is superseded or partly removed, or
+    /// because its workload is being deleted.
+    Retire(Slot),
+    /// Queue the exited container for removal, then create another one of the same revision.
+    RetireForRestart,
+    /// Queue the exited container for removal, then create one of the desired revision.
+    RetireForUpdate,
+    /// Roll back to the previous container, because it matches the desired spec again.
+    RollBack,
+    /// Record a rollback that has already happened: the previous container is running, because an
+    /// agent process rolled back and then crashed.
+    AdoptRollback,
+    /// The container no longer exists and must be created again.
+    Recreate,
+    /// Mark a requested restart as completed, because there is no running container to stop.
+    RestartDone,
+    /// Remove the application's network.
+    RemoveNetwork,
+    /// Delete the workload's record from the store.
+    DeleteRecord,
+}
+
+/// Returns a decision to inspect the first of `slots` whose observed state is unknown or stale.
+pub(crate) fn plan_inspect(workload: &Workload, slots: &[Slot]) -> Option<Decision> {
+    slots.iter().find(|&&slot| workload.needs_inspect(slot)).map(|&slot| Decision::Inspect(slot))
+}
+
+/// Returns true if `decision` starts a container, or stops the old one during an update. Such
+/// decisions wait for the workload's dependencies.
+pub fn begins_new_run(workload: &Workload, decision: &Decision) -> bool {
+    match decision {
+        // Creating a container next to the running one need not wait. It is then ready when the old
+        // one may be stopped.
+        Decision::Create => !workload.may_be_running(Slot::Current),
+        _ => leads_to_start(workload, decision) || *decision == Decision::RetireForUpdate,
+    }
+}
+
+/// Returns true if `decision` starts a container, or stops the old container during an update. Both
+/// need a start slot, so an update never stops the old container before the new one may start.
+pub fn leads_to_start(workload: &Workload, decision: &Decision) -> bool {
+    match decision {
+        Decision::Start(_) => true,
+        Decision::Stop(Slot::Current) => {
+            workload.record().desired == Desired::Running
+                && workload.needs_update()
+                && !workload.is_pulling()
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,63 @@
+//! Plans the replacement of a workload's container in an update or a rebuild.
+
+use crate::domain::reconcile::decision::Decision;
+use crate::domain::reconcile::stop::plan_stop;
+use crate::domain::timing::Context;
+use crate::domain::workload::{Slot, Workload};
+
+/// Decides the next step of an update: pull the image, create the new container, stop the old one,
+/// start the new one. The old container is removed once the new one is stable.
+pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
+    let now = context.now.instant;
+    if context.engine.recreate_on_restart {
+        return plan_recreate(workload, context);
+    }
+    let next_exists = workload.details(Slot::Next).is_some();
+    if !next_exists && workload.rebuild_pending() && workload.must_pull_before_create() {
+        // Pull first, so that an exited container is left untouched if the rebuild fails.
+        return Decision::Pull;
+    }
+    if !workload.has_rollback_candidate(context) {
+        // The old container exited without ever becoming stable. There is nothing to roll back to,
+        // so treat the update as a first deployment.
+        return Decision::Retire(Slot::Current);
+    }
+    if workload.previous_matches_desired() {
+        return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RollBack);
+    }
+    if next_exists {
+        return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::Start(Slot::Next));
+    }
+    if workload.must_pull_before_create() { Decision::Pull } else { Decision::Create }
+}
+
+/// Decides the next step of an update on an engine that cannot restart containers: pull the image,
+/// run the preflight check, stop the old container, and only then create the new one. The old
+/// revision is kept until the new container is stable.
+fn plan_recreate(workload: &Workload, context: Context) -> Decision {
+    let now = context.now.instant;
+    if workload.container_id(Slot::Next).is_some() {
+        // The agent never creates a second container on this kind of engine, so this one came from
+        // elsewhere and must go.
+        return plan_stop(workload, Slot::Next, now).unwrap_or(Decision::Retire(Slot::Next));
+    }
+    if workload.rebuild_pending() && workload.must_pull_before_create() {
+        // Pull first, so that an exited container is left untouched if the rebuild fails.
+        return Decision::Pull;
+    }
+    if !workload.may_be_running(Slot::Current) && !workload.has_rollback_candidate(context) {
+        // The old container exited without ever becoming stable. There is nothing to roll back to,
+        // so treat the update as a first deployment.
+        return Decision::Retire(Slot::Current);
+    }
+    if workload.previous_matches_desired() {
+        return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RollBack);
+    }
+    if workload.must_pull_before_create() {
+        return Decision::Pull;
+    }
+    if !workload.preflight_passed() {
+        return Decision::Preflight;
+    }
+    plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RetireForUpdate)
+}

@@ -1,0 +1,130 @@
+//! Adopts containers that are not in a workload's record, which happens after the store was
+//! rebuilt or could not write.
+
+use crate::domain::ids::{ContainerName, SpecHash};
+use crate::domain::record::Desired;
+use crate::domain::record::container::ContainerRecord;
+use crate::domain::runtime::container::{ContainerState, ContainerSummary, Observation};
+use crate::domain::timing::Context;
+use crate::domain::workload::{Slot, Workload};
+
+impl Workload {
+    /// Returns the listed containers that have the workload's labels but are not in its record.
+    pub fn untracked(&self) -> &[ContainerSummary] {
+        &self.observed.untracked
+    }
+
+    /// Forgets the untracked containers that something else is already removing.
+    pub fn ignore_untracked(&mut self, is_being_removed: impl Fn(&ContainerName) -> bool) {
+        self.observed.untracked.retain(|summary| !is_being_removed(&summary.labels.container_name));
+    }
+
+    /// Adopts the best untracked container if it is better than the current one, and queues the
+    /// others for removal. Returns the names of those duplicates.
+    pub fn resolve_untracked(&mut self, context: Context) -> Vec<String> {
+        let mut untracked = std::mem::take(&mut self.observed.untracked);
+        untracked.sort_by_key(|summary| (self.preference_for(summary), summary.labels.generation));
+        // A next container that is only a reserved name does not count, so a running container is
+        // not given up for it.
+        let may_adopt =
+            self.container_id(Slot::Next).is_none() && self.record.desired != Desired::Deleted;
+        if let Some(best) = untracked.pop_if(|best| may_adopt && self.is_better(best)) {
+            self.adopt_untracked(ContainerRecord::from_summary(&best), context);
+        }
+        for duplicate in &untracked {
+            self.retire(ContainerRecord::from_summary(duplicate), Observation::Unknown);
+        }
+        untracked.iter().map(|summary| summary.labels.container_name.to_string()).collect()
+    }
+
+    /// Returns true if `hash` is the desired spec hash. A spec whose update failed and is backing
+    /// off does not count.
+    pub(super) fn is_desired_spec(&self, hash: &SpecHash) -> bool {
+        *hash == self.desired_hash && !self.update_in_backoff()
+    }
+
+    fn preference_for(&self, summary: &ContainerSummary) -> Preference {
+        Preference {
+            has_desired_spec: self.is_desired_spec(&summary.labels.spec_hash),
+            is_running: summary.state == ContainerState::Running,
+        }
+    }
+
+    /// Returns true if the untracked `candidate` should replace the current container.
+    fn is_better(&self, candidate: &ContainerSummary) -> bool {
+        let Some(current) = &self.record.current else { return true };
+        if let Some(revision) = self.revision_to_recreate() {
+            // Accept an unrecorded container of the current revision, or the new container of an
+            // update.
+            let hash = &candidate.labels.spec_hash;
+            return revision.spec_hash == *hash || self.is_desired_spec(hash);
+        }
+        let own = Preference {
+            has_desired_spec: self.is_desired_spec(&current.spec_hash),
+            is_running: self.is_in_state(Slot::Current, &ContainerState::Running),
+        };
+        self.is_absent(Slot::Current) || self.preference_for(candidate) > own
+    }
+
+    fn adopt_untracked(&mut self, found: ContainerRecord, context: Context) {
+        self.persist.dirty = true;
+        if let Some(current) = self.container(Slot::Current)
+            && !self.is_absent(Slot::Current)
+            && (self.rebuild_pending()
+                || self.needs_update() && current.spec_hash != found.spec_hash)
+        {
+            // This is the new container of an update that was never recorded. It still has to pass
+            // rollout verification.
+            self.retire_slot(Slot::Next);
+            self.record.next = Some(found);
+            self.set_observation(Slot::Next, Observation::Unknown);
+            return;
+        }
+        // If the recorded container was stopped by an engine outage, assume that this one was too.
+        let exit = self.record.runs.last_exit.as_ref();
+        self.observed.missed_events |=
+            exit.is_some_and(|exit| exit.forces_restart() && exit.code().is_none());
+        self.adopt_as_current(found, context);
+    }
+
+    /// Makes `found` the workload's current container. It has the workload's labels but was not in
+    /// its record.
+    fn adopt_as_current(&mut self, found: ContainerRecord, context: Context) {
+        if context.engine.recreate_on_restart && !self.may_be_running(Slot::Current) {
+            self.retire_for_restart(context);
+        }
+        let hash = &found.spec_hash;
+        let is_other = |revision: &ContainerRecord| revision.spec_hash != *hash;
+        if self.revision_to_recreate().is_some_and(is_other) {
+            self.retire_for_update(context);
+        }
+        let previous = self.record.previous.as_ref().map(|previous| &previous.container);
+        let is_rollback_target = previous.is_some_and(|p| p.id.is_none() && p.spec_hash == *hash);
+        if self.has_no_container() && is_rollback_target && *hash != self.desired_hash {
+            self.roll_back();
+        }
+        let revision = self.revision_to_recreate().cloned();
+        self.retire_slot(Slot::Current);
+        let rebuild = revision.as_ref().map_or(found.rebuild, |revision| revision.rebuild);
+        self.record.current = Some(ContainerRecord { rebuild, ..found });
+        self.set_observation(Slot::Current, Observation::Unknown);
+        if let Some(revision) = revision {
+            self.inherit_revision(revision);
+        }
+        self.record.runs.last_exit = None;
+    }
+
+    /// Makes a container that was created with another store the workload's first one.
+    pub fn adopt_foreign(&mut self, container: ContainerRecord) {
+        self.record_mut().current = Some(container);
+        self.set_observation(Slot::Current, Observation::Unknown);
+        self.blocked_on = None;
+    }
+}
+
+/// Orders the containers that could serve a workload. The greater one is kept.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Preference {
+    has_desired_spec: bool,
+    is_running: bool,
+}

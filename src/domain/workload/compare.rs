@@ -1,0 +1,167 @@
+//! Compares a workload with its entries in the engine's container list, and flags the containers
+//! that must be inspected.
+
+use crate::domain::message::Message;
+use crate::domain::runtime::container::{ContainerDetails, ContainerState, ContainerSummary};
+use crate::domain::runtime::health::{Health, HealthResult};
+use crate::domain::timing::Context;
+use crate::domain::workload::observe::assumed_details;
+use crate::domain::workload::{Slot, Workload};
+
+/// The result of comparing a workload with its listed containers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Comparison {
+    /// The list says nothing new.
+    Same,
+    /// The workload must be planned again.
+    Changed,
+    /// The list has containers of the workload that its record does not know.
+    Untracked,
+}
+
+impl Workload {
+    /// Returns true if the workload cannot act before it has been compared with a newer list.
+    pub fn needs_relist(&self) -> bool {
+        self.observed.needs_relist
+    }
+
+    /// Compares the workload with its entries in a list that was requested at the activity sequence
+    /// number `sent_at`. `missed_events` is true if the list is the first after an engine outage.
+    pub fn compare(
+        &mut self,
+        summaries: &[&ContainerSummary],
+        sent_at: u64,
+        missed_events: bool,
+        context: Context,
+    ) -> Comparison {
+        if self.is_engine_lost() {
+            // The workload's containers are on an engine other than the one that was listed.
+            return Comparison::Same;
+        }
+        if self.observed.last_activity_seq > sent_at || self.is_busy() {
+            self.observed.missed_events |= missed_events;
+            self.on_outdated_list(summaries);
+            return Comparison::Changed;
+        }
+        let mut changed = std::mem::take(&mut self.observed.needs_relist);
+        for slot in Slot::ALL {
+            let Some(container) = self.container(slot) else { continue };
+            let summary = summaries.iter().copied().find(|summary| container.matches(summary));
+            changed |= self.compare_slot(slot, summary, missed_events, context);
+        }
+        let untracked = summaries.iter().filter(|summary| !self.is_tracked(summary));
+        self.observed.untracked = untracked.copied().cloned().collect();
+        if !self.observed.untracked.is_empty() {
+            Comparison::Untracked
+        } else if changed {
+            Comparison::Changed
+        } else {
+            Comparison::Same
+        }
+    }
+
+    /// Handles a list that may predate the workload's latest activity by inspecting its containers
+    /// instead. A container that is not in the record can only be found by another list, and
+    /// nothing is started until that list arrives.
+    fn on_outdated_list(&mut self, summaries: &[&ContainerSummary]) {
+        let has_untracked = summaries.iter().any(|summary| !self.is_tracked(summary));
+        let has_created = self.record.containers().any(|container| container.id.is_some());
+        self.observed.needs_relist = !self.is_busy() && (has_untracked || !has_created);
+        for slot in Slot::IN_USE {
+            if !self.is_busy() && self.container(slot).is_some() {
+                self.mark_stale(slot);
+            }
+        }
+    }
+
+    fn is_tracked(&self, summary: &ContainerSummary) -> bool {
+        self.record.containers().any(|container| container.matches(summary))
+    }
+
+    /// Compares the container in `slot` with its entry in the list. Returns true if the workload
+    /// has to be planned again.
+    fn compare_slot(
+        &mut self,
+        slot: Slot,
+        summary: Option<&ContainerSummary>,
+        missed_events: bool,
+        context: Context,
+    ) -> bool {
+        let is_running = summary.is_some_and(|summary| summary.state == ContainerState::Running);
+        let seen = self.details(slot).map(|details| &details.state);
+        match (seen, summary) {
+            (_, None) if self.is_absent(slot) => return false,
+            // The engine still reports the lost process as running, which is nothing new. A real
+            // restart would show on the event stream.
+            (Some(ContainerState::ProcessLost), Some(listed)) if listed.state.claims_process() => {
+                return false;
+            }
+            (Some(ContainerState::Running), Some(listed)) if is_running => {
+                return self.inspect_if_health_differs(slot, listed, context);
+            }
+            (Some(seen), Some(listed)) if *seen == listed.state => return false,
+            // The exit was already observed, and only the state has changed since.
+            (Some(seen), Some(_)) if *seen != ContainerState::Running && !is_running => {}
+            (None, Some(listed)) if is_running && slot == Slot::Current => {
+                if self.trust_recorded_run(listed, context) {
+                    return true;
+                }
+            }
+            // Missing from the list does not prove that a container is gone, because unreadable
+            // entries are omitted. Only an inspect is authoritative.
+            _ => self.observed.missed_events |= missed_events && !is_running && slot.may_run(),
+        }
+        self.mark_stale(slot);
+        true
+    }
+
+    /// Accepts without an inspect that the current container is still in its recorded run, so that
+    /// a restarted agent makes no calls for unchanged containers. Returns false if that run was
+    /// seen to exit or is from another boot, or if its state decides whether an update succeeds.
+    fn trust_recorded_run(&mut self, listed: &ContainerSummary, context: Context) -> bool {
+        let run = self.container(Slot::Current).and_then(|current| current.run.as_ref());
+        let run = run.filter(|run| run.since.boot == *context.boot && run.pid != 0);
+        let Some(run) = run.filter(|_| !self.is_verifying_rollout()).cloned() else { return false };
+        let health = run
+            .health
+            .map(|known| HealthResult { health: known.health, last_failure: Message::default() });
+        let details = ContainerDetails {
+            labels: Some(listed.labels.clone()),
+            started_at_ns: run.started_at_ns,
+            pid: run.pid,
+            ip: run.ip,
+            ports: run.ports,
+            image_id: run.image_id,
+            stop_signal: run.stop_signal,
+            health,
+            ..assumed_details(listed.id.clone(), ContainerState::Running)
+        };
+        self.observe(Slot::Current, details, context);
+        self.inspect_if_health_differs(Slot::Current, listed, context);
+        true
+    }
+
+    /// Flags the container for inspection if the list shows a different health than was last
+    /// observed, and returns true if so. An event was then lost, or arrived while no agent ran.
+    fn inspect_if_health_differs(
+        &mut self,
+        slot: Slot,
+        listed: &ContainerSummary,
+        context: Context,
+    ) -> bool {
+        if self.is_probed(slot, context) {
+            // The agent runs this health check itself, so the engine's list says nothing about it.
+            return false;
+        }
+        let known = self.details(slot).and_then(|details| details.health.as_ref());
+        // An unhealthy state restored from the record lacks the probe's output, so treat it as
+        // unknown to fetch the output again.
+        let known = known
+            .filter(|known| known.health != Health::Unhealthy || !known.last_failure.is_empty());
+        let differs = known.map(|known| known.health) != listed.health && slot.may_run();
+        if differs {
+            self.mark_stale(slot);
+        }
+        differs
+    }
+}

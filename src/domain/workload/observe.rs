@@ -1,0 +1,335 @@
+//! Keeps what the engine last reported about a workload's containers, and updates the workload
+//! with the results of inspects.
+
+use crate::domain::ids::ContainerId;
+use crate::domain::record::container::{NextStart, Run, RunHealth};
+use crate::domain::record::{Backoff, BootScopedInstant, Desired};
+use crate::domain::runtime::container::{
+    ContainerDetails, ContainerState, ContainerSummary, Observation,
+};
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::timing::Context;
+use crate::domain::workload::{Slot, Workload};
+use crate::limits;
+
+/// What the engine last reported about the workload's containers, and how current that is.
+#[derive(Debug, Default)]
+pub(super) struct ObservedState {
+    /// Indexed by `Slot`.
+    slots: [SlotState; 4],
+    /// Containers in the last container list that have this workload's labels but are not in its
+    /// record.
+    pub(super) untracked: Vec<ContainerSummary>,
+    /// Containers for which an event arrived while an operation was in flight. The operation's
+    /// result may predate those events.
+    pub(super) events_during_op: Vec<ContainerId>,
+    /// Sequence number of the workload's last event, operation start or operation result. A
+    /// container list requested before that is outdated for this workload.
+    pub(super) last_activity_seq: u64,
+    /// True if the record has no container and the last container list may predate an event for
+    /// this workload. The workload then waits for the next list.
+    pub(super) needs_relist: bool,
+    /// True if the event stream was lost, so an exit discovered now happened while no events were
+    /// received.
+    pub(super) missed_events: bool,
+    /// The container that this agent process last started or observed running, so that the cause of
+    /// its exit is known.
+    pub(super) last_seen_running: Option<ContainerId>,
+    pub(super) start_expected: Option<ExpectedStart>,
+    /// True if the event for the start that is in flight has already arrived.
+    pub(super) start_event_received: bool,
+    /// Whether the current container is being removed outside the agent.
+    external_removal: ExternalRemoval,
+}
+
+/// The last observed state of the container in one slot.
+#[derive(Debug, Default)]
+struct SlotState {
+    observation: Observation,
+    /// True if an event arrived since the container was last inspected. A stale observation is
+    /// still shown in the status, but no decision is based on it.
+    stale: bool,
+}
+
+/// Whether a workload's current container is being removed outside the agent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum ExternalRemoval {
+    /// The container is not being removed.
+    #[default]
+    None,
+    /// An external removal of the container was first observed at this time.
+    Since(BootInstant),
+    /// The external removal has taken so long that the agent no longer waits for it.
+    Stuck,
+}
+
+/// A start by the agent whose event must appear on the event stream by the deadline.
+#[derive(Debug)]
+pub(super) struct ExpectedStart {
+    pub(super) container: ContainerId,
+    pub(super) deadline: BootInstant,
+}
+
+impl Workload {
+    /// Returns the last observed state of the container in `slot`.
+    pub fn observation(&self, slot: Slot) -> &Observation {
+        &self.observed.slots[slot as usize].observation
+    }
+
+    /// Returns the last observed details of the container in `slot`, if it was found.
+    pub fn details(&self, slot: Slot) -> Option<&ContainerDetails> {
+        self.observation(slot).details()
+    }
+
+    /// Returns true if the container in `slot` was last observed in `state`.
+    pub fn is_in_state(&self, slot: Slot, state: &ContainerState) -> bool {
+        self.details(slot).is_some_and(|details| details.state == *state)
+    }
+
+    /// Returns true if the engine reported that the container in `slot` does not exist.
+    pub fn is_absent(&self, slot: Slot) -> bool {
+        *self.observation(slot) == Observation::Absent
+    }
+
+    /// Returns true if the container in `slot` may have a live process, including when its state is
+    /// unknown.
+    pub fn may_be_running(&self, slot: Slot) -> bool {
+        match self.observation(slot) {
+            Observation::Unknown => self.container(slot).is_some(),
+            Observation::Absent => false,
+            Observation::Present(details) => details.state.is_live(),
+        }
+    }
+
+    /// Returns true if the container in `slot` must be inspected before any decision about it is
+    /// made.
+    pub fn needs_inspect(&self, slot: Slot) -> bool {
+        let is_outdated = self.is_stale(slot) || *self.observation(slot) == Observation::Unknown;
+        is_outdated && self.container(slot).is_some()
+    }
+
+    pub(super) fn is_stale(&self, slot: Slot) -> bool {
+        self.observed.slots[slot as usize].stale
+    }
+
+    /// Marks the observed state of the container in `slot` as outdated, so that it is inspected
+    /// again.
+    pub fn mark_stale(&mut self, slot: Slot) {
+        self.observed.slots[slot as usize].stale = true;
+    }
+
+    /// Replaces the observed state of the container in `slot`, and returns the old one.
+    pub(super) fn set_observation(&mut self, slot: Slot, observation: Observation) -> Observation {
+        let state = SlotState { observation, stale: false };
+        std::mem::replace(&mut self.observed.slots[slot as usize], state).observation
+    }
+
+    /// Clears the observed state of a container that leaves `slot`, and returns it unless stale.
+    pub(super) fn take_observation(&mut self, slot: Slot) -> Observation {
+        let SlotState { observation, stale } =
+            std::mem::take(&mut self.observed.slots[slot as usize]);
+        if stale { Observation::Unknown } else { observation }
+    }
+
+    /// Returns true if a removal of the current container outside the agent seems to hang.
+    pub fn is_external_removal_stuck(&self) -> bool {
+        self.observed.external_removal == ExternalRemoval::Stuck
+    }
+
+    /// Handles an inspect that found the container in `slot`. If the engine's events were missed,
+    /// the container may have exited because the engine went down.
+    pub fn on_container_found(
+        &mut self,
+        slot: Slot,
+        details: ContainerDetails,
+        missed_events: bool,
+        context: Context,
+    ) {
+        self.observed.missed_events |= missed_events && slot.may_run();
+        self.observe(slot, details, context);
+        self.promote_if_created();
+    }
+
+    /// Updates the workload with the result of inspecting the container in `slot`.
+    pub(super) fn observe(&mut self, slot: Slot, mut details: ContainerDetails, context: Context) {
+        use ContainerState::{Dead, Exited, ProcessLost, Removing, Running, Stopping};
+        self.add_probe_result(slot, &mut details, context);
+        self.operation.reset_retries();
+        self.record_id(slot, &details);
+        let state = details.state.clone();
+        let ran = details.started_at_ns != 0;
+        let health = self.known_health(slot, &details);
+        if slot.may_run() && ran {
+            self.record_run(slot, &details, context);
+        }
+        if state == Running && slot.may_run() {
+            // The next exit cannot stem from an earlier gap in the event stream or from a previous
+            // boot, regardless of who started the container.
+            self.observed.missed_events = false;
+            self.record_boot(context);
+            self.observed.last_seen_running = Some(details.id.clone());
+        }
+        if matches!(state, Removing | Stopping) {
+            let interval = Millis(limits::TRANSITIONAL_STATE_POLL_INTERVAL_MS);
+            self.postpone_until(context.now.instant + interval);
+        }
+        self.set_observation(slot, Observation::Present(Box::new(details)));
+        match slot {
+            Slot::Current => {
+                self.record_health_change(health, context);
+                self.track_external_removal(&state, context);
+                let has_exited = matches!(state, Exited | Dead | ProcessLost);
+                if has_exited && ran {
+                    self.classify_exit(context);
+                } else if state == Running && self.is_verifying_rollout() && self.is_stable(context)
+                {
+                    self.mark_stable();
+                }
+            }
+            Slot::Next => self.evaluate_next(context),
+            Slot::Retired if !state.is_live() => self.mark_retired_not_running(),
+            Slot::Previous if !state.is_live() => self.stop.previous_deadline = None,
+            Slot::Retired | Slot::Previous => {}
+        }
+        self.update_observed_generation();
+    }
+
+    /// Records the ID of a container that was inspected by name, which confirms its create.
+    fn record_id(&mut self, slot: Slot, details: &ContainerDetails) {
+        if let Some(container) = self.container_mut(slot)
+            && container.id.as_ref() != Some(&details.id)
+        {
+            container.id = Some(details.id.clone());
+            let name = container.name.clone();
+            self.persist.dirty = true;
+            // The missing part of a partially created container may still appear, even after the
+            // first part is removed, so its create stays unconfirmed.
+            if !(details.is_partially_created() && self.names.unconfirmed_creates.contains(&name)) {
+                self.confirm_create(slot, name);
+            }
+        } else if slot == Slot::Next && !details.is_partially_created() {
+            // The create was repeated under the same name, so its journal entry can be resolved.
+            self.names.resolved.extend(self.record.next.as_ref().map(|next| next.name.clone()));
+        }
+    }
+
+    /// Records the container's run, which is identified by container ID and start time. A run is
+    /// counted the first time it is observed, even if it has already exited.
+    fn record_run(&mut self, slot: Slot, details: &ContainerDetails, context: Context) {
+        let since = BootScopedInstant::after(Millis(0), context);
+        let Some(container) = self.container_mut(slot) else { return };
+        let known = container.run.as_ref().filter(|run| run.started_at_ns == details.started_at_ns);
+        let health = known.and_then(|run| run.health.as_ref());
+        let run = Run {
+            started_at_ns: details.started_at_ns,
+            since: known.map_or(since, |run| run.since.clone()),
+            since_ms: known.map_or(context.now.wall_ms, |run| run.since_ms),
+            pid: details.pid,
+            ip: details.ip.clone(),
+            ports: details.ports.clone(),
+            image_id: details.image_id.clone(),
+            stop_signal: details.stop_signal.clone(),
+            health: RunHealth::after_inspect(
+                health,
+                details,
+                context.now.instant,
+                context.timing.stable,
+            ),
+        };
+        let is_new = known.is_none();
+        // Some engines forget resized limits when a container starts, regardless of who started it.
+        if is_new && container.resources.resized {
+            container.resources.unconfirmed.get_or_insert_default();
+        }
+        if container.run.as_ref() != Some(&run) {
+            container.run = Some(run);
+            self.persist.dirty = true;
+        }
+        if is_new {
+            if slot == Slot::Current && self.record.runs.next_start == NextStart::Restart {
+                self.count_restart(context);
+            }
+            self.record.runs.next_start = NextStart::Fresh;
+            self.record.backoff =
+                Backoff { exponent: self.record.backoff.exponent, ..Backoff::default() };
+            self.blocked_on = None;
+        }
+    }
+
+    /// Updates the workload after an inspect found that the container in `slot` does not exist.
+    pub fn observe_absent(&mut self, slot: Slot, context: Context) {
+        self.operation.reset_retries();
+        match slot {
+            // The name was reserved, but its container was never created or is gone, so the name
+            // can be released.
+            Slot::Next => {
+                self.set_observation(slot, Observation::Absent);
+                self.release_reserved_name();
+            }
+            Slot::Retired => self.pop_retired(),
+            Slot::Previous => self.clear_rollback_target(),
+            Slot::Current => {
+                if self.record.desired == Desired::Running {
+                    let is_verifying = self.is_verifying_rollout();
+                    self.classify_vanished(context);
+                    if is_verifying && !self.is_verifying_rollout() {
+                        // The update was rolled back, so the previous container is already the
+                        // current one.
+                        return;
+                    }
+                } else if context.engine.recreate_on_restart {
+                    self.set_observation(slot, Observation::Absent);
+                    self.retire_for_restart(context);
+                    self.clear_stop();
+                } else {
+                    self.record_mut().current = None;
+                    self.clear_stop();
+                }
+                self.set_observation(slot, Observation::Absent);
+            }
+        }
+    }
+
+    /// Tracks an external removal of the current container. Engines sometimes never finish a
+    /// removal, so after a timeout the container's last exit is handled as if the removal were not
+    /// happening.
+    fn track_external_removal(&mut self, state: &ContainerState, context: Context) {
+        let now = context.now.instant;
+        self.observed.external_removal = match (state, self.observed.external_removal) {
+            (ContainerState::Removing, ExternalRemoval::None) => ExternalRemoval::Since(now),
+            (ContainerState::Removing, ExternalRemoval::Since(at))
+                if now.since(at) >= Millis(limits::EXTERNAL_REMOVAL_TIMEOUT_MS) =>
+            {
+                ExternalRemoval::Stuck
+            }
+            (ContainerState::Removing, removal) => removal,
+            _ => ExternalRemoval::None,
+        };
+        // A container that never ran has no exit to handle.
+        let ran = self.details(Slot::Current).is_some_and(|details| details.started_at_ns != 0);
+        if ran && self.is_external_removal_stuck() {
+            self.classify_exit(context);
+        }
+    }
+}
+
+/// Returns the details of a container that was not inspected and is assumed to be in `state`.
+pub(super) fn assumed_details(id: ContainerId, state: ContainerState) -> ContainerDetails {
+    ContainerDetails {
+        id,
+        state,
+        labels: None,
+        started_at_ns: 0,
+        ended_at_ns: 0,
+        exit_code: 0,
+        oom_killed: false,
+        exit_code_unreliable: false,
+        error: String::new(),
+        pid: 0,
+        ip: None,
+        ports: Vec::new(),
+        image_id: String::new(),
+        stop_signal: None,
+        health: None,
+    }
+}

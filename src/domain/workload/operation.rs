@@ -1,0 +1,249 @@
+//! Tracks a workload's engine operation from its write-ahead commit to its result, and delays the
+//! next one after a result that is unknown.
+
+use crate::domain::ids::{CommitId, OperationId, TaskId};
+use crate::domain::record::resources::ResourceUpdate;
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::timing::Context;
+use crate::domain::workload::{Slot, Workload};
+
+/// The engine operation in flight, and the retry state after operations with unknown results.
+#[derive(Debug, Default)]
+pub(super) struct OperationState {
+    /// The engine operation in progress. A workload has at most one.
+    pub(super) in_flight: Option<InFlight>,
+    /// No engine call is made before this time. Set after a call whose result is unknown, or when
+    /// an inspect must be repeated.
+    pub(super) retry_at: Option<BootInstant>,
+    /// Number of consecutive engine calls whose result is unknown.
+    pub(super) unknown_results: u32,
+    /// Which kind of engine call last timed out. Workloads whose calls time out share a single
+    /// worker.
+    last_timeout: LastTimeout,
+}
+
+impl OperationState {
+    /// Cancels the delay that earlier calls have caused.
+    pub(super) fn reset_retries(&mut self) {
+        self.retry_at = None;
+        self.unknown_results = 0;
+    }
+}
+
+/// The engine operation that is in progress for a workload.
+#[derive(Clone, PartialEq, Debug)]
+pub struct InFlight {
+    pub id: OperationId,
+    pub kind: InFlightKind,
+    /// Whether the operation was sent or is still waiting for its store commit.
+    pub dispatch: Dispatch,
+    /// The resource limits that are applied as part of the operation, if any.
+    pub resource_update: Option<ResourceUpdate>,
+}
+
+/// Whether an engine operation was sent or is waiting for its store commit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Dispatch {
+    /// The operation was sent to the engine.
+    Sent,
+    /// The operation is sent once its commit is durable.
+    AfterCommit,
+    /// The operation is sent once its commit is durable, or at this time at the latest. Used for
+    /// starts, so that a stalled store does not keep a workload down.
+    AfterCommitOr(BootInstant),
+}
+
+/// The kind of operation that is in progress for a workload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+
+pub enum InFlightKind {
+    Inspect(Slot),
+    CheckPaths,
+    /// Checks the preconditions of an update to this generation.
+    Preflight(u64),
+    Create,
+    Start(Slot),
+    Signal(Slot),
+    /// Changes the resource limits of the current container.
+    Resize,
+    /// Sends a signal that a user requested with this task.
+    Kill(TaskId),
+    /// Reads a failed container's output, giving up at this time.
+    ReadOutput(BootInstant),
+    Remove,
+    RemoveNetwork,
+    /// Deletes the workload's record in this commit. This is a store write and not an engine call.
+    DeleteRecord(CommitId),
+}
+
+/// Which kind of engine call last timed out for a workload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum LastTimeout {
+    /// The workload's engine calls are not timing out.
+    #[default]
+    None,
+    /// The last read-only call, such as an inspect, timed out.
+    Read,
+    /// The last call that modifies a container timed out. A successful read does not clear this,
+    /// because it does not show that the next modifying call will work.
+    Write,
+}
+
+impl LastTimeout {
+    /// Returns the new timeout state after an engine call of this kind has finished.
+    fn after(self, kind: InFlightKind, timed_out: bool) -> Self {
+        let is_read = matches!(
+            kind,
+            InFlightKind::Inspect(_)
+                | InFlightKind::CheckPaths
+                | InFlightKind::Preflight(_)
+                | InFlightKind::ReadOutput(_)
+        );
+        match (is_read, timed_out) {
+            (false, true) => Self::Write,
+            (true, _) if self == Self::Write => Self::Write,
+            (true, true) => Self::Read,
+            (_, false) => Self::None,
+        }
+    }
+}
+
+impl Workload {
+    /// Returns the engine operation in progress, if any.
+    pub fn in_flight(&self) -> Option<&InFlight> {
+        self.operation.in_flight.as_ref()
+    }
+
+    /// Returns the kind of the engine operation in progress, if any.
+    pub fn in_flight_kind(&self) -> Option<InFlightKind> {
+        self.in_flight().map(|in_flight| in_flight.kind)
+    }
+
+    /// Returns true if an engine operation is in progress.
+    pub fn is_busy(&self) -> bool {
+        self.in_flight().is_some()
+    }
+
+    /// Returns true if a container of the workload is being started.
+    pub fn is_starting(&self) -> bool {
+        matches!(self.in_flight_kind(), Some(InFlightKind::Start(_)))
+    }
+
+    /// Returns true if the workload's engine calls have been timing out. Such workloads share one
+    /// worker, so that hanging calls only delay each other.
+    pub fn calls_time_out(&self) -> bool {
+        self.operation.last_timeout != LastTimeout::None
+    }
+
+    /// Returns true if a retry delay or a commit in flight keeps the workload from acting now.
+    pub fn must_wait(&self, now: BootInstant) -> bool {
+        self.operation.retry_at.is_some_and(|at| at > now) || self.persist.commit_pending
+    }
+
+    /// Keeps the workload from acting before `at`, unless an event arrives.
+    pub fn postpone_until(&mut self, at: BootInstant) {
+        self.operation.retry_at = Some(at);
+    }
+
+    /// Records that an engine operation was sent or is waiting for its commit.
+    pub fn begin_operation(&mut self, operation: InFlight, activity_seq: u64) {
+        self.operation.in_flight = Some(operation);
+        self.observed.last_activity_seq = activity_seq;
+        if !self.awaits_host_path() {
+            self.blocked_on = None;
+        }
+    }
+
+    /// Ends the operation `id` because its result has arrived, and returns it. Returns `None` if
+    /// the workload no longer waits for that operation.
+    pub fn finish_operation(
+        &mut self,
+        id: OperationId,
+        timed_out: bool,
+        activity_seq: u64,
+    ) -> Option<InFlight> {
+        let finished = self.operation.in_flight.take_if(|in_flight| in_flight.id == id)?;
+
+        self.operation.last_timeout = self.operation.last_timeout.after(finished.kind, timed_out);
+        self.observed.last_activity_seq = activity_seq;
+        Some(finished)
+    }
+
+    /// Records that the commit which the operation `id` waited for is durable.
+    pub fn on_write_ahead_committed(&mut self, id: OperationId) {
+        if let Some(in_flight) = self.operation.in_flight.as_mut().filter(|op| op.id == id) {
+            in_flight.dispatch = Dispatch::Sent;
+        }
+    }
+
+    /// Handles a failed commit ahead of the operation `id`. Returns true if the operation was still
+    /// waiting and is now canceled. Otherwise only the record has to be written again.
+    pub fn on_write_ahead_failed(&mut self, id: OperationId, context: Context) -> bool {
+        self.persist.dirty = true;
+        let is_waiting = |op: &mut InFlight| op.id == id && op.dispatch != Dispatch::Sent;
+        let Some(canceled) = self.operation.in_flight.take_if(is_waiting) else { return false };
+        if matches!(canceled.kind, InFlightKind::Signal(_)) && !self.stop.is_repeated {
+            // The stop signal was never sent. An exit from now on is the container's own, and a
+            // container that becomes healthy before the retry is not stopped.
+            self.record.requests.stop = None;
+        }
+        self.stop.deadline = None;
+        self.postpone_until(context.now.instant + context.timing.retry);
+        true
+    }
+
+    /// Returns the start that has waited too long for its commit, and must be sent without it.
+    pub fn take_overdue_start(&mut self, now: BootInstant) -> Option<OperationId> {
+        let is_overdue =
+            |op: &&mut InFlight| matches!(op.dispatch, Dispatch::AfterCommitOr(at) if at <= now);
+        let start = self.operation.in_flight.as_mut().filter(is_overdue)?;
+        start.dispatch = Dispatch::Sent;
+        Some(start.id)
+    }
+
+    /// Stops waiting for the output of a failed update once the read's deadline has passed, and
+    /// returns the abandoned operation.
+    pub fn take_overdue_output_read(&mut self, now: BootInstant) -> Option<OperationId> {
+        let is_overdue =
+            |op: &mut InFlight| matches!(op.kind, InFlightKind::ReadOutput(until) if until <= now);
+        let read = self.operation.in_flight.take_if(is_overdue)?;
+        self.store_failure_output("");
+        Some(read.id)
+    }
+
+    /// Records that the commit which deletes the workload's record is in flight.
+    pub fn begin_record_deletion(&mut self, id: OperationId, commit: CommitId) {
+        self.persist.dirty = false;
+        let kind = InFlightKind::DeleteRecord(commit);
+        self.operation.in_flight =
+            Some(InFlight { id, kind, dispatch: Dispatch::Sent, resource_update: None });
+    }
+
+    /// Schedules another attempt to delete the workload's record.
+    pub fn on_record_deletion_failed(&mut self, context: Context) {
+        self.operation.in_flight.take_if(|op| matches!(op.kind, InFlightKind::DeleteRecord(_)));
+        self.postpone_until(context.now.instant + context.timing.retry);
+    }
+
+    /// Records an engine call whose result is unknown, and schedules an inspect after a delay that
+    /// grows with each such call.
+    pub fn on_unknown_result(&mut self, context: Context) {
+        self.operation.unknown_results = self.operation.unknown_results.saturating_add(1);
+        let factor = u64::from(self.operation.unknown_results.min(6));
+        self.operation.retry_at =
+            Some(context.now.instant + Millis(context.timing.retry.0 * factor));
+    }
+
+    /// Handles a call for the container in `slot` whose result is unknown. The container must be
+    /// inspected before anything else is decided.
+    pub fn inspect_later(&mut self, slot: Slot, context: Context) {
+        self.mark_stale(slot);
+        self.on_unknown_result(context);
+    }
+
+    /// Cancels the delays that an engine outage has caused.
+    pub fn on_engine_connected(&mut self) {
+        self.operation.reset_retries();
+        self.operation.last_timeout = LastTimeout::None;
+    }
+}

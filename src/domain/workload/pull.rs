@@ -1,0 +1,182 @@
+//! Tracks the image pull that a workload is waiting for, and which of its revisions were pulled.
+
+use crate::domain::record::Desired;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
+use crate::domain::spec::workload::{Image, PullPolicy};
+use crate::domain::timing::Context;
+use crate::domain::workload::{FollowUp, Workload};
+
+/// The progress and the last result of pulling the workload's image.
+#[derive(Debug, Default)]
+pub struct PullState {
+    /// The stage of the pull that the workload is waiting for, if any.
+    pub phase: Option<PullPhase>,
+    /// The generation for which the image has already been pulled.
+    pub(super) pulled_generation: u64,
+    /// The number of the rebuild for which an image pull has already been attempted.
+    pub(super) pulled_rebuild: u64,
+    /// A failed pull, which is handled once no operation is in flight.
+    failure: Option<FailedPull>,
+    /// Why the workload's last image pull failed, if the reason is known.
+    pub error_reason: Option<PullErrorReason>,
+    /// Number of image pulls that stalled since the last successful one.
+    pub stalls: u32,
+    /// The image that was last pulled for a revision older than the desired one.
+    pulled_old_image: Option<Image>,
+}
+
+#[derive(Debug)]
+struct FailedPull {
+    image: Image,
+    error: EngineError,
+}
+
+/// The stage of an image pull.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum PullPhase {
+    /// The pull is waiting for a free pull slot.
+    #[default]
+    Queued,
+    /// The engine is downloading the image.
+    Downloading,
+    /// The image is downloaded and is being synced to disk.
+    Syncing,
+}
+
+impl Workload {
+    /// Returns the progress and the last result of pulling the workload's image.
+    pub fn pull(&self) -> &PullState {
+        &self.pull
+    }
+
+    /// Returns true while the workload is waiting for an image pull, even a queued one.
+    pub fn is_pulling(&self) -> bool {
+        self.pull.phase.is_some()
+    }
+
+    /// Returns true if the workload still needs the image that is being pulled for it.
+    pub fn needs_pull(&self) -> bool {
+        let record = &self.record;
+        self.is_pulling()
+            && record.desired == Desired::Running
+            && record.manifest.spec.pull != PullPolicy::Never
+            && (self.has_no_container() || self.needs_update())
+    }
+
+    /// Returns the image to pull: that of the pending update if there is one, and otherwise that of
+    /// the next container.
+    pub fn image_to_pull(&self) -> Image {
+        let update = self.needs_update();
+        let manifest = if update { &self.record.manifest } else { self.next_manifest() };
+        manifest.spec.image_ref()
+    }
+
+    /// Returns true if the image must be pulled before a container is created: once per rebuild,
+    /// and once per generation with `pull: always`. A generation that has already run was pulled,
+    /// possibly by an earlier agent process.
+    pub fn must_pull_before_create(&self) -> bool {
+        let record = &self.record;
+        let rebuild =
+            self.rebuild_pending() && self.pull.pulled_rebuild != record.requests.rebuild.requested;
+        let is_pulled =
+            [self.pull.pulled_generation, record.observed_generation].contains(&record.generation);
+        match record.manifest.spec.pull {
+            PullPolicy::Never => false,
+            PullPolicy::Missing => rebuild,
+            PullPolicy::Always => rebuild || !is_pulled,
+        }
+    }
+
+    /// Records that the workload now waits for a pull, which has reached `phase`.
+    pub fn begin_pull(&mut self, phase: PullPhase) {
+        self.pull.phase = Some(phase);
+        self.pull.failure = None;
+    }
+
+    /// Records that the pull has reached `phase`, if the workload still waits for it.
+    pub fn on_pull_advanced(&mut self, phase: PullPhase) {
+        self.pull.phase = self.pull.phase.and(Some(phase));
+    }
+
+    /// Records that the workload no longer waits for a pull.
+    pub fn leave_pull(&mut self) {
+        self.pull.phase = None;
+    }
+
+    /// Handles the result of pulling `image`, if the workload still waits for it.
+    pub fn on_pull_done(
+        &mut self,
+        image: &Image,
+        result: &Result<(), EngineError>,
+        context: Context,
+    ) {
+        if !self.is_pulling() {
+            return;
+        }
+        let pull = &mut self.pull;
+        pull.error_reason = result.as_ref().err().and_then(|error| error.kind.pull_error_reason());
+        match pull.error_reason {
+            Some(PullErrorReason::Stalled) => pull.stalls = pull.stalls.saturating_add(1),
+            // Keep the stall count after other errors, because a connection that breaks may also be
+            // slow.
+            Some(_) => {}
+            None => pull.stalls = 0,
+        }
+        match result {
+            Ok(()) if *image != self.record.manifest.spec.image_ref() => {
+                pull.pulled_old_image = Some(image.clone())
+            }
+            Ok(()) => {
+                pull.pulled_generation = self.record.generation;
+                pull.pulled_rebuild = self.record.requests.rebuild.requested;
+            }
+            Err(error) if error.kind == EngineErrorKind::Unreachable => {
+                self.on_unknown_result(context)
+            }
+            Err(error) => {
+                pull.failure = Some(FailedPull { image: image.clone(), error: error.clone() });
+                return;
+            }
+        }
+        self.leave_pull();
+    }
+
+    /// Counts a failed pull once no engine operation is in flight. Failing the attempt may move the
+    /// current container out of its slot, so the result of an in-flight operation would otherwise
+    /// be attributed to the wrong container.
+    pub fn apply_pull_error(&mut self, context: Context) {
+        let failure = self.pull.failure.take_if(|_| self.operation.in_flight.is_none());
+        let Some(FailedPull { image, error }) = failure else { return };
+        let is_wanted = image == self.image_to_pull() && self.needs_pull();
+        self.leave_pull();
+        if is_wanted && !self.fall_back_to_local_image(&error) {
+            self.fail_before_create(&error, context);
+        }
+    }
+
+    /// Handles a create that failed because the image is missing. The attempt fails if a pull
+    /// cannot help.
+    pub(super) fn on_image_not_found(&mut self, context: Context) -> Option<FollowUp> {
+        let spec = &self.next_manifest().spec;
+        let is_pulled = if *self.next_hash() == self.desired_hash {
+            self.pull.pulled_generation == self.record.generation
+        } else {
+            self.pull.pulled_old_image == Some(spec.image_ref())
+        };
+        let text = if spec.pull == PullPolicy::Never {
+            "the image is not present and the pull policy is never; load the image first"
+        } else if is_pulled {
+            "the image was pulled, but the engine cannot find it"
+        } else if self.is_pulling() {
+            "the image is not present, and a different image is being pulled"
+        } else {
+            return Some(FollowUp::Pull);
+        };
+        let error =
+            EngineError::new(EngineErrorKind::Transient, "find image", spec.image.clone(), text);
+        self.pull.pulled_generation = 0;
+        self.pull.pulled_old_image = None;
+        self.fail_before_create(&error, context);
+        None
+    }
+}

@@ -1,0 +1,318 @@
+//! Rolls back a failed update to the previous container, and retries the update after a backoff.
+
+use std::num::NonZeroU64;
+
+use crate::domain::ids::ContainerId;
+use crate::domain::message::Message;
+use crate::domain::record::container::{Exit, ExitReason};
+use crate::domain::record::{
+    Backoff, BootScopedInstant, Desired, FailedUpdate, FailureOutput, Retry,
+};
+use crate::domain::runtime::container::Observation;
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::workload::PullPolicy;
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::timing::Context;
+use crate::domain::workload::restart::backoff;
+use crate::domain::workload::restart::exit::exit_from_details;
+use crate::domain::workload::{Slot, Workload};
+
+/// Why an update failed, which decides whether it is retried.
+#[derive(Debug)]
+pub enum UpdateFailure {
+    /// The engine rejected the spec as invalid, so another attempt would fail too.
+    Rejected(Message),
+    /// Another attempt may succeed.
+    Retryable(Message),
+}
+
+impl UpdateFailure {
+    fn message(&self) -> Message {
+        let (Self::Rejected(message) | Self::Retryable(message)) = self;
+        message.clone()
+    }
+}
+
+impl From<&EngineError> for UpdateFailure {
+    fn from(error: &EngineError) -> Self {
+        match error.kind {
+            EngineErrorKind::InvalidSpec => Self::Rejected(error.to_string().into()),
+            _ => Self::Retryable(error.to_string().into()),
+        }
+    }
+}
+
+impl Workload {
+    /// Returns true if a failure of the current container would now trigger a rollback.
+    pub fn can_roll_back(&self) -> bool {
+        self.is_verifying_rollout() && self.record.desired == Desired::Running
+    }
+
+    /// Returns the failed update, if it was an update to the current generation.
+    pub fn failed_update(&self) -> Option<&FailedUpdate> {
+        let failed = self.record.errors.failed_update.as_ref();
+        failed.filter(|failed| failed.generation == self.record.generation)
+    }
+
+    /// Returns true if the update to the current generation failed and is not being retried at the
+    /// moment.
+    pub fn update_in_backoff(&self) -> bool {
+        self.failed_update().is_some_and(|failed| failed.retry != Retry::Now)
+    }
+
+    /// Returns when the failed update is retried, if a retry is scheduled.
+    pub fn update_retry_at(&self) -> Option<BootInstant> {
+        match &self.failed_update()?.retry {
+            Retry::At(at) => Some(at.instant),
+            Retry::Never | Retry::Now => None,
+        }
+    }
+
+    /// Returns true if an update would have something to roll back to: the current container or an
+    /// existing rollback target. A container that exited on its own before it ever became stable
+    /// does not qualify.
+    pub fn has_rollback_candidate(&self, context: Context) -> bool {
+        let Some(current) = &self.record.current else { return false };
+        let last_exit = self.record.runs.last_exit.as_ref();
+        let Some(details) = self.details(Slot::Current) else {
+            let worked = current.stable || last_exit.is_some_and(Exit::forces_restart);
+            return self.is_verifying_rollout() || worked && self.can_be_recreated(context);
+        };
+        if context.engine.recreate_on_restart
+            && !self.is_verifying_rollout()
+            && !self.can_be_recreated(context)
+        {
+            return false;
+        }
+        let was_interrupted = self.exit_of(details).is_some_and(Exit::forces_restart);
+        self.is_verifying_rollout() || details.state.is_live() || current.stable || was_interrupted
+    }
+
+    /// Returns true if the previous container can be reused for the desired spec: it was created
+    /// from that spec, no fresh image is required, and it only stopped because it was replaced.
+    pub fn previous_matches_desired(&self) -> bool {
+        let Some(previous) = &self.record.previous else { return false };
+        let can_reuse_image =
+            self.record.manifest.spec.pull != PullPolicy::Always && !self.rebuild_pending();
+        can_reuse_image
+            && previous.container.spec_hash == self.desired_hash
+            && previous.last_exit.as_ref().is_some_and(Exit::forces_restart)
+    }
+
+    /// Forgets the rollback target because its container no longer exists.
+    pub(in crate::domain::workload) fn clear_rollback_target(&mut self) {
+        self.record.previous = None;
+        self.take_previous_observation();
+        self.persist.dirty = true;
+    }
+
+    /// Rolls back: the previous container becomes the current one again with its saved state, and
+    /// the current one is queued for removal.
+    pub fn roll_back(&mut self) {
+        let Some(previous) = self.record.previous.take() else { return };
+        // If the previous container was started outside the agent, inspect it again as the current
+        // container.
+        let may_be_running = self.may_be_running(Slot::Previous);
+        let observation = self.take_previous_observation();
+        let observation = if may_be_running { Observation::Unknown } else { observation };
+        self.retire_slot(Slot::Current);
+        self.record.runs.last_exit = previous.last_exit;
+        if let (Some(exit), Some(details)) =
+            (&mut self.record.runs.last_exit, observation.details())
+            && exit.forces_restart()
+        {
+            // The container may have been started and stopped externally in the meantime. Do not
+            // count that as a crash.
+            exit.started_at_ns = NonZeroU64::new(details.started_at_ns);
+        }
+        self.record.observed_generation = previous.observed_generation;
+        self.record.current = Some(previous.container);
+        self.set_observation(Slot::Current, observation);
+        self.clear_stop();
+        self.record.runs.next_start = Default::default();
+        self.record.backoff = Backoff::default();
+        self.blocked_on = None;
+        self.persist.dirty = true;
+    }
+
+    /// Handles an update or rebuild that failed before its container was promoted. The new
+    /// container is removed, and the old one is started again if it was stopped.
+    pub(in crate::domain::workload) fn fail_update(
+        &mut self,
+        failure: UpdateFailure,
+        context: Context,
+    ) {
+        self.fail_rebuild();
+        let failed = self.container_id(Slot::Next).cloned();
+        self.retire_slot(Slot::Next);
+        if !self.may_be_running(Slot::Current) {
+            // If the container being replaced was itself still being verified, roll back to the one
+            // before it.
+            self.roll_back();
+        }
+        self.record_failed_update(&failure, failed, context);
+    }
+
+    /// Rolls back because the current container failed while it was being verified. If the manifest
+    /// has changed again since, only the error is recorded and no retry is scheduled.
+    pub fn fail_verification(&mut self, failure: UpdateFailure, context: Context) {
+        let current = self.record.current.as_ref();
+        let is_desired = current.is_none_or(|current| current.spec_hash == self.desired_hash);
+        let failed = current.and_then(|current| current.id.clone());
+        match current {
+            None => self.fail_rebuild(),
+            Some(new) if context.engine.recreate_on_restart && new.run.is_none() => {
+                let rebuild = new.rebuild;
+                self.fail_rebuild_if_latest(rebuild);
+            }
+            Some(_) => {}
+        }
+        self.roll_back();
+        if is_desired {
+            self.retire_slot(Slot::Next);
+            self.record_failed_update(&failure, failed, context);
+        } else {
+            self.record_error(failure.message(), context);
+        }
+    }
+
+    /// Records a rollback that has already happened on the engine: the previous container is
+    /// running and the current one is not.
+    pub fn adopt_rollback(&mut self, context: Context) {
+        if self.previous_matches_desired() {
+            return self.roll_back();
+        }
+        let vanished = || Exit::new(None, 0, ExitReason::Vanished);
+        let exit = self.details(Slot::Current).map_or_else(vanished, exit_from_details);
+        self.fail_verification(update_failure(&exit, context), context);
+    }
+
+    /// Records a failed update and schedules its retry. `failed` is the update's container, if one
+    /// was created.
+    fn record_failed_update(
+        &mut self,
+        failure: &UpdateFailure,
+        failed: Option<ContainerId>,
+        context: Context,
+    ) {
+        self.record_error(failure.message(), context);
+        self.record.backoff.until = None;
+        self.blocked_on = None;
+        self.leave_pull();
+        // Pull again on the retry, because the registry may have a different image by then.
+        self.pull.pulled_generation = 0;
+        self.rollout.preflight_generation = None;
+        let failed = self.next_failed_update(failure, failed, context);
+        self.record.errors.failed_update = None;
+        // Schedule no retry if the existing container already matches the manifest, as after a
+        // failed rebuild.
+        if self.needs_update() && !self.rebuild_pending() {
+            self.record.errors.failed_update = Some(failed);
+        }
+    }
+
+    /// Returns the next failed attempt to roll out the current generation, with its retry time.
+    pub fn next_failed_update(
+        &self,
+        failure: &UpdateFailure,
+        container: Option<ContainerId>,
+        context: Context,
+    ) -> FailedUpdate {
+        let attempts = self.failed_update().map_or(0, |failed| failed.attempts).saturating_add(1);
+        let at = BootScopedInstant::after(backoff::update_delay(attempts), context);
+        FailedUpdate {
+            generation: self.record.generation,
+            reason: failure.message(),
+            at_ms: context.now.wall_ms,
+            attempts,
+            retry: match failure {
+                UpdateFailure::Rejected(_) => Retry::Never,
+                UpdateFailure::Retryable(_) => Retry::At(at),
+            },
+            output: FailureOutput::for_container(container),
+        }
+    }
+
+    /// Starts another attempt of a failed update once its backoff has expired.
+    pub fn retry_update(&mut self, context: Context) {
+        let in_backoff = self.update_retry_at().is_none_or(|at| at > context.now.instant);
+        if in_backoff || self.must_restore_before_retry() {
+            return;
+        }
+        if let Some(failed) = &mut self.record.errors.failed_update {
+            failed.retry = Retry::Now;
+            // Rejections of the old revision should not count against the new one.
+            self.record.backoff.rejections = 0;
+            self.pull.pulled_generation = 0;
+            self.persist.dirty = true;
+        }
+    }
+
+    /// Returns true if the revision restored by a rollback must be inspected or started before the
+    /// update is retried, so that it is not down while the retry is prepared. A revision that
+    /// cannot start right away does not delay the retry.
+    fn must_restore_before_retry(&self) -> bool {
+        let record = &self.record;
+        if record.desired != Desired::Running || self.needs_inspect(Slot::Current) {
+            return true;
+        }
+        let interrupted = record.runs.last_exit.as_ref().is_some_and(Exit::forces_restart);
+        let cannot_start = record.backoff.failures > 0 || self.blocked_on.is_some();
+        interrupted && !cannot_start && !self.may_be_running(Slot::Current)
+    }
+
+    /// Reschedules a failed update whose retry time is from an earlier boot. It gets the shortest
+    /// backoff, so that a device that is never on for an hour still retries the update.
+    pub fn reschedule_update_after_boot(&mut self, context: Context) {
+        if let Some(FailedUpdate { retry: Retry::At(at), .. }) =
+            &mut self.record.errors.failed_update
+            && at.boot != *context.boot
+        {
+            *at = BootScopedInstant::after(backoff::update_delay(1), context);
+            self.persist.dirty = true;
+        }
+    }
+
+    /// Cancels the backoff of a failed update whose cause may be gone. Returns true if it did.
+    pub fn retry_update_now(&mut self, context: Context) -> bool {
+        let Some(FailedUpdate { retry: Retry::At(at), .. }) = &mut self.record.errors.failed_update
+        else {
+            return false;
+        };
+        *at = BootScopedInstant::after(Millis(0), context);
+        self.persist.dirty = true;
+        true
+    }
+
+    /// Rolls back if `exit`, which is not an interruption, means that the update being verified has
+    /// failed. Returns true if it rolled back.
+    pub(in crate::domain::workload) fn roll_back_if_failed(
+        &mut self,
+        exit: &Exit,
+        context: Context,
+    ) -> bool {
+        let succeeded = exit.succeeded() && self.is_job();
+        if succeeded || !self.can_roll_back() {
+            return false;
+        }
+        if exit.code().is_none() {
+            self.set_observation(Slot::Current, Observation::Absent);
+        }
+        if exit.unhealthy {
+            // The health check failure was recorded before the container was stopped, so reuse that
+            // message.
+            let failure = UpdateFailure::Retryable(self.record.errors.current.clone());
+            self.fail_verification(failure, context);
+        } else {
+            self.save_exit_undo(context);
+            self.fail_verification(update_failure(exit, context), context);
+        }
+        true
+    }
+}
+
+/// Describes why a container exit counts as a failed update.
+pub(super) fn update_failure(exit: &Exit, context: Context) -> UpdateFailure {
+    let exited_early = || format!("exitCode=0 before it had run for {}", context.timing.stable);
+    UpdateFailure::Retryable(exit.failure_message().unwrap_or_else(exited_early).into())
+}

@@ -1,0 +1,110 @@
+//! Tracks when the reconciler visits a workload next, and why its pending work was put off.
+
+use std::cmp::Reverse;
+
+use crate::domain::time::BootInstant;
+use crate::domain::timing::Context;
+use crate::domain::workload::{Dispatch, InFlightKind, Workload};
+
+/// The workload's place in the reconciler's queues.
+#[derive(Debug, Default)]
+pub(super) struct ScheduleState {
+    /// When the reconciler next revisits the workload if no event arrives.
+    requeue_at: Option<BootInstant>,
+    deferral: Option<Deferral>,
+    /// The workload's rank in the current drain, if its dependents have moved it back.
+    drain_rank: Option<DrainRank>,
+}
+
+/// Why the last reconcile pass put off a workload's pending work.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Deferral {
+    /// The maximum number of concurrent starts is in flight, or another start comes first.
+    StartSlot,
+    /// Reconciliation is paused.
+    Quiesced,
+}
+
+/// A workload's position in the stop order of a drain. Workloads with the same rank are stopped in
+/// parallel.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct DrainRank {
+    start_order: Reverse<(u8, u32)>,
+    /// Number of dependency edges between this workload and a dependent with the same
+    /// `start_order`. Dependents stop first.
+    dependency_depth: u32,
+}
+
+impl Workload {
+    /// Prepares the workload for planning by applying its expired timers.
+    pub fn begin_pass(&mut self, context: Context) {
+        self.schedule.deferral = None;
+        self.expire_crash_loop(context);
+        self.expire_unconfirmed_stop(context);
+        self.check_timeout(context);
+        self.check_stable(context);
+    }
+
+    /// Records why the workload's pending work is put off in this pass.
+    pub fn defer(&mut self, reason: Deferral) {
+        self.schedule.deferral = Some(reason);
+    }
+
+    /// Returns true if the last pass put off the workload's pending work for `reason`.
+    pub fn is_deferred(&self, reason: Deferral) -> bool {
+        self.schedule.deferral == Some(reason)
+    }
+
+    /// Records when the reconciler revisits the workload, and returns the time that this replaces.
+    pub fn requeue(&mut self, at: Option<BootInstant>) -> Option<BootInstant> {
+        std::mem::replace(&mut self.schedule.requeue_at, at)
+    }
+
+    /// Returns the earliest future deadline at which the workload must be reconciled again, even if
+    /// no event arrives.
+    pub fn next_deadline(&self, context: Context) -> Option<BootInstant> {
+        let operation_deadline = self.in_flight().and_then(|op| match (op.dispatch, op.kind) {
+            (_, InFlightKind::ReadOutput(at)) | (Dispatch::AfterCommitOr(at), _) => Some(at),
+            (Dispatch::Sent | Dispatch::AfterCommit, _) => None,
+        });
+        let deadlines = [
+            operation_deadline,
+            self.operation.retry_at,
+            self.observed.start_expected.as_ref().map(|start| start.deadline),
+            self.stop.deadline,
+            self.stop.unconfirmed_until,
+            self.stop.previous_deadline,
+            self.cleanup.retired_deadline,
+            self.cleanup.removal_retry_at,
+            self.dependencies.wait_expires_at,
+            self.dependencies.dependents_wait_deadline,
+            self.backoff_deadline(context),
+            self.update_retry_at(),
+            self.resize_retry_at(),
+            self.stable_at(context),
+            self.crash_loop_ends_at(context),
+            self.timeout_at(context),
+            self.auto_remove_at(),
+        ];
+        deadlines.into_iter().flatten().filter(|&at| at > context.now.instant).min()
+    }
+
+    /// Returns the workload's rank in the current drain. The workload that starts last stops first,
+    /// except that no workload stops before its dependents.
+    pub fn drain_rank(&self) -> DrainRank {
+        let start_order =
+            Reverse((self.record.source.reconcile_order(), self.record.manifest.spec.schedule));
+        self.schedule.drain_rank.unwrap_or(DrainRank { start_order, dependency_depth: 0 })
+    }
+
+    /// Moves the workload back in the stop order of a drain, so that it stops after `dependent`.
+    pub fn drain_after(&mut self, dependent: DrainRank) {
+        let after = DrainRank { dependency_depth: dependent.dependency_depth + 1, ..dependent };
+        self.schedule.drain_rank = Some(self.drain_rank().max(after));
+    }
+
+    /// Returns the workload to the drain rank that its start order gives it.
+    pub fn reset_drain_rank(&mut self) {
+        self.schedule.drain_rank = None;
+    }
+}

@@ -1,0 +1,261 @@
+//! Prepares the creation and the start of a workload's containers, and handles the results.
+
+use std::sync::Arc;
+
+use crate::domain::ids::{ContainerId, ContainerName, WorkloadKey};
+use crate::domain::protocol::operation::OperationKind;
+use crate::domain::record::container::ContainerRecord;
+use crate::domain::record::resources::ResourceUpdate;
+use crate::domain::runtime::container::{ContainerDetails, ContainerState, Observation};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::time::Millis;
+use crate::domain::timing::Context;
+use crate::domain::workload::observe::assumed_details;
+use crate::domain::workload::{Slot, Workload};
+use crate::limits;
+
+/// An external condition that keeps a workload from starting.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum BlockedOn {
+    /// A host path that the container needs is missing. The string is the status message.
+    HostPath(String),
+    /// An earlier workload with the same key is still being removed.
+    OldWorkloadRemoval,
+    /// The container with this name has the same workload key but was created with another store.
+    ForeignContainer(String),
+}
+
+/// What the reconciler has to do for a workload after a failed create.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FollowUp {
+    /// The image is missing and must be pulled.
+    Pull,
+    /// The engine's containers must be listed, because one may exist that the record lacks.
+    Relist,
+}
+
+impl Workload {
+    /// Returns the external condition that keeps the workload from starting, if any.
+    pub fn blocked_on(&self) -> Option<&BlockedOn> {
+        self.blocked_on.as_ref()
+    }
+
+    /// Returns true if the workload is waiting for a host path to appear.
+    pub fn awaits_host_path(&self) -> bool {
+        matches!(self.blocked_on, Some(BlockedOn::HostPath(_)))
+    }
+
+    /// Records that the workload cannot start until `condition` has cleared.
+    pub fn block(&mut self, condition: BlockedOn) {
+        self.blocked_on = Some(condition);
+    }
+
+    /// Records that all host paths which the container needs exist.
+    pub fn on_host_paths_found(&mut self) {
+        self.blocked_on = None;
+    }
+
+    /// Records the container that is about to be created, and returns its description. A name that
+    /// is already reserved is used again.
+    pub fn prepare_create(
+        &mut self,
+        new_name: impl FnOnce(&WorkloadKey) -> ContainerName,
+        context: Context,
+    ) -> ContainerRecord {
+        let reserved = self.record.next.as_ref().map(|next| next.name.clone());
+        let name = reserved.unwrap_or_else(|| new_name(self.key()));
+        let new = self.new_container_record(name);
+        if let Some(next) = &mut self.record.next {
+            self.persist.dirty |= next.generation != new.generation;
+            next.generation = new.generation;
+            next.image_id.clone_from(&new.image_id);
+            next.resources = new.resources.clone();
+        } else {
+            self.record_mut().next = Some(new.clone());
+            // The name was just generated, so no container can have it yet.
+            self.set_observation(Slot::Next, Observation::Absent);
+        }
+        self.record_boot(context);
+        self.keep_journal_entry(&new.name);
+        new
+    }
+
+    /// Returns the manifest to create the next container from, including its assigned CPUs.
+    pub fn manifest_for_create(&self) -> Arc<WorkloadManifest> {
+        let mut manifest = self.next_manifest().clone();
+        if self.assigned_cpus.is_some() {
+            let limits = self.with_assigned_cpus(&manifest.spec.resources);
+            Arc::make_mut(&mut manifest).spec.resources = limits;
+        }
+        manifest
+    }
+
+    /// Records that the engine has created the next container.
+    pub fn on_created(&mut self, id: ContainerId) {
+        let Some(next) = &mut self.record.next else { return };
+        next.id = Some(id.clone());
+        let name = next.name.clone();
+        self.confirm_create(Slot::Next, name);
+        self.names.conflict = false;
+        self.blocked_on = None;
+        self.persist.dirty = true;
+        let details = assumed_details(id, ContainerState::Created);
+        self.set_observation(Slot::Next, Observation::Present(Box::new(details)));
+        self.promote_if_created();
+    }
+
+    /// Handles a failed create, or a failed check ahead of it.
+    pub fn on_create_failed(&mut self, error: &EngineError, context: Context) -> Option<FollowUp> {
+        match error.kind {
+            kind if kind.is_result_unknown() => {
+                // The engine may still complete the create, even while the container is inspected.
+                self.mark_create_unconfirmed();
+                self.inspect_later(Slot::Next, context);
+            }
+            // The failure must not count against a newer spec.
+            _ if self.is_superseded(Slot::Next) => self.mark_stale(Slot::Next),
+            EngineErrorKind::ImageNotFound => return self.on_image_not_found(context),
+            EngineErrorKind::NameConflict => return self.on_name_conflict(error, context),
+            EngineErrorKind::HostPath => self.on_host_path_missing(error, context),
+            EngineErrorKind::InvalidSpec => self.fail_before_create(error, context),
+            // Some engines return an error even though they created the container, so inspect it.
+            _ => {
+                self.mark_stale(Slot::Next);
+                self.on_attempt_failed(Slot::Next, error, context);
+            }
+        }
+        None
+    }
+
+    /// Counts a failed attempt that certainly did not create a container.
+    pub(super) fn fail_before_create(&mut self, error: &EngineError, context: Context) {
+        self.release_reserved_name();
+        self.on_attempt_failed(Slot::Next, error, context);
+    }
+
+    /// Handles a missing host path, such as a mount source. A workload normally waits for the path
+    /// to appear. An update fails instead, because the old revision can keep the service running.
+    fn on_host_path_missing(&mut self, error: &EngineError, context: Context) {
+        if self.record.one_off.is_some() && !self.ran_before() {
+            return self.fail_before_create(error, context);
+        }
+        if self.needs_update() && !self.recreates_same_revision() {
+            return self.fail_update(error.into(), context);
+        }
+        if self.can_roll_back() {
+            return self.fail_verification(error.into(), context);
+        }
+        self.release_reserved_name();
+        self.block(BlockedOn::HostPath(format!("{}: {}", error.object, error.message)));
+        self.postpone_until(context.now.instant + Millis(limits::HOST_PATH_POLL_INTERVAL_MS));
+    }
+
+    /// Records that the container in `slot` is about to be started, and returns the engine call.
+    pub fn prepare_start(&mut self, slot: Slot, context: Context) -> Option<OperationKind> {
+        let id = self.container_id(slot)?.clone();
+        let manifest = self.manifest_of(slot).cloned();
+        self.record_boot(context);
+        self.observed.start_event_received = false;
+        self.observed.last_seen_running = Some(id.clone());
+        let update = self.limits_for_start(slot);
+        if let Some(update) = &update {
+            self.mark_limits_unconfirmed(slot, update.to.clone());
+        }
+        Some(OperationKind::Start(id, manifest, update.map(Box::new)))
+    }
+
+    /// Returns true if `details` shows that a start of the container in `slot` took effect. Engines
+    /// have been seen to report success without starting the container.
+    pub fn has_started(&self, slot: Slot, details: &ContainerDetails) -> bool {
+        let run = self.container(slot).and_then(|container| container.run.as_ref());
+        details.state.is_live() || details.started_at_ns != run.map_or(0, |run| run.started_at_ns)
+    }
+
+    /// Handles a start call that reported success. `applied` has the limits that came with it.
+    pub fn on_started(
+        &mut self,
+        slot: Slot,
+        details: ContainerDetails,
+        applied: Option<ResourceUpdate>,
+        context: Context,
+    ) {
+        let id = details.id.clone();
+        if !self.has_started(slot, &details) {
+            let text = "the engine reported a successful start, but the container did not run";
+            let error =
+                EngineError::new(EngineErrorKind::Transient, "start container", id.as_str(), text);
+            self.observe(slot, details, context);
+            return self.on_start_failed(slot, &error, context);
+        }
+        self.blocked_on = None;
+        self.observe(slot, details, context);
+        // On engines that recreate containers to restart them, a container gets its resource limits
+        // at creation. Later changes are applied while it runs.
+        if let Some(slot) = self.slot_of(&id).filter(|_| !context.engine.recreate_on_restart) {
+            self.on_resize_applied(slot, applied);
+        }
+    }
+
+    /// Handles a failed start of the container in `slot`.
+    pub fn on_start_failed(&mut self, slot: Slot, error: &EngineError, context: Context) {
+        match error.kind {
+            kind if kind.is_result_unknown() => return self.inspect_later(slot, context),
+            // The failure must not count against a newer spec.
+            _ if self.is_superseded(slot) => return self.mark_stale(slot),
+            EngineErrorKind::HostPath => return self.on_host_path_missing(error, context),
+            // Host paths are checked before the start call, so they exist now.
+            _ => self.on_host_paths_found(),
+        }
+        if error.kind == EngineErrorKind::ContainerNotFound {
+            return self.mark_stale(slot);
+        }
+        self.restart.failed_to_start = self.container_id(slot).cloned();
+        match error.kind {
+            // The container's network was removed. Only a new container can be attached to a new
+            // network.
+            EngineErrorKind::NetworkNotFound
+                if slot == Slot::Current && !context.engine.recreate_on_restart =>
+            {
+                self.retire_slot(slot)
+            }
+            // The container is in a state that cannot be started, such as paused or partly removed.
+            // Inspect it to find out which.
+            EngineErrorKind::Conflict => self.mark_stale(slot),
+            _ => {}
+        }
+        self.on_attempt_failed(slot, error, context);
+    }
+
+    /// Handles a pull, create or start that failed with a definite error for the container in
+    /// `slot`.
+    pub(super) fn on_attempt_failed(&mut self, slot: Slot, error: &EngineError, context: Context) {
+        let recreates = self.recreates_same_revision();
+        if slot == Slot::Next && self.needs_update() && !recreates {
+            return self.fail_update(error.into(), context);
+        }
+        if self.can_roll_back() && (slot == Slot::Current || self.has_no_container()) {
+            return self.fail_verification(error.into(), context);
+        }
+        if slot == Slot::Next && !recreates {
+            self.fail_rebuild();
+        }
+        let backoff = &mut self.record.backoff;
+        let is_rejected = error.kind == EngineErrorKind::InvalidSpec;
+        backoff.failures = backoff.failures.saturating_add(1);
+        backoff.rejections = if is_rejected { backoff.rejections.saturating_add(1) } else { 0 };
+        self.record_error(error.to_string(), context);
+        if !self.finish_failed_one_off(slot, error) {
+            self.back_off(context);
+        }
+    }
+
+    /// Cancels the backoff after a failed start whose cause may be gone. Returns true if it did.
+    pub fn retry_failed_start(&mut self) -> bool {
+        let backoff = &mut self.record.backoff;
+        let retries =
+            backoff.failures > 0 && backoff.rejections == 0 && backoff.until.take().is_some();
+        self.persist.dirty |= retries;
+        retries
+    }
+}
