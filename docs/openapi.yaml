@@ -1,15 +1,16 @@
-openapi: 3.0.3
+openapi: "3.0.3"
 info:
   title: bargee
-  version: 0.1.0
+  version: "0.1.0"
   description: >-
-    The API of the agent, on its Unix socket and, with api.listen, on TCP; see
-    docs/reference/api.md. Times
-    are unix milliseconds. Fields that are empty, zero by rule or unknown are absent. Frames are
-    `[stream, 0, 0, 0, length as 4 bytes, big-endian]` and the bytes; stream 1 is standard output, 2
-    standard error, 3 JSON.
+    The HTTP API of the bargee agent. It is served on a Unix socket and, if `api.listen` is set, on
+    TCP; see docs/reference/api.md. Timestamps are Unix milliseconds. Optional fields are omitted
+    when they are empty, false, zero or unknown. Clients should tolerate enum values that they do
+    not know. Streams of container output use Docker's framing: each frame has the header `[stream,
+    0, 0, 0, length as 4 big-endian bytes]`, followed by the data. Stream 1 is standard output,
+    stream 2 is standard error, and stream 3 is a JSON message from the agent.
 security:
-  - token: []
+  - {token: []}
   - {}
 paths:
   /health/live:
@@ -21,7 +22,7 @@ paths:
       responses:
         "200":
           description: The agent is alive.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/HealthResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -32,33 +33,36 @@ paths:
             application/json:
               schema:
                 oneOf:
-                  - {$ref: "#/components/schemas/Health"}
+                  - {$ref: "#/components/schemas/HealthResponse"}
                   - {$ref: "#/components/schemas/ErrorBody"}
         "504": {$ref: "#/components/responses/504"}
   /health/ready:
     get:
-      description: The agent does its work; 503 says why not.
+      description: >-
+        Readiness check. Fails until the journal is replayed and the engine has listed its
+        containers, and while the engine is unreachable.
       responses:
         "200":
-          description: As it is now.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Health"}}}
+          description: The agent is ready.
+          content: {application/json: {schema: {$ref: "#/components/schemas/HealthResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
         "431": {$ref: "#/components/responses/431"}
         "503":
-          description: Not ready, or full.
+          description: The agent is not ready, or the API has too many requests.
           content:
             application/json:
-              schema: {oneOf: [{$ref: "#/components/schemas/Health"}, {$ref: "#/components/schemas/ErrorBody"}]}
+              schema:
+                oneOf:
+                  - {$ref: "#/components/schemas/HealthResponse"}
+                  - {$ref: "#/components/schemas/ErrorBody"}
         "504": {$ref: "#/components/responses/504"}
   /metrics:
     get:
-      description: Metrics in the text format of Prometheus.
+      description: Returns metrics in the Prometheus text format.
       responses:
-        "200":
-          description: As it is now.
-          content: {text/plain: {}}
+        "200": {description: "The current metrics.", content: {text/plain: {}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -67,24 +71,35 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms:
     get:
-      description: All workloads. A read-only token sees no manifest and no output.
+      description: >-
+        Lists workloads. A read-only token sees no manifests, probe output or container output.
       parameters:
-        - {name: source, in: query, example: local, description: "Who declared it.",
-           schema: {type: string, enum: [managed, local, directory, controlplane]}}
-        - {name: application, in: query, example: default, description: "Its application.",
-           schema: {type: string}}
-        - {name: state, in: query, example: Running, description: "Its state.",
-           schema: {type: string, enum: [Pending, Running, Stopping, Stopped, Succeeded, Failed]}}
+        - name: source
+          in: query
+          example: local
+          description: Only workloads from this source.
+          schema: {type: string, enum: [managed, local, directory, controlplane]}
+        - name: application
+          in: query
+          example: default
+          description: Only workloads of this application.
+          schema: {type: string}
+        - name: state
+          in: query
+          example: Running
+          description: Only workloads in this state.
+          schema: {type: string, enum: [Pending, Running, Stopping, Stopped, Succeeded, Failed]}
       responses:
         "200":
-          description: As it is now.
+          description: The matching workloads.
           content:
             application/json:
               schema:
                 type: object
                 additionalProperties: false
                 required: [items]
-                properties: {items: {type: array, items: {$ref: "#/components/schemas/Workload"}}}
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Workload"}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -93,13 +108,18 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}:
     get:
-      description: One workload.
+      description: >-
+        Returns one workload. A read-only token sees no manifest, probe output or container output.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
       responses:
         "200":
-          description: As it is now.
+          description: The workload.
           content: {application/json: {schema: {$ref: "#/components/schemas/Workload"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -110,17 +130,27 @@ paths:
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
     delete:
-      description: Remove it.
+      description: Removes a workload and its containers.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
-        - {name: cascade, in: query, example: false, description: "With all that depend on it, those first.",
-           schema: {type: boolean}}
-        - {name: force, in: query, example: false, description: "Without waiting for those.",
-           schema: {type: boolean}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: cascade
+          in: query
+          example: false
+          description: Also act on all workloads that depend on this one, dependents first.
+          schema: {type: boolean}
+        - name: force
+          in: query
+          example: false
+          description: Do not wait for the workloads that depend on this one.
+          schema: {type: boolean}
       responses:
         "202":
-          description: Accepted.
+          description: The request was accepted as a background task.
           content: {application/json: {schema: {$ref: "#/components/schemas/Accepted"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -133,13 +163,17 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/start:
     post:
-      description: Want it running.
+      description: Starts a workload.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
       responses:
         "202":
-          description: Accepted.
+          description: The request was accepted as a background task.
           content: {application/json: {schema: {$ref: "#/components/schemas/Accepted"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -152,15 +186,22 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/stop:
     post:
-      description: Want it stopped.
+      description: Stops a workload. It stays stopped until it is started again.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
-        - {name: cascade, in: query, example: false, description: "With all that depend on it, those first.",
-           schema: {type: boolean}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: cascade
+          in: query
+          example: false
+          description: Also act on all workloads that depend on this one, dependents first.
+          schema: {type: boolean}
       responses:
         "202":
-          description: Accepted.
+          description: The request was accepted as a background task.
           content: {application/json: {schema: {$ref: "#/components/schemas/Accepted"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -173,13 +214,17 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/restart:
     post:
-      description: Stop and start it once.
+      description: Stops a workload's container and starts it again.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
       responses:
         "202":
-          description: Accepted.
+          description: The request was accepted as a background task.
           content: {application/json: {schema: {$ref: "#/components/schemas/Accepted"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -192,13 +237,17 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/rebuild:
     post:
-      description: Pull its image and make its container anew.
+      description: Pulls a workload's image and recreates its container.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
       responses:
         "202":
-          description: Accepted.
+          description: The request was accepted as a background task.
           content: {application/json: {schema: {$ref: "#/components/schemas/Accepted"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -211,15 +260,22 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/kill:
     post:
-      description: Send a signal.
+      description: Sends a signal to a workload's container.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
-        - {name: signal, in: query, example: SIGHUP, description: "By name or number; default: SIGKILL.",
-           schema: {type: string}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: signal
+          in: query
+          example: SIGHUP
+          description: Signal name or number. Defaults to SIGKILL.
+          schema: {type: string}
       responses:
         "202":
-          description: Accepted.
+          description: The request was accepted as a background task.
           content: {application/json: {schema: {$ref: "#/components/schemas/Accepted"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -232,10 +288,17 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/set:
     post:
-      description: Change its limits; null lifts one.
+      description: >-
+        Changes a workload's resource limits without recreating its container. The limits are in
+        effect once `observedGeneration` reaches the returned generation. If the engine rejects
+        them, the agent restores the old limits in a newer generation and sets `rejectedResize`.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
       requestBody:
         required: true
         content:
@@ -245,16 +308,17 @@ paths:
               additionalProperties: false
               minProperties: 1
               properties:
-                cpus: {description: "As in spec.resources, or null."}
-                memory: {description: "As in spec.resources, or null."}
-                memoryReservation: {description: "As in spec.resources, or null."}
-                memorySwap: {description: "As in spec.resources, or null."}
-                cpuset: {description: "As in spec.resources, or null."}
-                cpuBind: {description: "As in spec.resources, or null."}
-                pids: {description: "As in spec.resources, or null."}
+                cpus: {description: "A value as in `spec.resources`, or null to remove it."}
+                memory: {description: "A value as in `spec.resources`, or null to remove it."}
+                memoryReservation:
+                  description: A value as in `spec.resources`, or null to remove it.
+                memorySwap: {description: "A value as in `spec.resources`, or null to remove it."}
+                cpuset: {description: "A value as in `spec.resources`, or null to remove it."}
+                cpuBind: {description: "A value as in `spec.resources`, or null to remove it."}
+                pids: {description: "A value as in `spec.resources`, or null to remove it."}
       responses:
         "200":
-          description: Done.
+          description: The change was stored.
           content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -270,22 +334,38 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/logs:
     get:
-      description: "What it wrote. Lines in `[bargee: ...]` mark other containers and gaps."
+      description: >-
+        Returns a workload's log. Lines of the form `[bargee: ...]` mark gaps and changes of
+        container.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
-        - {name: follow, in: query, example: false, description: "Go on until it is stopped, done or removed.",
-           schema: {type: boolean}}
-        - {name: tail, in: query, example: 10, description: "Only the last lines.",
-           schema: {type: integer, minimum: 0, maximum: 9007199254740991}}
-        - {name: since, in: query, example: 0, description: "From then on, in unix milliseconds.",
-           schema: {type: integer, minimum: 0, maximum: 9007199254740991}}
-        - {name: timestamps, in: query, example: false, description: "Begin each line with its time.",
-           schema: {type: boolean}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: follow
+          in: query
+          example: false
+          description: Keep streaming until the workload is stopped, finishes or is removed.
+          schema: {type: boolean}
+        - name: tail
+          in: query
+          example: 10
+          description: Return only this many lines from the end.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: since
+          in: query
+          example: 0
+          description: Return only lines written at or after this time.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: timestamps
+          in: query
+          example: false
+          description: Prefix each line with its timestamp.
+          schema: {type: boolean}
       responses:
-        "200":
-          description: As it is now.
-          content: {text/plain: {}}
+        "200": {description: "The log lines.", content: {text/plain: {}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -296,15 +376,23 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/output:
     get:
-      description: What it writes until its end, in frames; those of stream 3 are OutputEvent.
+      description: >-
+        Streams a workload's output until it exits. Frames of stream 3 contain an OutputEvent.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
-        - {name: run, in: query, example: false, description: "End when a deploy makes the run a workload that stays.",
-           schema: {type: boolean}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: run
+          in: query
+          example: false
+          description: End the stream if a deploy turns the one-off run into a regular workload.
+          schema: {type: boolean}
       responses:
         "200":
-          description: As it is now.
+          description: The framed output.
           content: {application/vnd.docker.multiplexed-stream: {}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -316,20 +404,25 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/exec/sessions:
     get:
-      description: The commands that run in it.
+      description: Lists the exec sessions that are running in a workload's container.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
       responses:
         "200":
-          description: As it is now.
+          description: The sessions.
           content:
             application/json:
               schema:
                 type: object
                 additionalProperties: false
                 required: [items]
-                properties: {items: {type: array, items: {$ref: "#/components/schemas/Session"}}}
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/ExecSession"}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -340,21 +433,25 @@ paths:
         "504": {$ref: "#/components/responses/504"}
     post:
       description: >-
-        Run a command in it. The answer is in frames, the last an ExecEnd. With `Connection:
-        Upgrade` and `Upgrade: tcp` it is 101, and the client sends frames too, of stream 0 for
-        standard input and of stream 3 with an ExecControl.
+        Runs a command in a workload's container. The response is the framed output, and the last
+        frame contains an ExecResult. With `Connection: Upgrade` and `Upgrade: tcp`, the status is
+        101 and the client can send frames too: stream 0 for standard input, and stream 3 for an
+        ExecControl.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
       requestBody:
         required: true
-        content:
-          application/json: {schema: {$ref: "#/components/schemas/ExecBody"}}
+        content: {application/json: {schema: {$ref: "#/components/schemas/ExecBody"}}}
       responses:
         "200":
-          description: Done.
+          description: The framed output.
           content: {application/vnd.docker.multiplexed-stream: {}}
-        "101": {description: The connection is the command's.}
+        "101": {description: "The connection now carries frames in both directions."}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -367,16 +464,24 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/exec/sessions/{session}:
     delete:
-      description: End a command, with all that it started.
+      description: Ends an exec session, including the processes that it started.
       parameters:
-        - {name: id, in: path, required: true, example: web, description: "A name, application.name, a uid or its beginning.",
-           schema: {type: string, minLength: 1}}
-        - {name: session, in: path, required: true, example: 1, description: "Its number.",
-           schema: {type: integer, minimum: 0, maximum: 9007199254740991}}
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: session
+          in: path
+          required: true
+          example: 1
+          description: Session ID.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}
+          description: The session was ended.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -387,13 +492,17 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/tasks/{task}:
     get:
-      description: How a task stands.
+      description: Returns the state of a background task.
       parameters:
-        - {name: task, in: path, required: true, example: 1, description: "Its number.",
-           schema: {type: integer, minimum: 0, maximum: 9007199254740991}}
+        - name: task
+          in: path
+          required: true
+          example: 1
+          description: Task ID.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
       responses:
         "200":
-          description: As it is now.
+          description: The task.
           content: {application/json: {schema: {$ref: "#/components/schemas/Task"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -404,24 +513,38 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/deploy/microservices:apply:
     post:
-      description: Declare workloads and registries, all or none.
+      description: Applies workload and registry manifests. Either all of them are applied or none.
       parameters:
-        - {name: dryRun, in: query, example: false, description: "Only say what would change.",
-           schema: {type: boolean}}
-        - {name: prune, in: query, example: false, description: "Remove what is not named any more in these applications.",
-           schema: {type: boolean}}
-        - {name: start, in: query, example: false, description: "Want those running that are stopped.",
-           schema: {type: boolean}}
-        - {name: overcommit, in: query, example: false, description: "Let more memory be reserved than there is.",
-           schema: {type: boolean}}
+        - name: dryRun
+          in: query
+          example: false
+          description: Report what would change without changing anything.
+          schema: {type: boolean}
+        - name: prune
+          in: query
+          example: false
+          description: >-
+            Remove previously applied workloads of the same applications that are not in the
+            manifests.
+          schema: {type: boolean}
+        - name: start
+          in: query
+          example: false
+          description: Also start workloads that were stopped on request.
+          schema: {type: boolean}
+        - name: overcommit
+          in: query
+          example: false
+          description: Allow memory reservations to exceed the node's capacity.
+          schema: {type: boolean}
       requestBody:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/ApplyBody"}}
-          application/yaml: {schema: {type: string, description: One file of manifests.}}
+          application/yaml: {schema: {type: string, description: "The text of one manifest file."}}
       responses:
         "200":
-          description: Done.
+          description: The changes that were stored, or that would be in a dry run.
           content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -437,22 +560,32 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/deploy/microservices:run:
     post:
-      description: Declare one job that somebody waits for.
+      description: Creates a one-off workload, as `bargee run` does.
       parameters:
-        - {name: rm, in: query, example: false, description: "It goes once it is over.",
-           schema: {type: boolean}}
-        - {name: timeout, in: query, example: 60s, description: "The longest that it may run.",
-           schema: {type: string, pattern: "^[0-9]{1,6}(ms|s|m|h)$"}}
-        - {name: id, in: query, example: a1, description: "Asked again with the same, it runs once.",
-           schema: {type: string, pattern: "^[0-9a-f]{1,32}$"}}
+        - name: rm
+          in: query
+          example: false
+          description: Remove the workload when it has finished.
+          schema: {type: boolean}
+        - name: timeout
+          in: query
+          example: "60s"
+          description: Maximum time that the workload may run.
+          schema: {type: string, pattern: "^[0-9]{1,6}(ms|s|m|h)$"}
+        - name: id
+          in: query
+          example: a1
+          description: >-
+            Idempotency key. Repeating a request with the same key does not run the workload again.
+          schema: {type: string, pattern: "^[0-9a-f]{1,32}$"}
       requestBody:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/ApplyBody"}}
-          application/yaml: {schema: {type: string, description: One file of manifests.}}
+          application/yaml: {schema: {type: string, description: "The text of one manifest file."}}
       responses:
         "200":
-          description: Done.
+          description: The workload was stored.
           content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -467,16 +600,21 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/events:
     get:
-      description: Transitions, one Transition a line; an empty line is a sign of life.
+      description: >-
+        Streams state transitions, one Transition object per line. Empty lines are heartbeats.
       parameters:
-        - {name: since, in: query, example: 0, description: "Only those with a higher number.",
-           schema: {type: integer, minimum: 0, maximum: 9007199254740991}}
-        - {name: follow, in: query, example: false, description: "Go on with what happens.",
-           schema: {type: boolean}}
+        - name: since
+          in: query
+          example: 0
+          description: Return only events with a higher `seq`.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: follow
+          in: query
+          example: false
+          description: Keep streaming new events.
+          schema: {type: boolean}
       responses:
-        "200":
-          description: As it is now.
-          content: {application/x-ndjson: {}}
+        "200": {description: "The transitions, oldest first.", content: {application/x-ndjson: {}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -486,17 +624,19 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/journal:
     get:
-      description: What is in flight.
+      description: >-
+        Lists the journal entries, which record engine operations that have not been confirmed yet.
       responses:
         "200":
-          description: As it is now.
+          description: The entries.
           content:
             application/json:
               schema:
                 type: object
                 additionalProperties: false
                 required: [items]
-                properties: {items: {type: array, items: {$ref: "#/components/schemas/Entry"}}}
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/JournalEntry"}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -505,11 +645,11 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/journal/replay:
     post:
-      description: Replay all that failed.
+      description: Replays all failed journal entries.
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}
+          description: The replay was requested.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -520,14 +660,18 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/journal/{seq}:
     get:
-      description: One entry.
+      description: Returns one journal entry.
       parameters:
-        - {name: seq, in: path, required: true, example: 1, description: "Its number.",
-           schema: {type: integer, minimum: 0, maximum: 9007199254740991}}
+        - name: seq
+          in: path
+          required: true
+          example: 1
+          description: Sequence number of the journal entry.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
       responses:
         "200":
-          description: As it is now.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Entry"}}}
+          description: The entry.
+          content: {application/json: {schema: {$ref: "#/components/schemas/JournalEntry"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -536,14 +680,18 @@ paths:
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
     delete:
-      description: "Drop it: nothing is done for it."
+      description: Deletes a journal entry without replaying it.
       parameters:
-        - {name: seq, in: path, required: true, example: 1, description: "Its number.",
-           schema: {type: integer, minimum: 0, maximum: 9007199254740991}}
+        - name: seq
+          in: path
+          required: true
+          example: 1
+          description: Sequence number of the journal entry.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}
+          description: The entry was deleted.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -555,14 +703,18 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/journal/{seq}/replay:
     post:
-      description: Replay it now.
+      description: Replays one journal entry now.
       parameters:
-        - {name: seq, in: path, required: true, example: 1, description: "Its number.",
-           schema: {type: integer, minimum: 0, maximum: 9007199254740991}}
+        - name: seq
+          in: path
+          required: true
+          example: 1
+          description: Sequence number of the journal entry.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}
+          description: The replay was requested.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -574,17 +726,18 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/images:
     get:
-      description: All images.
+      description: Lists the images on the device.
       responses:
         "200":
-          description: As it is now.
+          description: The images.
           content:
             application/json:
               schema:
                 type: object
                 additionalProperties: false
                 required: [items]
-                properties: {items: {type: array, items: {$ref: "#/components/schemas/Image"}}}
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Image"}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -593,14 +746,18 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/images/{name}:
     delete:
-      description: Remove an image that nobody needs.
+      description: Removes an image that no workload or container uses.
       parameters:
-        - {name: name, in: path, required: true, example: none, description: "As it is listed.",
-           schema: {type: string, minLength: 1}}
+        - name: name
+          in: path
+          required: true
+          example: none
+          description: Image reference or ID.
+          schema: {type: string, minLength: 1}
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}
+          description: The image was removed.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -611,13 +768,17 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/images:pull:
     post:
-      description: Pull an image in the background.
+      description: Pulls an image in the background.
       parameters:
-        - {name: image, in: query, required: true, example: "127.0.0.1:1/none:1", description: "Its reference.",
-           schema: {type: string, minLength: 1}}
+        - name: image
+          in: query
+          required: true
+          example: "127.0.0.1:1/none:1"
+          description: Image reference.
+          schema: {type: string, minLength: 1}
       responses:
         "202":
-          description: Accepted.
+          description: The request was accepted as a background task.
           content: {application/json: {schema: {$ref: "#/components/schemas/Accepted"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -629,14 +790,18 @@ paths:
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
     delete:
-      description: End that.
+      description: Cancels the pulls of an image that clients requested.
       parameters:
-        - {name: image, in: query, required: true, example: "127.0.0.1:1/none:1", description: "Its reference.",
-           schema: {type: string, minLength: 1}}
+        - name: image
+          in: query
+          required: true
+          example: "127.0.0.1:1/none:1"
+          description: Image reference.
+          schema: {type: string, minLength: 1}
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}
+          description: The pulls were canceled.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -648,14 +813,17 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/images:prune:
     post:
-      description: Remove images that bargee pulled and nobody needs.
+      description: Removes the unused images that bargee pulled.
       parameters:
-        - {name: dryRun, in: query, example: false, description: "Only say which.",
-           schema: {type: boolean}}
+        - name: dryRun
+          in: query
+          example: false
+          description: Report what would change without changing anything.
+          schema: {type: boolean}
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Pruned"}}}
+          description: The removed images, and any errors.
+          content: {application/json: {schema: {$ref: "#/components/schemas/PrunedImages"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -665,21 +833,21 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/images:load:
     post:
-      description: Load an archive as `docker save` makes it, of any size.
+      description: Loads an image archive in the format of `docker save`. The size is not limited.
       requestBody:
         required: true
-        content:
-          application/octet-stream: {schema: {type: string, format: binary}}
+        content: {application/octet-stream: {schema: {type: string, format: binary}}}
       responses:
         "200":
-          description: Done.
+          description: The loaded images.
           content:
             application/json:
               schema:
                 type: object
                 additionalProperties: false
                 required: [items]
-                properties: {items: {type: array, items: {$ref: "#/components/schemas/Image"}}}
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Image"}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -690,17 +858,18 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/volumes:
     get:
-      description: All named volumes.
+      description: Lists the named volumes.
       responses:
         "200":
-          description: As it is now.
+          description: The volumes.
           content:
             application/json:
               schema:
                 type: object
                 additionalProperties: false
                 required: [items]
-                properties: {items: {type: array, items: {$ref: "#/components/schemas/Volume"}}}
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Volume"}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -709,14 +878,18 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/volumes/{name}:
     delete:
-      description: Remove a volume that nobody needs.
+      description: Removes a volume that no workload or container uses.
       parameters:
-        - {name: name, in: path, required: true, example: none, description: "As it is listed.",
-           schema: {type: string, minLength: 1}}
+        - name: name
+          in: path
+          required: true
+          example: none
+          description: "`application/name`, or the volume's name in the engine."
+          schema: {type: string, minLength: 1}
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}
+          description: The volume was removed.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -727,17 +900,18 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/registries:
     get:
-      description: The registries that are declared.
+      description: Lists the configured registries.
       responses:
         "200":
-          description: As it is now.
+          description: The registries.
           content:
             application/json:
               schema:
                 type: object
                 additionalProperties: false
                 required: [items]
-                properties: {items: {type: array, items: {$ref: "#/components/schemas/Registry"}}}
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Registry"}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -746,14 +920,18 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/registries/{name}:
     delete:
-      description: Forget one.
+      description: Removes a registry's configuration.
       parameters:
-        - {name: name, in: path, required: true, example: none, description: "As it is listed.",
-           schema: {type: string, minLength: 1}}
+        - name: name
+          in: path
+          required: true
+          example: none
+          description: Registry name.
+          schema: {type: string, minLength: 1}
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}
+          description: The registry was removed.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -765,10 +943,12 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/node/resources:
     get:
-      description: What the device has, what is used, and what differs.
+      description: >-
+        Returns the device's CPU and memory capacity, how workloads use it, and any limits that
+        differ from their expected values.
       responses:
         "200":
-          description: As it is now.
+          description: The resource report.
           content: {application/json: {schema: {$ref: "#/components/schemas/NodeResources"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -778,10 +958,12 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/node/resources:fix:
     post:
-      description: The same, and limits and rows that differ are given again.
+      description: >-
+        Returns the resource report, applies the limits that differ again, and rewrites damaged
+        rows.
       responses:
         "200":
-          description: Done.
+          description: The resource report from before the fix.
           content: {application/json: {schema: {$ref: "#/components/schemas/NodeResources"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -793,10 +975,10 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/system/status:
     get:
-      description: The agent and its engine.
+      description: Returns the status of the agent and its container engine.
       responses:
         "200":
-          description: As it is now.
+          description: The status.
           content: {application/json: {schema: {$ref: "#/components/schemas/Status"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -806,10 +988,10 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/system/version:
     get:
-      description: Its version.
+      description: Returns the version of bargee.
       responses:
         "200":
-          description: As it is now.
+          description: The version.
           content: {application/json: {schema: {$ref: "#/components/schemas/Version"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -819,11 +1001,12 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/system/config:
     get:
-      description: Its settings, by key.
+      description: Returns the agent's configuration.
       responses:
         "200":
-          description: As it is now.
-          content: {application/json: {schema: {type: object, additionalProperties: {type: string}}}}
+          description: The value of each configuration key.
+          content:
+            application/json: {schema: {type: object, additionalProperties: {type: string}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -832,14 +1015,18 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/system/confirm:
     post:
-      description: What is held back is as it should be.
+      description: Acknowledges a condition that blocks reconciliation.
       parameters:
-        - {name: condition, in: query, example: ManifestSyncSuspended, description: "Where several wait.",
-           schema: {type: string}}
+        - name: condition
+          in: query
+          example: ManifestSyncSuspended
+          description: >-
+            The condition type. Required if several conditions are waiting for confirmation.
+          schema: {type: string}
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}
+          description: The condition was acknowledged.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -851,14 +1038,17 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/system/quiesce:
     post:
-      description: Hold reconciling.
+      description: Pauses reconciliation. Changes are stored and take effect when it resumes.
       parameters:
-        - {name: for, in: query, example: 15m, description: "So long, 24h at most.",
-           schema: {type: string, pattern: "^[0-9]{1,6}(ms|s|m|h)$"}}
+        - name: for
+          in: query
+          example: "15m"
+          description: How long to pause. At most 24h.
+          schema: {type: string, pattern: "^[0-9]{1,6}(ms|s|m|h)$"}
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}
+          description: Reconciliation is paused.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -869,11 +1059,11 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/system/resume:
     post:
-      description: Go on with it.
+      description: Resumes reconciliation.
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}
+          description: Reconciliation has resumed.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -884,14 +1074,17 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/system/adopt:
     post:
-      description: Take over containers of another store.
+      description: Adopts containers that were created with another store.
       parameters:
-        - {name: name, in: query, example: web, description: "Of one workload; default: all.",
-           schema: {type: string}}
+        - name: name
+          in: query
+          example: web
+          description: The workload whose container to adopt. Defaults to all workloads.
+          schema: {type: string}
       responses:
         "200":
-          description: Done.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}
+          description: The containers were adopted.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -903,13 +1096,16 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/system/token:rotate:
     post:
-      description: Make a token in the place of all in its file.
+      description: Generates a new API token, which replaces all tokens in its file.
       parameters:
-        - {name: readOnly, in: query, example: true, description: "That of api.readTokenFile.",
-           schema: {type: boolean}}
+        - name: readOnly
+          in: query
+          example: true
+          description: Rotate the token in `api.readTokenFile` instead of `api.tokenFile`.
+          schema: {type: boolean}
       responses:
         "200":
-          description: Done.
+          description: The new token.
           content: {application/json: {schema: {$ref: "#/components/schemas/Token"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
@@ -920,11 +1116,12 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/debug/threads:
     get:
-      description: Where each thread is; needs `debug`.
+      description: >-
+        Returns a stack trace of each of the agent's threads. Requires the `debug` setting.
       responses:
         "200":
-          description: As it is now.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Stacks"}}}
+          description: The stack traces.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ThreadSamples"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -933,14 +1130,17 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/debug/profile:
     get:
-      description: Where they spend their time; needs `debug`.
+      description: Samples the agent's running threads. Requires the `debug` setting.
       parameters:
-        - {name: seconds, in: query, example: 1, description: "For so long; default: 30.",
-           schema: {type: integer, minimum: 1, maximum: 300}}
+        - name: seconds
+          in: query
+          example: 1
+          description: How long to sample. Defaults to 30.
+          schema: {type: integer, minimum: 1, maximum: 300}
       responses:
         "200":
-          description: As it is now.
-          content: {application/json: {schema: {$ref: "#/components/schemas/Stacks"}}}
+          description: The CPU profile.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ThreadSamples"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
@@ -949,174 +1149,340 @@ paths:
         "504": {$ref: "#/components/responses/504"}
 components:
   securitySchemes:
-    token: {type: http, scheme: bearer, description: "Needed over TCP, not on the socket."}
+    token:
+      type: http
+      scheme: bearer
+      description: Required on TCP. Optional on the Unix socket.
   responses:
     "400":
-      description: The request is wrong.
+      description: The request is malformed.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "401":
-      description: The token is missing or not known.
+      description: The bearer token is missing or unknown.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "403":
-      description: The caller may not, or is a web page.
+      description: >-
+        The token or the configuration does not allow this request, or it comes from a web page.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "404":
-      description: There is no such thing.
+      description: The resource does not exist.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "408":
-      description: The request came too slowly.
+      description: The client sent the request too slowly.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "409":
-      description: Something stands in the way, or a name is ambiguous.
+      description: The request conflicts with the current state, or a name is ambiguous.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "413":
-      description: The body has more than 1 MiB.
+      description: The request body exceeds 1 MiB.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "422":
-      description: The manifests are wrong; the details list all problems.
+      description: The input is invalid. For manifests, `details` lists all errors.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "429":
-      description: Too much waits; see Retry-After.
+      description: Too many requests or tasks are pending. See the Retry-After header.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "431":
-      description: The head has more than 8 KiB or 64 lines.
+      description: The request headers exceed 8 KiB or 64 lines.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "503":
-      description: The agent recovers, stops or is full, or its engine or its store is away.
+      description: >-
+        The agent is recovering, shutting down or overloaded, or its engine or store is unavailable.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "504":
-      description: No answer in time; it may still be carried out.
+      description: The agent did not respond in time. The request may still take effect.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
   schemas:
     Workload:
-      description: One workload. Times are unix milliseconds.
+      description: The status of a workload.
       type: object
       additionalProperties: false
       required: [uid, application, name, source, node, image, desiredState, generation, state,
-        substate, runtimeState, errorMessage]
+        substate, runtimeState, errorMessage, reason, rollout]
       properties:
-        uid: {type: string}
-        application: {type: string}
-        name: {type: string}
-        source: {type: string}
-        node: {type: string}
-        engine: {type: string}
-        image: {type: string}
-        imageId: {type: string}
-        desiredState: {type: string}
-        generation: {type: integer}
-        observedGeneration: {type: integer}
-        state: {type: string}
-        substate: {type: string}
-        stateInfo: {type: string}
-        held: {type: boolean, description: "Something is to be done for it, and reconciling is held."}
-        runtimeState: {type: string}
-        health:
+        uid:
+          type: string
+          description: Unique ID. A workload that is removed and applied again gets a new one.
+        application: {type: string, description: "The application that the workload belongs to."}
+        name: {type: string, description: "The workload's name within its application."}
+        source:
+          type: string
+          description: Where the manifest came from, such as `local` or `directory`.
+        node: {type: string, description: "Name of the device."}
+        engine: {type: string, description: "Name of the container engine."}
+        image: {type: string, description: "The container's image reference."}
+        imageId: {type: string, description: "ID of the image that the container last ran."}
+        desiredState:
+          type: string
+          enum: [running, stopped, deleted]
+          description: The state that the user requested.
+        generation: {type: integer, description: "Increases with every change of the manifest."}
+        observedGeneration:
+          type: integer
+          description: The latest generation whose container has started.
+        state:
+          type: string
+          enum: [Pending, Running, Stopping, Stopped, Succeeded, Failed]
+          description: The workload's state; see docs/states.md.
+        substate:
+          type: string
+          enum: [Initial, WaitingToStart, Starting, StartingFailed, Ok, Stopping, WaitingToStop,
+            RequestedAtRuntime, DeleteFailed, ExecFailed, Lost, Unknown]
+          description: Refines `state`; see docs/states.md.
+        reason:
+          type: string
+          enum: [NotInspected, Queued, WaitingForDependency, WaitingForDependents,
+            WaitingForRemoval, HostPathUnavailable, ForeignContainer, EngineReplaced,
+            ImagePullQueued, PullingImage, ImagePullBackOff, ContainerCreating, ContainerStarting,
+            StartBackOff, SpecRejected, Running, Unhealthy, Updating, VerifyingRollout, RolledBack,
+            Restarting, CrashLoopBackOff, BackoffLimitExceeded, OOMKilled, Completed, Error,
+            ContainerLost, Paused, ContainerStatusUnknown, Terminating, Stopped, RemovalFailed]
+          description: |
+            Why the workload is in its state.
+
+            - `NotInspected`: The agent has not inspected the container since it started.
+            - `Queued`: The container is about to start, or waits for other starts to finish.
+            - `WaitingForDependency`: A dependency is not met; see `dependencies`.
+            - `WaitingForDependents`: A stop, removal or update waits for dependent workloads.
+            - `WaitingForRemoval`: A previous workload with this name is still being removed.
+            - `HostPathUnavailable`: A mount source, device or secret file is missing on the host.
+            - `ForeignContainer`: The workload's container was created with another store.
+            - `EngineReplaced`: The container is on an engine that no longer responds.
+            - `ImagePullQueued`: The pull waits for other pulls to finish.
+            - `PullingImage`: The image is being pulled.
+            - `ImagePullBackOff`: The pull failed and will be retried; see `pullError`.
+            - `ContainerCreating`: The engine is creating the container.
+            - `ContainerStarting`: The engine is starting the container.
+            - `StartBackOff`: Another kind of attempt failed and will be retried.
+            - `SpecRejected`: The engine rejected the spec repeatedly, and the agent gave up.
+            - `Running`: The container is running.
+            - `Unhealthy`: The health check fails, or the container was stopped for that.
+            - `Updating`: A new container is being prepared for an update or rebuild.
+            - `VerifyingRollout`: The new container is running and can still be rolled back.
+            - `RolledBack`: The update failed, and the previous revision is running.
+            - `Restarting`: The container exited and is restarted without delay.
+            - `CrashLoopBackOff`: The container exited and is restarted at `nextAttemptAt`.
+            - `BackoffLimitExceeded`: The container is in a crash loop, and the agent gave up.
+            - `OOMKilled`: The kernel killed the container because it ran out of memory.
+            - `Completed`: The container exited with code 0 and is not restarted.
+            - `Error`: The container exited with another code and is not restarted.
+            - `ContainerLost`: The container or its process disappeared.
+            - `Paused`: The container was paused outside bargee.
+            - `ContainerStatusUnknown`: The engine reports a state that bargee does not know.
+            - `Terminating`: The container is being stopped or removed.
+            - `Stopped`: The workload was stopped on request.
+            - `RemovalFailed`: The engine failed to remove the container. The removal is retried.
+        stateInfo:
           type: string
           description: >-
-            `starting`, `healthy` or `unhealthy`; absent: it has no check, or does not run.
+            Explains the state in a sentence. The wording may change; use `reason` in scripts.
+        quiesced:
+          type: boolean
+          description: True if work is pending for the workload while reconciliation is paused.
+        runtimeState:
+          type: string
+          enum: [QUEUED, PULLING, CREATING, CREATED, STARTING, RUNNING, UPDATING, RESTARTING,
+            EXITING, STUCK_IN_RESTART, FAILED, DELETING, STOPPING, STOPPED, UNKNOWN]
+          description: The state of the container; see docs/states.md.
+        observedAt:
+          type: integer
+          description: >-
+            When the engine last confirmed the state, by reporting a change of the container or by
+            listing its containers, which it does at least once a minute. While the engine is
+            unreachable, the state is the last known one and this time does not advance. Omitted
+            until the container has been inspected.
+        rollout: {$ref: "#/components/schemas/Rollout"}
+        hasHealthCheck:
+          type: boolean
+          description: >-
+            True if the manifest defines a health check. A check in the image does not count.
+        health:
+          type: string
+          description: Omitted if the container has no health check or is not running.
+          enum: [starting, healthy, unhealthy]
         pullProgress: {$ref: "#/components/schemas/PullProgress"}
         pullError:
           type: string
           description: >-
-            Why the last pull failed: `name`, `connect`, `tls`, `clock`, `auth`, `notFound`,
-            `rate`, `space` or `stalled`; absent: it did not fail, or that is not known.
-        containerId: {type: string}
-        pid: {type: integer}
-        ipAddress: {type: string}
-        ports: {type: array, items: {type: string}}
-        createdAt: {type: integer}
-        startedAt: {type: integer}
-        cpuUsage: {type: number, description: "Percent of one core."}
-        memoryUsage: {type: integer, description: "Bytes."}
-        exitCode: {type: integer}
-        errorMessage: {type: string, description: "Always there, `\"\"` when there is none."}
-        lastError: {type: string}
-        lastErrorAt: {type: integer}
-        restartCount: {type: integer}
-        failureCount: {type: integer}
-        nextAttemptAt: {type: integer}
+            Why the last pull failed. Omitted if it did not fail or the reason is unknown.
+          enum: [dns, connect, tls, clockSkew, auth, notFound, rateLimited, diskFull, stalled]
+        containerId: {type: string, description: "ID of the current container."}
+        pid: {type: integer, description: "Host PID of the container's main process."}
+        ipAddress: {type: string, description: "The container's IP address."}
+        ports:
+          type: array
+          items: {type: string}
+          description: Published ports, such as `0.0.0.0:8080->80/tcp`.
+        createdAt: {type: integer, description: "When the workload was first applied."}
+        startedAt: {type: integer, description: "When the container last started."}
+        cpuUsage: {type: number, description: "CPU usage in percent of one core."}
+        memoryUsage: {type: integer, description: "Memory usage in bytes."}
+        exitCode:
+          type: integer
+          description: Exit code of the last run. Omitted while the container is running.
+        errorMessage:
+          type: string
+          description: The current error. Always present, and empty if there is none.
+        lastError:
+          type: string
+          description: The most recent error, kept after the workload has recovered.
+        lastErrorAt: {type: integer, description: "When `lastError` occurred."}
+        restartCount: {type: integer, description: "Number of automatic restarts after an exit."}
+        failureCount:
+          type: integer
+          description: Number of consecutive attempts that did not result in a running container.
+        nextAttemptAt:
+          type: integer
+          description: When the next retry, restart or SIGKILL is due.
         failedUpdate: {$ref: "#/components/schemas/FailedUpdate"}
-        dependencies: {type: array, items: {$ref: "#/components/schemas/Dependency"}}
-        labels: {type: object, additionalProperties: {type: string}}
-        manifest: {type: object, description: "As declared, defaults filled in; text that is JSON already."}
+        rejectedResize: {$ref: "#/components/schemas/RejectedResize"}
+        dependencies:
+          type: array
+          items: {$ref: "#/components/schemas/Dependency"}
+          description: The workload's dependencies and their current states.
+        labels:
+          type: object
+          additionalProperties: {type: string}
+          description: The labels from the manifest.
+        manifest:
+          type: object
+          description: The applied manifest, with defaults filled in. Omitted for read-only tokens.
+    Rollout:
+      description: The progress of a workload's desired generation.
+      type: object
+      additionalProperties: false
+      required: [phase, generation]
+      properties:
+        phase:
+          type: string
+          enum: [Progressing, Verifying, Complete, RolledBack]
+          description: >-
+            `Progressing`: no container of this generation has started yet, or a rebuild is in
+            progress. A stopped workload stays in this phase until it is started. `Verifying`: the
+            new container has started, and is rolled back if it fails within 30 seconds. `Complete`:
+            the generation has started and can no longer be rolled back. A first deploy is complete
+            as soon as its container starts. `RolledBack`: the update failed; see `failedUpdate`. A
+            retry begins again at `Progressing`.
+        generation: {type: integer, description: "The generation that `phase` refers to."}
+    RejectedResize:
+      description: >-
+        The last change of resource limits that the engine rejected since the agent started.
+      type: object
+      additionalProperties: false
+      required: [generation, message]
+      properties:
+        generation: {type: integer, description: "The generation that had the rejected limits."}
+        message: {type: string, description: "The engine's error."}
     Dependency:
-      description: What a workload depends on, and how that stands now.
+      description: One dependency of a workload, with its current state.
       type: object
       additionalProperties: false
       required: [name, condition, met]
       properties:
-        name: {type: string, description: "`application/name` of the other workload."}
-        condition: {type: string, description: "`running`, `healthy`, `succeeded` or `failed`."}
-        met: {type: boolean, description: "The condition holds."}
-        state: {type: string, description: "`State(Substate)` of the other workload; absent: there is none."}
+        name: {type: string, description: "The dependency's `application/name`."}
+        condition:
+          type: string
+          description: The condition that the dependency must meet.
+          enum: [running, healthy, succeeded, failed]
+        met: {type: boolean, description: "True if the dependency meets the condition."}
+        awaited:
+          type: boolean
+          description: True if the workload's start or update is waiting for this dependency.
+        state:
+          type: string
+          description: The dependency's `State(Substate)`. Omitted if that workload does not exist.
         since:
           type: integer
-          description: >-
-            Since when it is in that state, as far as the agent saw it, in unix milliseconds.
-        blocked:
+          description: When the agent saw the dependency enter its current state.
+        blockedReason:
           type: string
-          description: >-
-            It is waited for, and that will not end by itself: why, and what would end it.
-        never: {type: boolean, description: "Nothing but another manifest ends that."}
+          description: Present if the wait will not end on its own. Says why, and what would end it.
+        unsatisfiable:
+          type: boolean
+          description: True if only a change of a manifest can end the wait.
     PullProgress:
-      description: How far a pull has come.
+      description: The progress of an image pull.
       type: object
       additionalProperties: false
       required: [doneBytes, totalBytes]
       properties:
-        doneBytes: {type: integer, description: "Bytes that arrived."}
-        totalBytes: {type: integer, description: "Bytes in all; 0: not known yet."}
-        quietMs:
+        doneBytes: {type: integer, description: "Bytes downloaded so far."}
+        totalBytes: {type: integer, description: "Total bytes to download, or 0 if not known yet."}
+        stalledMs:
           type: integer
           description: >-
-            For how long nothing came, in milliseconds; absent: for no longer than usual.
+            Milliseconds since the pull last made progress. Omitted unless that is unusually long.
     FailedUpdate:
-      description: An update that failed.
+      description: The failed update to the current generation. Kept until a retry succeeds.
       type: object
       additionalProperties: false
-      required: [generation, cause, retries]
+      required: [generation, message, willRetry]
       properties:
-        generation: {type: integer, description: "The generation."}
-        cause: {type: string, description: "Why."}
-        retries:
+        generation: {type: integer, description: "The generation that failed."}
+        message: {type: string, description: "Why the update failed."}
+        willRetry:
           type: boolean
           description: >-
-            It is tried again by itself; if not, only by a rebuild or with a newer generation.
-        output: {type: array, items: {type: string}, description: "The last lines that it wrote."}
-        outputPending: {type: boolean, description: "They are still to be read."}
+            True if the agent retries the update automatically. Otherwise only a rebuild or a newer
+            generation causes another attempt.
+        output:
+          type: array
+          items: {type: string}
+          description: >-
+            The last lines of output from the failed container. Omitted for read-only tokens.
+        outputPending:
+          type: boolean
+          description: True if the output has not been read from the engine yet.
     Accepted:
-      description: A verb was accepted.
+      description: The response to a request that continues as a background task.
       type: object
       additionalProperties: false
       required: [task, revision]
       properties:
-        task: {type: integer, description: "The task that carries it out."}
-        revision: {type: integer, description: "Every later read is at least this revision."}
+        task: {type: integer, description: "Task ID; see `/v1/tasks/{task}`."}
+        revision:
+          type: integer
+          description: >-
+            Revision of the desired state. Every later read reflects at least this revision.
     Task:
-      description: A verb, or the pull of an image, that is carried out in the background.
+      description: A workload action or image pull that runs in the background.
       type: object
       additionalProperties: false
-      required: [id, verb, key, state]
+      required: [id, action, key, state]
       properties:
-        id: {type: integer}
-        verb: {type: string}
-        uid: {type: string, description: "Absent where it is about an image."}
-        key: {type: string, description: "`application/name` of the workload, or the image."}
-        state: {type: string, description: "`pending`, `running`, `done`, `failed` or `superseded`."}
-        held:
+        id: {type: integer, description: "Task ID. IDs are reused after the agent restarts."}
+        action:
+          type: string
+          enum: [start, stop, restart, rebuild, kill, rm, pull]
+          description: What the task does.
+        uid: {type: string, description: "The workload's UID. Omitted for an image pull."}
+        key:
+          type: string
+          description: The workload's `application/name`, or the image reference.
+        state:
+          type: string
+          description: The task's state. It is `superseded` if a later request replaced it.
+          enum: [pending, running, done, failed, superseded]
+        blocked:
           type: boolean
-          description: It waits because reconciling is held, or for the workloads in `heldBy`.
-        heldBy:
+          description: >-
+            True if the task waits because reconciliation is paused, or for the workloads in
+            `blockedBy`.
+        blockedBy:
           type: array
           items: {type: string}
+          description: The dependent workloads that block a removal, as `application/name`.
+        message:
+          type: string
           description: >-
-            Workloads that depend on the one that is to be removed, as `application/name`.
-        message: {type: string}
+            Why the task failed, is blocked or was superseded, or a note about its result.
         pullProgress: {$ref: "#/components/schemas/PullProgress"}
-        pullError: {type: string, description: "Why it failed, in the words of a workload's."}
+        pullError:
+          type: string
+          description: Why the pull failed, if the reason is known.
+          enum: [dns, connect, tls, clockSkew, auth, notFound, rateLimited, diskFull, stalled]
     ApplyBody:
-      description: The body of an apply.
+      description: The manifests to apply.
       type: object
       additionalProperties: false
       required: [files]
@@ -1131,231 +1497,296 @@ components:
       additionalProperties: false
       required: [name, text]
       properties:
-        name: {type: string, description: "As errors are to name it."}
-        text: {type: string, description: "Its text."}
+        name: {type: string, description: "File name to use in error messages."}
+        text: {type: string, description: "The file's contents, in YAML or JSON."}
     Applied:
-      description: What an apply did, or would do.
+      description: The changes that applying manifests made, or would make in a dry run.
       type: object
       additionalProperties: false
       required: [revision, items]
       properties:
-        revision: {type: integer, description: "Every later read is at least this revision."}
+        revision:
+          type: integer
+          description: >-
+            Revision of the desired state. Every later read reflects at least this revision.
         items:
           type: array
-          items: {$ref: "#/components/schemas/AppliedItem"}
-          description: One for each workload, in the order of the manifests.
+          items: {$ref: "#/components/schemas/AppliedWorkload"}
+          description: The result for each workload, in the order of the manifests.
         registries:
           type: array
           items: {$ref: "#/components/schemas/AppliedRegistry"}
-          description: "One for each registry; absent: none is declared there."
+          description: The result for each registry.
         warnings:
           type: array
           items: {type: string}
-          description: What was accepted and may not be meant, a sentence each.
+          description: Warnings about settings that were accepted but may be unintended.
     AppliedRegistry:
-      description: What an apply did, or would do, to one registry.
+      description: The change to one registry.
       type: object
       additionalProperties: false
       required: [name, change]
       properties:
-        name: {type: string, description: "What it is called."}
-        change: {type: string, description: "`created`, `updated` or `unchanged`."}
+        name: {type: string, description: "Registry name."}
+        change:
+          type: string
+          description: The kind of change.
+          enum: [created, updated, unchanged]
     Registry:
-      description: A registry that was declared. What its login is stays with the agent.
+      description: A configured image registry. Its credentials are never returned.
       type: object
       additionalProperties: false
       required: [name, host, source]
       properties:
-        name: {type: string, description: "What it is called."}
-        host: {type: string, description: "As references of images begin."}
-        source: {type: string, description: "Who declared it."}
+        name: {type: string, description: "Registry name."}
+        host:
+          type: string
+          description: The registry host, as it appears at the start of image references.
+        source:
+          type: string
+          description: Where the manifest came from, such as `local` or `directory`.
         lastPull:
           type: string
           description: >-
-            `ok`, `failed`, or the class of the failure as in `pullError`; absent: nothing was
-            pulled from it since the agent started or it was changed.
-        since: {type: integer, description: "Since when all pulls ended like that, in unix milliseconds."}
-    AppliedItem:
-      description: What an apply did, or would do, to one workload.
+            Result of the last pull: `ok`, `failed`, or one of the `pullError` values. Omitted if
+            nothing was pulled since the agent started or the registry was changed.
+        since: {type: integer, description: "The time since which all pulls have had this result."}
+    AppliedWorkload:
+      description: The change to one workload.
       type: object
       additionalProperties: false
       required: [key, uid, generation, change]
       properties:
-        key: {type: string, description: "`application/name`."}
-        uid: {type: string, description: "Identity."}
-        generation: {type: integer, description: "Generation after it."}
+        key: {type: string, description: "The workload's `application/name`."}
+        uid: {type: string, description: "The workload's UID."}
+        generation: {type: integer, description: "The workload's generation after the change."}
         change:
           type: string
-          description: "`created`, `replaced`, `updated`, `unchanged`, `started` or `removed`."
-    Problem:
-      description: What is wrong with a manifest, and where.
+          description: >-
+            The kind of change. `replaced` needs a new container, and `updated` keeps the existing
+            one.
+          enum: [created, replaced, updated, unchanged, started, removed]
+    ManifestError:
+      description: A validation error in a manifest.
       type: object
       additionalProperties: false
       required: [file, message]
       properties:
-        file: {type: string, description: "The file as the caller named it."}
-        line: {type: integer, description: "From 1; absent: the file as a whole."}
-        field: {type: string, description: "As `spec.ports[1]`; absent: the document as a whole."}
-        message: {type: string, description: "What was found and what is allowed."}
+        file: {type: string, description: "The file name given by the client."}
+        line:
+          type: integer
+          description: Line number, starting at 1. Omitted if the error concerns the whole file.
+        field:
+          type: string
+          description: >-
+            Path of the field, such as `spec.ports[1]`. Omitted if the error concerns the whole
+            document.
+        message:
+          type: string
+          description: Describes the invalid value and what is allowed instead.
     Transition:
-      description: "A change of state or of health: one line of `/v1/events`."
+      description: "A change of a workload's state or health: one line of `/v1/events`."
       type: object
       additionalProperties: false
-      required: [seq, at, bootTime, bootId, cause, uid, key, generation, to]
+      required: [seq, at, uptimeMs, bootId, reason, uid, key, generation, to]
       properties:
         seq:
           type: integer
           description: >-
-            Counts up over the life of the store, with a leap after a crash; `?since=` goes on
-            after it.
-        at: {type: integer, description: "Unix milliseconds."}
-        bootTime:
+            Sequence number. Increases over the life of the store, with a gap after a crash. Pass it
+            as `since` to resume after this event.
+        at: {type: integer, description: "When the transition happened."}
+        uptimeMs:
           type: integer
           description: >-
-            Milliseconds since the device started, which no setting of its clock changes.
-        bootId: {type: string, description: "Which start that was."}
-        cause: {type: string, description: "What led to it, in a word."}
-        uid: {type: string, description: "The workload."}
-        key: {type: string, description: "`application/name`."}
-        generation: {type: integer, description: "Generation declared at that time."}
-        from: {type: string, description: "`State(Substate)` before; absent: new."}
-        to: {type: string, description: "`State(Substate)` after; `Removed` at the end."}
-        health: {type: string, description: "Health after; absent: it has no check, or does not run."}
-        info: {type: string, description: "The line beside it."}
-        containerId: {type: string, description: "Container it was about."}
+            Milliseconds since the device booted. Unaffected by changes to the wall clock.
+        bootId: {type: string, description: "ID of the boot during which the transition happened."}
+        reason:
+          type: string
+          description: What caused the transition.
+          enum: [agentStart, agentStop, specChanged, request, dependency, exit, health, timer,
+            engine]
+        uid: {type: string, description: "The workload's UID."}
+        key: {type: string, description: "The workload's `application/name`."}
+        generation: {type: integer, description: "The workload's desired generation at the time."}
+        from:
+          type: string
+          description: The previous `State(Substate)`. Omitted for a new workload.
+        to: {type: string, description: "The new `State(Substate)`, or `Removed`."}
+        health:
+          type: string
+          description: >-
+            Health after the transition. Omitted if the container has no health check or is not
+            running.
+          enum: [starting, healthy, unhealthy]
+        message: {type: string, description: "Explains the new state in a sentence."}
+        containerId:
+          type: string
+          description: ID of the container that the transition concerns.
     Status:
-      description: The agent itself.
+      description: The status of the agent.
       type: object
       additionalProperties: false
-      required: [node, storeId, version, ready, revision, engine, stream, counts, queue, journal]
+      required: [node, storeId, version, ready, revision, engine, eventStream, counts, queue,
+        journal]
       properties:
         node: {type: string, description: "Name of the device."}
-        storeId: {type: string, description: "Identity of the store."}
-        version: {type: string, description: "bargee's version."}
-        ready: {type: boolean, description: "`/health/ready` says yes."}
-        revision: {type: integer, description: "Declarations published so far."}
+        storeId: {type: string, description: "Unique ID of the agent's store."}
+        version: {type: string, description: "Version of bargee."}
+        ready: {type: boolean, description: "True if `/health/ready` succeeds."}
+        revision: {type: integer, description: "Number of changes to the desired state so far."}
         engine: {$ref: "#/components/schemas/Engine"}
-        stream: {type: string, description: "Its event stream: `up` or `down`."}
+        eventStream:
+          type: string
+          description: State of the engine's event stream.
+          enum: [up, down]
         counts:
           type: object
           additionalProperties: {type: integer}
-          description: Workloads by state, under the state's first word.
+          description: Number of workloads in each `state`.
         deploying:
           type: object
           additionalProperties: {type: integer}
           description: >-
-            Workloads that are on their way to what is declared, and runs that have not ended, by
-            application; absent: there is none.
-        queue: {$ref: "#/components/schemas/Queue"}
+            Number of workloads per application whose desired generation has not started yet, plus
+            unfinished one-off runs.
+        queue: {$ref: "#/components/schemas/TaskQueue"}
         journal: {$ref: "#/components/schemas/JournalCounts"}
-        quiesced: {$ref: "#/components/schemas/Quiesced"}
+        quiesced: {$ref: "#/components/schemas/QuiescePeriod"}
         recovering:
           type: string
           description: >-
-            `3 of 12`: how far the replay of the journal is; absent: changes are accepted.
+            Progress of the journal replay, such as `3 of 12`. Omitted once the agent accepts
+            changes.
         registries:
           type: array
           items: {$ref: "#/components/schemas/Registry"}
-          description: The registries that are declared.
-        manifests: {$ref: "#/components/schemas/Manifests"}
+          description: The configured registries.
+        manifests: {$ref: "#/components/schemas/ManifestsDirectory"}
         conditions:
           type: array
           items: {$ref: "#/components/schemas/Condition"}
-          description: What somebody should know.
-    Quiesced:
-      description: How long reconciling is held, in unix milliseconds.
+          description: Problems and notices that need the operator's attention.
+    QuiescePeriod:
+      description: The period for which reconciliation is paused.
       type: object
       additionalProperties: false
       required: [since, until]
       properties:
-        since: {type: integer, description: "When that began."}
-        until: {type: integer, description: "When it ends by itself."}
+        since: {type: integer, description: "When the pause began."}
+        until: {type: integer, description: "When reconciliation resumes automatically."}
     Engine:
-      description: The engine, as it last answered.
+      description: The container engine, as of its last response.
       type: object
       additionalProperties: false
       required: [up]
       properties:
-        name: {type: string, description: "`docker`."}
-        version: {type: string, description: "Its version."}
-        apiVersion: {type: string, description: "The API version agreed upon."}
-        capabilities: {type: array, items: {type: string}, description: "In what it differs from Docker."}
-        up: {type: boolean, description: "It answers."}
-        error: {type: string, description: "Why it does not."}
-    Manifests:
-      description: The manifests directory as it was last looked at.
+        name: {type: string, description: "`docker`, `podman` or `containerd`."}
+        version: {type: string, description: "The engine's version."}
+        apiVersion: {type: string, description: "The API version negotiated with the engine."}
+        capabilities:
+          type: array
+          items: {type: string}
+          description: >-
+            How the engine differs from a default Docker. `liveRestore`: containers survive a
+            restart of the engine. `recreateOnRestart`: an exited container cannot be started again,
+            so the agent recreates it. `agentProbes`: the agent runs the health checks.
+        up: {type: boolean, description: "True if the engine is reachable."}
+        error: {type: string, description: "Why the engine is unreachable."}
+    ManifestsDirectory:
+      description: The manifests directory, as of its last scan.
       type: object
       additionalProperties: false
       required: [directory, files]
       properties:
-        directory: {type: string, description: "Its path."}
-        files: {type: integer, description: "Manifests in it."}
-        settling: {type: integer, description: "Those of them that are being written or have just changed."}
+        directory: {type: string, description: "The directory's path."}
+        files: {type: integer, description: "Number of manifest files."}
+        changing:
+          type: integer
+          description: Number of manifest files that are still being written or have just changed.
         ignored:
           type: array
           items: {type: string}
-          description: The first things in it that are no manifests.
-        ignoredCount: {type: integer, description: "How many of those there are."}
-    Queue:
-      description: Tasks under way.
+          description: The first few entries that were ignored because they are not manifests.
+        ignoredCount: {type: integer, description: "Total number of ignored entries."}
+    TaskQueue:
+      description: The size and capacity of the task queue.
       type: object
       additionalProperties: false
       required: [tasks, limit]
       properties:
-        tasks: {type: integer, description: "Not settled yet."}
-        limit: {type: integer, description: "One more than this is answered 429."}
+        tasks: {type: integer, description: "Number of unfinished tasks."}
+        limit:
+          type: integer
+          description: Maximum number of unfinished tasks. Further requests get status 429.
     JournalCounts:
-      description: How much is in the journal.
+      description: The number of entries in the journal.
       type: object
       additionalProperties: false
       required: [entries, failing]
       properties:
-        entries: {type: integer, description: "Entries in all."}
-        failing: {type: integer, description: "Those that failed or cannot be read."}
-    Recovering:
+        entries: {type: integer, description: "Total number of entries."}
+        failing:
+          type: integer
+          description: Number of entries that failed to replay or cannot be parsed.
+    RecoveryProgress:
       description: >-
-        How far the replay of the journal is: the details of a refusal that soon passes.
+        Progress of the journal replay. Sent as the details of a 503 response during recovery.
       type: object
       additionalProperties: false
       required: [done, total]
       properties:
-        done: {type: integer, description: "Entries done."}
-        total: {type: integer, description: "Entries in all."}
-    Entry:
-      description: "An entry of the journal: what was about to be done."
+        done: {type: integer, description: "Number of entries replayed so far."}
+        total: {type: integer, description: "Total number of entries to replay."}
+    JournalEntry:
+      description: The record of an engine operation that the agent was about to perform.
       type: object
       additionalProperties: false
-      required: [key, seq, type, at, tries, own]
+      required: [key, seq, type, at, attempts, claimed]
       properties:
-        key: {type: string, description: "`/wal/<node>/<seq in 20 digits>`."}
-        seq: {type: integer, description: "Its number, never used twice."}
+        key:
+          type: string
+          description: "The entry's key in the store: `/wal/<node>/<seq in 20 digits>`."
+        seq: {type: integer, description: "Sequence number. Never reused."}
         type:
           type: string
-          description: "`create-workload`, `replace-workload`, or whatever is written there."
-        direction: {type: string, description: "`create` or `remove`, where the type has a direction."}
-        uid: {type: string, description: "The workload; absent: it cannot be read."}
+          description: >-
+            `create-workload`, `replace-workload`, or an unrecognized value exactly as stored.
+        direction:
+          type: string
+          description: "`create` or `remove`, for a `create-workload` entry."
+        uid:
+          type: string
+          description: The workload's UID. Omitted if the entry cannot be parsed.
         workload:
           type: string
-          description: "`application/name`; absent: there is no such workload any more."
-        instance: {type: string, description: "The container that may be removed for it."}
-        new: {type: string, description: "The container that takes its place."}
-        at: {type: integer, description: "Unix milliseconds at which it was written."}
-        tries: {type: integer, description: "Replays so far."}
-        error: {type: string, description: "Why the last one failed."}
-        own:
+          description: The workload's `application/name`. Omitted if the workload no longer exists.
+        containerName:
+          type: string
+          description: Name of the container that replaying the entry may remove.
+        replacementName:
+          type: string
+          description: Name of the new container, for a `replace-workload` entry.
+        at: {type: integer, description: "When the entry was written."}
+        attempts: {type: integer, description: "Number of replay attempts so far."}
+        error: {type: string, description: "Why the last attempt failed."}
+        claimed:
           type: boolean
           description: >-
-            This process wrote it or took it over: the step is under way, or is tried again.
-        text: {type: string, description: "The text of an entry that cannot be read; not in lists."}
-    Done:
-      description: A request was carried out.
+            True if the current agent process wrote or claimed the entry, which means that its
+            operation is in progress or being retried.
+        text:
+          type: string
+          description: The raw text of an entry that cannot be parsed. Omitted in lists.
+    MessageResponse:
+      description: The response to a request that has been completed.
       type: object
       additionalProperties: false
       required: [message]
       properties:
-        message: {type: string, description: "What was done, as a sentence."}
+        message: {type: string, description: "Describes the result in a sentence."}
     Condition:
-      description: Something that somebody should know.
+      description: A node-level problem or notice that needs the operator's attention.
       type: object
       additionalProperties: false
       required: [type, message, since]
@@ -1363,103 +1794,118 @@ components:
         type:
           type: string
           enum: [StoreWriteFailed, ForeignContainers, StoreNotice, EventStreamDegraded,
-                 ManifestSyncSuspended, ManifestsRejected, EngineReplaced, EngineMigrationPending,
-                 OldEngineCleanupPending, InsufficientCpu, Draining]
-        since: {type: integer, description: "When the condition began, in Unix milliseconds."}
-        message: {type: string, description: "A sentence for people."}
+            ManifestSyncSuspended, ManifestsRejected, EngineReplaced, EngineMigrationPending,
+            OldEngineCleanupPending, InsufficientCpu, Draining]
+          description: The kind of condition.
+        since: {type: integer, description: "When the condition began."}
+        message: {type: string, description: "Describes the condition and what to do about it."}
     Token:
-      description: A token that was just made. It is not told again.
+      description: A newly generated API token. It is returned only once.
       type: object
       additionalProperties: false
       required: [token]
       properties:
-        token: {type: string, description: "The token."}
+        token: {type: string, description: "The bearer token."}
     Version:
-      description: A version.
+      description: The version of the agent.
       type: object
       additionalProperties: false
       required: [version]
       properties:
-        version: {type: string, description: "bargee's."}
-    Health:
-      description: The answer of `/health/live` and `/health/ready`.
+        version: {type: string, description: "Version of bargee."}
+    HealthResponse:
+      description: The response of `/health/live` and `/health/ready`.
       type: object
       additionalProperties: false
       required: [ok]
       properties:
-        ok: {type: boolean, description: "The answer is yes."}
-        cause: {type: string, description: "Why it is no."}
+        ok: {type: boolean, description: "True if the check passed."}
+        reason: {type: string, description: "Why the check failed."}
     ErrorBody:
-      description: The body of every refusal.
+      description: The body of every error response.
       type: object
       additionalProperties: false
       required: [error]
       properties:
         error: {$ref: "#/components/schemas/ErrorDetail"}
     ErrorDetail:
-      description: A refusal.
+      description: The code, message and details of an error.
       type: object
       additionalProperties: false
       required: [code, message]
       properties:
-        code: {type: string, description: "A word for scripts: `NOT_FOUND`."}
-        message: {type: string, description: "A sentence for people."}
+        code: {type: string, description: "Machine-readable error code, such as `NOT_FOUND`."}
+        message: {type: string, description: "Human-readable error message."}
         details:
           description: >-
-            All problems of a manifest; all workloads that an ambiguous name could mean.
+            All validation errors of the manifests, all workloads that match an ambiguous name, or
+            the progress of the recovery.
           anyOf:
-            - {type: array, items: {$ref: "#/components/schemas/Problem"}}
-            - {type: array, items: {$ref: "#/components/schemas/Match"}}
-            - {$ref: "#/components/schemas/Recovering"}
-    Match:
-      description: A workload that an ambiguous name could mean.
+            - {type: array, items: {$ref: "#/components/schemas/ManifestError"}}
+            - {type: array, items: {$ref: "#/components/schemas/NameMatch"}}
+            - {$ref: "#/components/schemas/RecoveryProgress"}
+    NameMatch:
+      description: A workload that matches an ambiguous name.
       type: object
       additionalProperties: false
       required: [uid, key]
       properties:
-        uid: {type: string, description: "Identity."}
-        key: {type: string, description: "`application/name`."}
-    Stacks:
-      description: Where threads were.
+        uid: {type: string, description: "The workload's UID."}
+        key: {type: string, description: "The workload's `application/name`."}
+    ThreadSamples:
+      description: A thread dump or CPU profile of the agent.
       type: object
       additionalProperties: false
       required: [rounds, items]
       properties:
-        rounds: {type: integer, description: "How often it was looked."}
-        items: {type: array, items: {$ref: "#/components/schemas/Stack"}, description: "What was seen."}
-    Stack:
-      description: One place at which a thread was.
+        rounds: {type: integer, description: "Number of times that the threads were sampled."}
+        items:
+          type: array
+          items: {$ref: "#/components/schemas/StackSample"}
+          description: The distinct stack traces.
+    StackSample:
+      description: One stack trace that was observed on one thread.
       type: object
       additionalProperties: false
       required: [thread, samples, frames]
       properties:
-        thread: {type: string, description: "The name of the thread."}
+        thread: {type: string, description: "Thread name."}
         state:
           type: string
           description: >-
-            `R`: it runs, `S`: it sleeps, `D`: it waits for a disk; not in a profile.
-        cpuMs: {type: integer, description: "Its processor time so far, in milliseconds; not in a profile."}
-        samples: {type: integer, description: "How often it was there."}
+            Kernel thread state: `R` (running), `S` (sleeping) or `D` (waiting for disk). Omitted in
+            a profile.
+        cpuMs:
+          type: integer
+          description: CPU time used by the thread so far, in milliseconds. Omitted in a profile.
+        samples:
+          type: integer
+          description: Number of samples in which the thread had this stack.
         frames:
           type: array
           items: {type: integer}
-          description: Addresses in the program's file, the innermost first.
+          description: Stack frames as addresses in the executable, innermost first.
     ExecBody:
-      description: >-
-        A command that is to be run in a container. The answer is what it writes, in frames (as
-        Docker has them); the last one is an `ExecEnd`. A client that asked for the connection
-        itself sends frames too: standard input, and `ExecControl`.
+      description: A command to run in a container.
       type: object
       additionalProperties: false
       required: [command]
       properties:
         command: {type: array, items: {type: string}, description: "The program and its arguments."}
-        stdin: {type: boolean, description: "It has a standard input."}
-        tty: {type: boolean, description: "It has a terminal."}
-        cols: {type: integer, minimum: 0, maximum: 65535, description: "Columns of that; absent: 80."}
-        rows: {type: integer, minimum: 0, maximum: 65535, description: "Its rows; absent: 24."}
+        stdin: {type: boolean, description: "Attach the command's standard input."}
+        tty: {type: boolean, description: "Allocate a terminal for the command."}
+        cols:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: Terminal width in columns. Defaults to 80.
+        rows:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: Terminal height in rows. Defaults to 24.
     ExecControl:
-      description: What a client says to a command beside its input.
+      description: "A control message from an exec client: a terminal resize or the end of input."
       type: object
       additionalProperties: false
       properties:
@@ -1467,122 +1913,138 @@ components:
           type: integer
           minimum: 0
           maximum: 65535
-          description: Its terminal has so many columns now.
-        rows: {type: integer, minimum: 0, maximum: 65535, description: "And so many rows."}
-        eof: {type: boolean, description: "That was all of its input."}
-    ExecEnd:
-      description: How a command ended.
+          description: New terminal width in columns.
+        rows:
+          type: integer
+          minimum: 0
+          maximum: 65535
+          description: New terminal height in rows.
+        eof: {type: boolean, description: "Close the command's standard input."}
+    ExecResult:
+      description: The result of an exec command.
       type: object
       additionalProperties: false
       properties:
         exitCode:
           type: integer
           description: >-
-            As in shells: 127: there is no such command, 126: it cannot be run, 128 and more: a
-            signal ended it. Absent: nobody knows.
-        error: {type: string, description: "Why nobody knows."}
-    Session:
-      description: A command that runs.
+            The exit code, following shell conventions: 126 if the command is not executable, 127 if
+            it was not found, and 128 or more if a signal killed it. Omitted if unknown.
+        error: {type: string, description: "Why the exit code is unknown."}
+    ExecSession:
+      description: An exec session in progress.
       type: object
       additionalProperties: false
-      required: [id, command, tty, caller, startedAt]
+      required: [id, command, tty, client, startedAt]
       properties:
-        id: {type: integer, description: "Its number, while the agent runs."}
+        id: {type: integer, description: "Session ID, unique until the agent restarts."}
         command: {type: array, items: {type: string}, description: "The program and its arguments."}
-        tty: {type: boolean, description: "It has a terminal."}
-        caller: {type: string, description: "The address of who asked for it, or `socket`."}
-        startedAt: {type: integer, description: "Unix milliseconds."}
+        tty: {type: boolean, description: "True if the command has a terminal."}
+        client:
+          type: string
+          description: >-
+            Address of the client that started the session, or `socket` for the Unix socket.
+        startedAt: {type: integer, description: "When the session started."}
     NodeResources:
-      description: What it has, and what they use of it.
+      description: The device's CPU and memory capacity, and how workloads use it.
       type: object
       additionalProperties: false
       required: [cpus, memory, used, workloads, differences, fixed]
       properties:
-        cpus: {type: integer, description: "Processors."}
-        memory: {type: integer, description: "Memory in bytes that workloads may reserve together."}
+        cpus: {type: integer, description: "Number of CPUs."}
+        memory: {type: integer, description: "Total memory that workloads may reserve, in bytes."}
         used: {$ref: "#/components/schemas/NodeUsage"}
         workloads:
           type: array
           items: {$ref: "#/components/schemas/NodeWorkload"}
-          description: Those that are limited, or reserve something.
+          description: The workloads that have limits or reservations.
         differences:
           type: array
           items: {type: string}
           description: >-
-            Where the kernel limits a container otherwise than it should, or the row of a workload is
-            damaged, as sentences.
-        fixed: {type: boolean, description: "Those are given their limits and their rows again."}
+            One message for each container limit that differs from its expected value, and for each
+            damaged row in the store.
+        fixed:
+          type: boolean
+          description: True if the request asked the agent to fix the differences.
     NodeUsage:
-      description: Sums over all workloads.
+      description: Limits and reservations, summed over all workloads.
       type: object
       additionalProperties: false
       required: [memoryReservation, memory, cpus, boundCpus]
       properties:
-        memoryReservation: {type: integer, description: "Memory in bytes that is reserved."}
+        memoryReservation: {type: integer, description: "Total reserved memory, in bytes."}
         memory:
           type: integer
-          description: >-
-            Memory in bytes to which they are limited, without those that have no limit.
+          description: Sum of the memory limits in bytes, excluding workloads without a limit.
         cpus:
           type: number
-          description: Processors to which they are limited, without those that have no limit.
-        boundCpus: {type: number, description: "Processors that workloads have for themselves."}
+          description: Sum of the CPU limits, excluding workloads without a limit.
+        boundCpus:
+          type: number
+          description: Number of CPUs that workloads with `cpuBind` use exclusively.
     NodeWorkload:
-      description: One workload.
+      description: The limits and reservations of one workload.
       type: object
       additionalProperties: false
       required: [name, bound]
       properties:
-        name: {type: string, description: "`application/name`."}
-        memoryReservation: {type: integer, description: "Memory in bytes that it reserves."}
-        memory: {type: integer, description: "Memory in bytes that it may use."}
-        cpus: {type: number, description: "Processors that it may use."}
-        cpuset: {type: string, description: "On which it runs, as `0-1,3`."}
-        bound: {type: boolean, description: "They are its own."}
+        name: {type: string, description: "The workload's `application/name`."}
+        memoryReservation: {type: integer, description: "Reserved memory, in bytes."}
+        memory: {type: integer, description: "Memory limit, in bytes."}
+        cpus: {type: number, description: "CPU limit, as a number of CPUs."}
+        cpuset:
+          type: string
+          description: The CPUs on which the workload may run, such as `0-1,3`.
+        bound:
+          type: boolean
+          description: True if the workload has exclusive use of its CPUs (`cpuBind`).
     OutputEvent:
       description: >-
-        What the agent says amid the output of a workload that somebody waits for. The last one
-        has the exit code, or says why there is none.
+        A message from the agent in a workload's output stream. The last one has the exit code or
+        explains why there is none.
       type: object
       additionalProperties: false
       properties:
         containerId:
           type: string
           description: >-
-            What follows is all that this container has written, from the beginning. It is told
-            again after a connection to the engine broke, and when the container ran again.
-        stateInfo: {type: string, description: "What it waits for while it does not run."}
+            Announces that this container's output follows, from its beginning. Sent again after the
+            connection to the engine breaks or the container restarts.
+        stateInfo: {type: string, description: "Why the workload is not running yet."}
         gap:
           type: boolean
-          description: "Lines may be missing here: the log was rotated before they were read."
+          description: >-
+            True if lines may be missing here because the log was rotated before they were read.
         exitCode:
           type: integer
           description: >-
-            It is over, with this. 124: it ran for too long; 125 to 127: it could not be started,
-            since there is no such command (127), or it cannot be run (126).
+            The exit code, once the run has finished. 124 means that it timed out. 125 to 127 mean
+            that it could not start: 126 if the command is not executable, 127 if it was not found.
         error:
           type: string
-          description: >-
-            What is known of its end beside that; without an exit code: why it has none.
+          description: More information about how the run ended, or why it has no exit code.
     Image:
-      description: An image on the device. Times are unix milliseconds.
+      description: An image on the device.
       type: object
       additionalProperties: false
       required: [id, tags, size, usedBy]
       properties:
-        id: {type: string, description: "The engine's id."}
+        id: {type: string, description: "The image ID assigned by the engine."}
         tags:
           type: array
           items: {type: string}
-          description: Its names; where it has none, those by digest.
-        size: {type: integer, description: "Bytes, those included that it shares with other images."}
-        createdAt: {type: integer, description: "When it was built."}
+          description: The image's tags, or its digest references if it has no tags.
+        size:
+          type: integer
+          description: Size in bytes, including layers shared with other images.
+        createdAt: {type: integer, description: "When the image was built."}
         usedBy:
           type: array
           items: {type: string}
-          description: Workloads, as `application/name`, and `container NAME` of others.
-    Pruned:
-      description: What came of a prune of images.
+          description: Workloads as `application/name`, and other containers as `container NAME`.
+    PrunedImages:
+      description: The result of pruning unused images.
       type: object
       additionalProperties: false
       required: [items]
@@ -1590,16 +2052,24 @@ components:
         items:
           type: array
           items: {$ref: "#/components/schemas/Image"}
-          description: Images that went, or would go.
-        failed: {type: array, items: {type: string}, description: "Why others did not, a sentence each."}
+          description: The images that were removed, or would be in a dry run.
+        failed:
+          type: array
+          items: {type: string}
+          description: One error message for each image that could not be removed.
     Volume:
       description: A named volume.
       type: object
       additionalProperties: false
       required: [application, name, engineName, usedBy]
       properties:
-        application: {type: string, description: "The application that it belongs to."}
-        name: {type: string, description: "As manifests name it."}
-        engineName: {type: string, description: "Its name on the engine."}
-        size: {type: integer, description: "Bytes on the disk, unless it has too many files to count them."}
-        usedBy: {type: array, items: {type: string}, description: "As for an image."}
+        application: {type: string, description: "The application that owns the volume."}
+        name: {type: string, description: "The volume's name in manifests."}
+        engineName: {type: string, description: "The volume's name in the container engine."}
+        size:
+          type: integer
+          description: Disk usage in bytes. Omitted if the volume has too many files to measure.
+        usedBy:
+          type: array
+          items: {type: string}
+          description: Workloads as `application/name`, and other containers as `container NAME`.

@@ -131,7 +131,7 @@ impl ApiError {
     /// Creates the error returned while the journal is being replayed, with `done` of `total`
     /// entries finished.
     pub fn recovering(done: usize, total: usize) -> Self {
-        let progress = wire::Recovering { done, total };
+        let progress = wire::RecoveryProgress { done, total };
         let message = format!(
             "recovering {progress}: only the journal and status are available until the journal \
              replay finishes"
@@ -150,7 +150,7 @@ impl ApiError {
             [only] => only.to_string(),
             _ => format!("the manifests have {} problems; nothing was applied", problems.len()),
         };
-        let details: Vec<wire::Problem> = problems.iter().map(wire_problem).collect();
+        let details: Vec<wire::ManifestError> = problems.iter().map(wire_problem).collect();
         Self::new(Code::InvalidManifest, message).with_details(&details)
     }
 }
@@ -164,9 +164,9 @@ pub(super) fn catch_panic<T>(
     catch_unwind(AssertUnwindSafe(handle)).unwrap_or_else(|_| Err(ApiError::bug(method, target)))
 }
 
-fn wire_problem(problem: &ValidationError) -> wire::Problem {
+fn wire_problem(problem: &ValidationError) -> wire::ManifestError {
     let ValidationError { file, line, field, message } = problem.clone();
-    wire::Problem { file, line, field, message }
+    wire::ManifestError { file, line, field, message }
 }
 
 impl From<BackendError> for ApiError {

@@ -16,7 +16,7 @@ pub struct Sessions(Mutex<BTreeMap<u64, OpenSession>>);
 #[derive(Debug)]
 pub struct OpenSession {
     pub workload: Uid,
-    pub description: wire::Session,
+    pub description: wire::ExecSession,
     pub connection: Arc<Connection>,
 }
 
@@ -33,7 +33,7 @@ impl Sessions {
         SessionGuard { sessions: self, id }
     }
 
-    pub fn list(&self, workload: &Uid) -> Vec<wire::Session> {
+    pub fn list(&self, workload: &Uid) -> Vec<wire::ExecSession> {
         let all = self.0.lock();
         let matching = all.values().filter(|session| session.workload == *workload);
         matching.map(|session| session.description.clone()).collect()

@@ -63,7 +63,7 @@ fn matches_uid_prefix(workload: &WorkloadStatus, prefix: &str) -> bool {
 }
 
 fn ambiguous(name: &str, candidates: &[&Arc<WorkloadStatus>]) -> ApiError {
-    let to_match = |workload: &&Arc<WorkloadStatus>| wire::Match {
+    let to_match = |workload: &&Arc<WorkloadStatus>| wire::NameMatch {
         uid: workload.uid.to_string(),
         key: workload.manifest.key.to_string(),
     };

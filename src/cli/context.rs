@@ -12,7 +12,7 @@ use super::io::Io;
 use super::output::{self, Format};
 use super::text;
 use crate::api::http::query::encode;
-use crate::api::wire::{Done, List, Status};
+use crate::api::wire::{List, MessageResponse, Status};
 
 /// Passed to each command's `run`. Requests made through it are retried while the agent replays
 /// its journal; requests made directly on `client` are not.
@@ -65,7 +65,7 @@ impl<'a, 'io> Context<'a, 'io> {
         let mut deleted = Vec::new();
         let mut errors = ErrorCollector::default();
         for name in names {
-            match self.delete::<Done>(&format!("{collection}/{}", encode(name))) {
+            match self.delete::<MessageResponse>(&format!("{collection}/{}", encode(name))) {
                 Ok(done) if self.format.is_structured() => deleted.push(done),
                 Ok(done) => self.io.println(&done.message)?,
                 Err(error) => {
@@ -98,7 +98,7 @@ impl<'a, 'io> Context<'a, 'io> {
         if self.format.is_structured() { self.print_data(data) } else { self.io.println(summary) }
     }
 
-    pub(crate) fn print_done(&mut self, done: &Done) -> Result {
+    pub(crate) fn print_done(&mut self, done: &MessageResponse) -> Result {
         self.print_data_or(done, &done.message)
     }
 

@@ -1,6 +1,7 @@
 //! Tracks tasks: accepted requests, such as start, stop or pull, that complete in the background.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Display;
 use std::sync::Arc;
 
 use crate::domain::ids::{TaskId, Uid};
@@ -11,7 +12,7 @@ use crate::domain::protocol::response::Rejection;
 use crate::domain::runtime::error::EngineError;
 use crate::domain::state::Cx;
 use crate::domain::status::state::State;
-use crate::domain::status::task::{Task, TaskState};
+use crate::domain::status::task::{Task, TaskAction, TaskState};
 use crate::domain::status::workload::{PullProgress, WorkloadStatus};
 use crate::domain::workload::Workload;
 use crate::limits;
@@ -78,10 +79,10 @@ impl Tasks {
         done_message: &str,
     ) -> TaskId {
         if !matches!(action, WorkloadAction::Kill(_)) {
-            self.supersede(cx, uid, action.as_str());
+            self.supersede(cx, uid, action.task_action());
         }
         let key = cx.workloads.get(uid).map(|workload| workload.key().to_string());
-        let open = self.open(cx, action.as_str(), Some(uid.clone()), key.unwrap_or_default());
+        let open = self.open(cx, action.task_action(), Some(uid.clone()), key.unwrap_or_default());
         let id = open.task.id;
         done_message.clone_into(&mut open.done_message);
         if let Some(workload) = cx.workloads.get(uid) {
@@ -101,13 +102,13 @@ impl Tasks {
 
     /// Opens a task for an image pull that a user requested directly.
     pub fn open_for_pull(&mut self, cx: &mut Cx, image: &str) -> TaskId {
-        self.open(cx, "pull", None, image.to_owned()).task.id
+        self.open(cx, TaskAction::Pull, None, image.to_owned()).task.id
     }
 
     fn open(
         &mut self,
         cx: &mut Cx,
-        action: &'static str,
+        action: TaskAction,
         uid: Option<Uid>,
         key: String,
     ) -> &mut OpenTask {
@@ -143,7 +144,7 @@ impl Tasks {
 
     /// Finishes the workload's open tasks as superseded by a later request, and discards any signal
     /// that has not been sent.
-    pub(crate) fn supersede(&mut self, cx: &mut Cx, uid: &Uid, superseded_by: &str) {
+    pub(crate) fn supersede(&mut self, cx: &mut Cx, uid: &Uid, superseded_by: impl Display) {
         cx.update(uid, |workload, _| drop(workload.take_user_signal()));
         for earlier in self.of(uid) {
             self.end(cx, earlier, TaskState::Superseded, format!("a later {superseded_by}"));
@@ -169,7 +170,7 @@ impl Tasks {
     /// superseded.
     pub(crate) fn end_all_of_removed(&mut self, cx: &mut Cx, uid: &Uid) {
         for id in self.of(uid) {
-            let removal = self.open.get(&id).is_some_and(|o| o.task.action == "rm");
+            let removal = self.open.get(&id).is_some_and(|o| o.task.action == TaskAction::Remove);
             let state = if removal { TaskState::Done } else { TaskState::Superseded };
             self.end(cx, id, state, String::new());
         }
@@ -221,14 +222,18 @@ fn task_outcome(
 ) -> Option<(TaskState, Message)> {
     let done = Some((TaskState::Done, Message::default()));
     match open.task.action {
-        "stop" if status.state == State::StoppedOk => done,
-        "restart" if workload.record().requests.restart.completed < open.target_count => None,
-        "rebuild" if workload.rollout().rebuild_failed >= open.target_count => {
+        TaskAction::Stop if status.state == State::StoppedOk => done,
+        TaskAction::Restart if workload.record().requests.restart.completed < open.target_count => {
+            None
+        }
+        TaskAction::Rebuild if workload.rollout().rebuild_failed >= open.target_count => {
             Some((TaskState::Failed, status.last_error.clone()))
         }
-        "rebuild" if workload.record().requests.rebuild.completed < open.target_count => None,
-        "start" | "restart" | "rebuild" => match status.state {
-            State::RunningOk | State::SucceededOk if open.task.action == "rebuild" => {
+        TaskAction::Rebuild if workload.record().requests.rebuild.completed < open.target_count => {
+            None
+        }
+        TaskAction::Start | TaskAction::Restart | TaskAction::Rebuild => match status.state {
+            State::RunningOk | State::SucceededOk if open.task.action == TaskAction::Rebuild => {
                 Some((TaskState::Done, workload.rebuild_message(open.target_count).into()))
             }
             State::RunningOk | State::SucceededOk => done,

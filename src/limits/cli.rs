@@ -31,8 +31,9 @@ pub const DEPLOY_POLL_MS: u64 = 400;
 /// How long `deploy --wait` waits for the output of a failed update before it reports the failure
 /// without it.
 pub const DEPLOY_OUTPUT_MS: u64 = 2 * FAILED_OUTPUT_MS;
-/// Default timeout of `deploy --wait`.
-pub const DEPLOY_WAIT_MS: u64 = 60_000;
+/// Default timeout of `deploy --wait`. Leaves 90 s for the pull, the start and the first health
+/// check of an update, which is then verified for 30 s.
+pub const DEPLOY_WAIT_MS: u64 = 120_000;
 /// How long a workload must run before `deploy --wait` reports success.
 pub const DEPLOY_SETTLED_MS: u64 = 5_000;
 /// Default percentage of the device's memory that all workloads together may reserve.

@@ -165,9 +165,14 @@ impl Monitor {
     fn step(&mut self, event: Event) {
         let started_at = clock::boot_us();
         let trigger = summary::trigger(&event);
-        let effects = self.reconciler.step(now(), event);
+        let now = now();
+        let listed_at = matches!(event, Event::ListDone(_, Ok(_))).then_some(now.instant);
+        let effects = self.reconciler.step(now, event);
         let step_micros = clock::boot_us().saturating_sub(started_at);
-        self.context.status_cache.update_counters(|counters| counters.steps.add(step_micros));
+        self.context.status_cache.update_counters(|counters| {
+            counters.steps.add(step_micros);
+            counters.last_list = listed_at.or(counters.last_list);
+        });
         let pass_stats = self.reconciler.take_pass_stats();
         if let Some(line) = self.reconcile_log.record(trigger, pass_stats, &effects, step_micros) {
             log::info!(target: writer::STATS_TARGET, "{line}");

@@ -17,7 +17,7 @@ use crate::api::backend::{
     ApplyOptions, BackendError, BackendResult, Changes, Commands, Exec, Identity, LogEntries,
     LogRequest, ManifestFile, NumberedTransition, StatusReader, Streams, Usage,
 };
-use crate::api::wire::{Accepted, Done, Settings};
+use crate::api::wire::{Accepted, MessageResponse, Settings};
 use crate::config::Config;
 use crate::domain::ids::{ContainerId, Source, TaskId, Uid};
 use crate::domain::protocol::request::{Apply, Request};
@@ -218,9 +218,9 @@ impl Commands for AgentBackend {
         }
     }
 
-    fn submit(&self, request: Request) -> BackendResult<Done> {
+    fn submit(&self, request: Request) -> BackendResult<MessageResponse> {
         match self.send_request(request)? {
-            (Response::Done(message), _) => Ok(Done { message }),
+            (Response::Done(message), _) => Ok(MessageResponse { message }),
             (other, _) => Err(unexpected(&other)),
         }
     }

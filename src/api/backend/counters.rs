@@ -12,6 +12,9 @@ pub struct Counters {
     pub replayed: u64,
     /// When this agent process first saw the oldest unresolved journal entry.
     pub oldest_entry: Option<BootInstant>,
+    /// When the engine last returned its container list. Kept here instead of in the node status,
+    /// so that an idle agent publishes nothing.
+    pub last_list: Option<BootInstant>,
     /// Durations of engine operations, including container lists.
     pub engine_calls: Histogram,
     /// Durations of the reconciler's steps, each of which handles one event.

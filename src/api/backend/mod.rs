@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use self::counters::Counters;
 use self::role::Role;
-use super::wire::{Accepted, Done, Settings};
+use super::wire::{Accepted, MessageResponse, Settings};
 use crate::domain::ids::{ContainerId, TaskId, Uid};
 use crate::domain::protocol::request::Request;
 use crate::domain::protocol::response::{Applied, AppliedRegistry, Rejection};
@@ -88,7 +88,7 @@ pub trait Commands {
     /// Submits a request that continues as a background task: a workload action or an image pull.
     fn start_task(&self, request: Request) -> BackendResult<Accepted>;
     /// Submits a request that completes at once, such as quiesce or resume.
-    fn submit(&self, request: Request) -> BackendResult<Done>;
+    fn submit(&self, request: Request) -> BackendResult<MessageResponse>;
     /// Scans the store and returns the workloads whose rows are missing or fail their checksum.
     fn find_damaged_rows(&self) -> BackendResult<Vec<Uid>>;
     /// Generates a new API token that replaces all existing tokens of `role`. Fails if no listener

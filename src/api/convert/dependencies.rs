@@ -18,20 +18,20 @@ use crate::domain::time::{BootInstant, Millis, Now};
 pub struct DependencyIndex<'a>(BTreeMap<&'a WorkloadKey, Option<&'a WorkloadStatus>>);
 
 impl<'a> DependencyIndex<'a> {
-    /// Indexes the workloads in `views` that any workload in `shown` depends on.
-    pub fn new(views: &'a [Arc<WorkloadStatus>], shown: &[&'a Arc<WorkloadStatus>]) -> Self {
+    /// Indexes the workloads in `workloads` that any workload in `shown` depends on.
+    pub fn new(workloads: &'a [Arc<WorkloadStatus>], shown: &[&'a Arc<WorkloadStatus>]) -> Self {
         let mut found = BTreeMap::new();
-        for view in shown {
-            found.extend(view.manifest.spec.depends_on.keys().map(|key| (key, None)));
-            found.extend(view.unmet_dependencies.iter().map(|unmet| (&unmet.key, None)));
+        for status in shown {
+            found.extend(status.manifest.spec.depends_on.keys().map(|key| (key, None)));
+            found.extend(status.unmet_dependencies.iter().map(|unmet| (&unmet.key, None)));
         }
         if !found.is_empty() {
-            for view in views {
-                let Some(entry) = found.get_mut(&view.manifest.key) else { continue };
+            for status in workloads {
+                let Some(entry) = found.get_mut(&status.manifest.key) else { continue };
                 // If a workload is being removed and a new one has the same name, prefer the new
                 // one.
-                if entry.is_none() || view.desired != Desired::Deleted {
-                    *entry = Some(&**view);
+                if entry.is_none() || status.desired != Desired::Deleted {
+                    *entry = Some(&**status);
                 }
             }
         }
@@ -43,21 +43,23 @@ impl<'a> DependencyIndex<'a> {
     }
 
     /// Returns the dependencies of a workload, each with its current state.
-    pub fn dependencies(&self, view: &WorkloadStatus, now: Now) -> Vec<wire::Dependency> {
-        let all = view.manifest.spec.depends_on.iter().map(|(key, dependency)| {
+    pub fn dependencies(&self, status: &WorkloadStatus, now: Now) -> Vec<wire::Dependency> {
+        let all = status.manifest.spec.depends_on.iter().map(|(key, dependency)| {
             let (condition, other) = (dependency.condition, self.find(key));
-            let awaited = view.unmet_dependencies.iter().any(|unmet| unmet.key == *key);
+            let awaited = status.unmet_dependencies.iter().any(|unmet| unmet.key == *key);
             wire::Dependency {
                 name: key.to_string(),
                 condition: condition.as_str().to_owned(),
                 met: condition.is_met_by(other),
                 state: other.map(|other| other.state.text()).unwrap_or_default(),
                 since: other.map_or(0, |other| to_wall_ms(other.state_since, now)),
-                blocked: condition
+                awaited,
+                blocked_reason: condition
                     .unsatisfiable_reason(other)
                     .filter(|_| awaited)
                     .unwrap_or_default(),
-                never: awaited && other.is_some_and(|other| condition.is_ruled_out_by_spec(other)),
+                unsatisfiable: awaited
+                    && other.is_some_and(|other| condition.is_ruled_out_by_spec(other)),
             }
         });
         all.collect()
@@ -65,20 +67,25 @@ impl<'a> DependencyIndex<'a> {
 
     /// Builds a workload's status message. Unlike the reason's own message, it gives the states of
     /// the dependencies that the workload waits for. `wait` is the time until its next attempt.
-    pub fn status_message(&self, view: &WorkloadStatus, wait: Option<Millis>, now: Now) -> Message {
-        let unmet = view.unmet_dependencies.iter().map(|unmet| self.describe_unmet(unmet, now));
+    pub fn status_message(
+        &self,
+        status: &WorkloadStatus,
+        wait: Option<Millis>,
+        now: Now,
+    ) -> Message {
+        let unmet = status.unmet_dependencies.iter().map(|unmet| self.describe_unmet(unmet, now));
         let unmet = unmet.fold(Message::default(), Message::and);
-        if !view.blocking_dependents.is_empty() {
-            let operation = match view.desired {
+        if !status.blocking_dependents.is_empty() {
+            let operation = match status.desired {
                 Desired::Deleted => "removal",
                 Desired::Stopped => "stop",
                 Desired::Running => "update",
             };
-            return unmet.and(blocked_by_message(operation, &view.blocking_dependents));
+            return unmet.and(blocked_by_message(operation, &status.blocking_dependents));
         }
-        match view.reason {
+        match status.reason {
             StatusReason::WaitingForDependencies(_) => unmet,
-            _ => unmet.and(view.reason.message(wait)),
+            _ => unmet.and(status.reason.message(wait)),
         }
     }
 
@@ -103,8 +110,8 @@ impl<'a> DependencyIndex<'a> {
 }
 
 /// Converts a boot-clock instant to Unix milliseconds, using the current setting of the wall clock.
-fn to_wall_ms(tick: BootInstant, now: Now) -> u64 {
-    now.wall_ms.saturating_sub(now.instant.since(tick).0)
+pub(super) fn to_wall_ms(instant: BootInstant, now: Now) -> u64 {
+    now.wall_ms.saturating_sub(now.instant.since(instant).0)
 }
 
 /// Returns a message saying that `operation` (such as a removal) is blocked by the dependent

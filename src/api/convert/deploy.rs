@@ -8,15 +8,15 @@ use crate::domain::protocol::response::Applied;
 /// Converts the result of applying manifests, or of a dry run, to its JSON form.
 pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
     let &Changes { ref workloads, ref registries, revision } = changes;
-    let items = workloads.iter().map(|one| wire::AppliedItem {
-        key: one.key.to_string(),
-        uid: one.uid.as_str().to_owned(),
-        generation: one.generation,
-        change: one.change.as_str().to_owned(),
+    let items = workloads.iter().map(|applied| wire::AppliedWorkload {
+        key: applied.key.to_string(),
+        uid: applied.uid.as_str().to_owned(),
+        generation: applied.generation,
+        change: applied.change.into(),
     });
-    let registries = registries.iter().map(|one| wire::AppliedRegistry {
-        name: one.name.as_str().to_owned(),
-        change: one.change.as_str().to_owned(),
+    let registries = registries.iter().map(|applied| wire::AppliedRegistry {
+        name: applied.name.as_str().to_owned(),
+        change: applied.change.into(),
     });
     let warnings = memory_overcommit_warning(backend, workloads).into_iter().collect();
     wire::Applied { revision, items: items.collect(), registries: registries.collect(), warnings }
@@ -28,15 +28,15 @@ pub fn memory_overcommit_warning(
     backend: &dyn StatusReader,
     applied: &[Applied],
 ) -> Option<String> {
-    let mut workloads = applied.iter().filter_map(|one| backend.workload(&one.uid));
-    workloads.find(|view| view.manifest.spec.resources.memory_bytes.is_some())?;
+    let mut workloads = applied.iter().filter_map(|applied| backend.workload(&applied.uid));
+    workloads.find(|status| status.manifest.spec.resources.memory_bytes.is_some())?;
     let (sum, available) =
         (total_usage(&backend.workloads()).memory, backend.identity().capacity.memory_bytes);
     (sum > available).then(|| {
         let [sum, available] = [sum, available].map(|bytes| bytes.div_ceil(1 << 20));
         format!(
             "memory limits of all workloads total {sum}Mi, but this device has {available}Mi \
-             available; if they use that much, the kernel will kill one of them"
+             available; if they use that much, the kernel will kill applied of them"
         )
     })
 }

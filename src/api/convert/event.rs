@@ -2,7 +2,6 @@
 
 use crate::api::backend::role::Role;
 use crate::api::convert::message::visible_text;
-use crate::api::convert::workload::health_name;
 use crate::api::wire;
 use crate::domain::status::state::State;
 use crate::domain::status::transition::Transition;
@@ -12,16 +11,16 @@ pub fn transition(seq: u64, transition: &Transition, role: Role) -> wire::Transi
     wire::Transition {
         seq,
         at: transition.at_ms,
-        boot_time: transition.at.0,
+        uptime_ms: transition.at.0,
         boot_id: transition.boot.to_string(),
-        cause: transition.reason.as_str().to_owned(),
+        reason: transition.reason.into(),
         uid: transition.uid.as_str().to_owned(),
         key: transition.key.clone(),
         generation: transition.generation,
         from: transition.from.map(State::text).unwrap_or_default(),
         to: transition.to.text(),
-        health: health_name(transition.health),
-        info: visible_text(&transition.message, role),
+        health: transition.health.map(Into::into),
+        message: visible_text(&transition.message, role),
         container_id: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
     }
 }

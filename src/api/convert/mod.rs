@@ -6,6 +6,7 @@ pub mod event;
 pub mod inventory;
 pub(crate) mod message;
 pub mod node;
+mod state;
 pub mod system;
 pub mod task;
 pub mod workload;

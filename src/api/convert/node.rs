@@ -8,10 +8,12 @@ use crate::domain::spec::workload::Resources;
 use crate::domain::status::workload::WorkloadStatus;
 
 /// Sums the limits and reservations in the specs of all workloads that are not being removed.
-pub fn total_usage(views: &[Arc<WorkloadStatus>]) -> NodeUsage {
+pub fn total_usage(workloads: &[Arc<WorkloadStatus>]) -> NodeUsage {
     let sum = |field: fn(&Resources) -> Option<u64>| {
-        let active = views.iter().filter(|view| view.desired != Desired::Deleted);
-        active.filter_map(|view| field(&view.manifest.spec.resources)).fold(0, u64::saturating_add)
+        let active = workloads.iter().filter(|status| status.desired != Desired::Deleted);
+        active
+            .filter_map(|status| field(&status.manifest.spec.resources))
+            .fold(0, u64::saturating_add)
     };
     let bound = |one: &Resources| one.cpus_milli.filter(|_| one.cpu_bind).map(u64::from);
     NodeUsage {
@@ -23,16 +25,16 @@ pub fn total_usage(views: &[Arc<WorkloadStatus>]) -> NodeUsage {
 }
 
 /// Describes a workload's resources, or returns `None` if it has no limits or reservations.
-pub fn workload_resources(view: &WorkloadStatus) -> Option<NodeWorkload> {
+pub fn workload_resources(status: &WorkloadStatus) -> Option<NodeWorkload> {
     // Report the limits in effect, not those in the spec, which the engine may have rejected.
     let limits @ Resources { cpus_milli, memory_bytes, memory_reservation_bytes, .. } =
-        &view.limits;
+        &status.limits;
     (*limits != Resources::default()).then(|| NodeWorkload {
-        name: view.manifest.key.to_string(),
+        name: status.manifest.key.to_string(),
         memory_reservation: *memory_reservation_bytes,
         memory: *memory_bytes,
         cpus: cpus_milli.map(|milli| f64::from(milli) / 1_000.0),
         cpuset: limits.cpuset.clone(),
-        bound: view.manifest.spec.resources.cpu_bind,
+        bound: status.manifest.spec.resources.cpu_bind,
     })
 }

@@ -46,10 +46,10 @@ pub fn status(backend: &dyn StatusReader) -> wire::Status {
             up: status.engine_up,
             error: status.engine_error.clone(),
         },
-        stream: if status.stream_up { "up" } else { "down" }.to_owned(),
+        event_stream: if status.stream_up { "up" } else { "down" }.to_owned(),
         counts,
         deploying,
-        queue: wire::Queue { tasks: status.tasks, limit: crate::limits::TASK_QUEUE },
+        queue: wire::TaskQueue { tasks: status.tasks, limit: crate::limits::TASK_QUEUE },
         journal: wire::JournalCounts { entries: status.journal.0, failing: status.journal.1 },
         quiesced: status.quiesced.as_ref().map(|quiesced| quiesce_period(quiesced, backend.now())),
         recovering: recovering(&status).map(|progress| progress.to_string()).unwrap_or_default(),
@@ -61,36 +61,36 @@ pub fn status(backend: &dyn StatusReader) -> wire::Status {
 
 fn capabilities(has: Capabilities) -> Vec<String> {
     let all = [
-        ("containersOutlive", has.live_restore),
-        ("runsOnce", has.recreate_on_restart),
-        ("leavesChecks", has.agent_runs_probes),
+        ("liveRestore", has.live_restore),
+        ("recreateOnRestart", has.recreate_on_restart),
+        ("agentProbes", has.agent_runs_probes),
     ];
     all.into_iter().filter(|(_, has)| *has).map(|(name, _)| name.to_owned()).collect()
 }
 
 /// Converts the start and end of a reconciliation pause from the boot clock to the wall clock,
 /// which may have been changed since the pause began.
-fn quiesce_period(quiesced: &Quiesce, now: Now) -> wire::Quiesced {
+fn quiesce_period(quiesced: &Quiesce, now: Now) -> wire::QuiescePeriod {
     let (since, until) = (now.instant.since(quiesced.since).0, quiesced.until.since(now.instant).0);
-    wire::Quiesced {
+    wire::QuiescePeriod {
         since: now.wall_ms.saturating_sub(since),
         until: now.wall_ms.saturating_add(until),
     }
 }
 
-fn manifests(scan: &ManifestDirStatus) -> wire::Manifests {
-    wire::Manifests {
+fn manifests(scan: &ManifestDirStatus) -> wire::ManifestsDirectory {
+    wire::ManifestsDirectory {
         directory: scan.path.to_string(),
         files: scan.files,
-        settling: scan.changing,
+        changing: scan.changing,
         ignored: scan.ignored.clone(),
         ignored_count: scan.ignored_count,
     }
 }
 
 /// Returns the progress of the journal replay, or `None` once the replay has finished.
-fn recovering(status: &NodeStatus) -> Option<wire::Recovering> {
-    status.recovering.map(|(done, total)| wire::Recovering { done, total })
+fn recovering(status: &NodeStatus) -> Option<wire::RecoveryProgress> {
+    status.recovering.map(|(done, total)| wire::RecoveryProgress { done, total })
 }
 
 /// Returns the reason why the agent is not ready, or `None` if it is ready.
@@ -99,11 +99,7 @@ pub fn not_ready_reason(status: &NodeStatus) -> Option<String> {
         return Some(format!("recovering {progress}"));
     }
     if !status.engine_up {
-        let reason = match status.engine_error.as_str() {
-            "not connected yet" => "it was not reached yet",
-            error => error,
-        };
-        return Some(format!("container engine is unreachable: {reason}"));
+        return Some(format!("container engine is unreachable: {}", status.engine_error));
     }
     (!status.listed).then(|| "the engine's containers have not been listed yet".to_owned())
 }

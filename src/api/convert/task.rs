@@ -13,7 +13,7 @@ use crate::api::wire;
 use crate::domain::ids::WorkloadKey;
 use crate::domain::record::Desired;
 use crate::domain::status::state::State;
-use crate::domain::status::task::Task;
+use crate::domain::status::task::{Task, TaskAction};
 use crate::domain::status::workload::WorkloadStatus;
 
 /// Converts a task to its JSON form.
@@ -25,13 +25,13 @@ pub fn task(backend: &dyn StatusReader, task: &Task, role: Role) -> wire::Task {
         (!blocked_by.is_empty()).then(|| dependencies::blocked_by_message("removal", &blocked_by))
     });
     wire::Task {
-        held: blocked_message.is_some(),
-        held_by: blocked_by,
+        blocked: blocked_message.is_some(),
+        blocked_by,
         id: task.id.0,
-        verb: task.action.to_owned(),
+        action: task.action.into(),
         uid: task.uid.as_ref().map(|uid| uid.as_str().to_owned()).unwrap_or_default(),
         key: task.key.clone(),
-        state: task.state.as_str().to_owned(),
+        state: task.state.into(),
         message: blocked_message.unwrap_or_else(|| visible_text(&task.message, role)),
         pull_progress: task.progress.map(|pull| progress(pull, 0)),
         pull_error: task
@@ -44,18 +44,20 @@ pub fn task(backend: &dyn StatusReader, task: &Task, role: Role) -> wire::Task {
 /// Returns the dependent workloads that block a removal task. Dependents that are themselves being
 /// stopped or removed are left out, because they will be gone soon.
 fn blocking_dependents(backend: &dyn StatusReader, task: &Task) -> Vec<String> {
-    let Some(uid) =
-        task.uid.as_ref().filter(|_| task.action == "rm" && task.awaits_reconciliation())
+    let Some(uid) = task
+        .uid
+        .as_ref()
+        .filter(|_| task.action == TaskAction::Remove && task.awaits_reconciliation())
     else {
         return Vec::new();
     };
-    let views = backend.workloads();
-    let is_blocked = |view: &&Arc<WorkloadStatus>| {
-        view.uid == *uid && view.state == State::StoppingWaitingToStop
+    let workloads = backend.workloads();
+    let is_blocked = |status: &&Arc<WorkloadStatus>| {
+        status.uid == *uid && status.state == State::StoppingWaitingToStop
     };
-    let Some(view) = views.iter().find(is_blocked) else { return Vec::new() };
-    let keys: BTreeSet<&WorkloadKey> = view.blocking_dependents.iter().collect();
-    let remaining = views
+    let Some(status) = workloads.iter().find(is_blocked) else { return Vec::new() };
+    let keys: BTreeSet<&WorkloadKey> = status.blocking_dependents.iter().collect();
+    let remaining = workloads
         .iter()
         .filter(|other| other.desired == Desired::Running && keys.contains(&other.manifest.key));
     remaining.map(|other| other.manifest.key.to_string()).collect()

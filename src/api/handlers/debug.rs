@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::api::context::RequestContext;
 use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::http::response::Reply;
-use crate::api::wire::{Stack, Stacks};
+use crate::api::wire::{StackSample, ThreadSamples};
 use crate::limits::{PROFILE_STACKS, PROFILE_STEP_MS};
 use crate::os::process::{self, Thread};
 use crate::os::{clock, ffi};
@@ -16,7 +16,7 @@ use crate::os::{clock, ffi};
 /// configuration.
 pub fn threads(context: &RequestContext) -> ApiResult<Reply> {
     require_debug_enabled(context)?;
-    let stack = |thread: Thread| Stack {
+    let stack = |thread: Thread| StackSample {
         frames: frames(&thread).unwrap_or_default(),
         thread: thread.name,
         state: thread.state.to_string(),
@@ -24,7 +24,7 @@ pub fn threads(context: &RequestContext) -> ApiResult<Reply> {
         samples: 1,
     };
     let items = process::other_threads().into_iter().map(stack).collect();
-    Ok(Reply::ok(&Stacks { rounds: 1, items }))
+    Ok(Reply::ok(&ThreadSamples { rounds: 1, items }))
 }
 
 /// Samples the stacks of the agent's running threads for `seconds` and returns how often each stack
@@ -47,8 +47,13 @@ pub fn profile(context: &RequestContext, seconds: u64) -> ApiResult<Reply> {
         }
         std::thread::park_timeout(Duration::from_millis(PROFILE_STEP_MS));
     }
-    let stack = |((thread, frames), samples)| Stack { thread, frames, samples, ..Stack::default() };
-    Ok(Reply::ok(&Stacks { rounds, items: counts.into_iter().map(stack).collect() }))
+    let stack = |((thread, frames), samples)| StackSample {
+        thread,
+        frames,
+        samples,
+        ..StackSample::default()
+    };
+    Ok(Reply::ok(&ThreadSamples { rounds, items: counts.into_iter().map(stack).collect() }))
 }
 
 fn require_debug_enabled(context: &RequestContext) -> ApiResult<()> {

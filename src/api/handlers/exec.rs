@@ -15,7 +15,7 @@ use crate::api::http::decode;
 use crate::api::http::response::Reply;
 use crate::api::select::find;
 use crate::api::state::ApiState;
-use crate::api::wire::{Done, ExecBody, ExecControl, ExecEnd, Session};
+use crate::api::wire::{ExecBody, ExecControl, ExecResult, ExecSession, MessageResponse};
 use crate::domain::runtime::error::EngineErrorKind;
 use crate::domain::runtime::streams::{Attach, Input, Output, Size};
 use crate::domain::status::state::State;
@@ -39,7 +39,7 @@ pub fn end_session(state: &ApiState, name: &str, id: u64) -> ApiResult<Reply> {
     if !state.sessions.terminate(&workload.uid, id) {
         return Err(ApiError::not_found(format!("{key} has no session {id}; it may have ended")));
     }
-    Ok(Reply::ok(&Done { message: format!("terminating session {id} of {key}") }))
+    Ok(Reply::ok(&MessageResponse { message: format!("terminating session {id} of {key}") }))
 }
 
 /// Runs the command in the request body in the container of the workload `name` and streams its
@@ -73,11 +73,11 @@ pub fn run(
         };
         thread::spawn("api-input", forward).map_err(thread_spawn_error)?;
     }
-    let (ExecBody { command, tty, .. }, caller) = (request, log_context::current().caller);
+    let (ExecBody { command, tty, .. }, client) = (request, log_context::current().caller);
     let started_at = context.backend().now().wall_ms;
     let _session = context.state.sessions.insert(OpenSession {
         workload: workload.uid.clone(),
-        description: Session { id: context.number, command, tty, caller, started_at },
+        description: ExecSession { id: context.number, command, tty, client, started_at },
         connection: Arc::clone(context.connection),
     });
     context.stream_response(FRAMES_CONTENT_TYPE, |body| stream_output(body, output));
@@ -149,7 +149,7 @@ fn stream_output(body: &BodyWriter, mut command: ExecOutput) -> io::Result<()> {
     // Kill the command before reporting the result, so a client that sees the result finds no
     // process left.
     drop(command);
-    body.write_message(&ExecEnd { exit_code, error })
+    body.write_message(&ExecResult { exit_code, error })
 }
 
 /// Reads from an exec client's connection without a timeout, because the user may type at any time.

@@ -17,7 +17,8 @@ pub fn handle(
     route: InventoryRoute,
     body: &mut dyn Read,
 ) -> ApiResult<Reply> {
-    let removed = |kind, name| wire::Done { message: format!("{kind} {name} was removed") };
+    let removed =
+        |kind, name| wire::MessageResponse { message: format!("{kind} {name} was removed") };
     Ok(match route {
         ListImages => Reply::list(backend.images()?.into_iter().map(image)),
         ListVolumes => Reply::list(backend.volumes()?.into_iter().map(volume)),
@@ -25,7 +26,7 @@ pub fn handle(
         PruneImages { dry_run } => {
             let PruneResult { removed, failed } = backend.prune_images(dry_run)?;
             let items = removed.into_iter().map(image_without_users).collect();
-            Reply::ok(&wire::Pruned { items, failed })
+            Reply::ok(&wire::PrunedImages { items, failed })
         }
         RemoveImage(name) => {
             backend.remove_image(&name)?;

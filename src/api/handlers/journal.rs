@@ -24,27 +24,27 @@ pub fn show(backend: &dyn StatusReader, seq: Seq) -> ApiResult<Reply> {
     Ok(Reply::ok(&shown))
 }
 
-fn to_wire(backend: &dyn StatusReader, entry: &Entry) -> wire::Entry {
+fn to_wire(backend: &dyn StatusReader, entry: &Entry) -> wire::JournalEntry {
     let identity = backend.identity();
     let intent = &entry.intent;
     let workload = intent.uid().and_then(|uid| backend.workload(uid));
-    let new = match intent {
+    let replacement_name = match intent {
         Intent::Replace { new, .. } => new.to_string(),
         _ => String::new(),
     };
-    wire::Entry {
+    wire::JournalEntry {
         key: format!("/wal/{}/{:020}", identity.node, entry.seq.0),
         seq: entry.seq.0,
         kind: intent.kind().to_owned(),
         direction: intent.direction().unwrap_or_default().to_owned(),
         uid: intent.uid().map(ToString::to_string).unwrap_or_default(),
         workload: workload.map(|status| status.manifest.key.to_string()).unwrap_or_default(),
-        instance: intent.container_name().map(ToString::to_string).unwrap_or_default(),
-        new,
+        container_name: intent.container_name().map(ToString::to_string).unwrap_or_default(),
+        replacement_name,
         at: entry.at_ms,
-        tries: entry.attempts,
+        attempts: entry.attempts,
         error: entry.error.clone(),
-        own: entry.token == identity.token,
+        claimed: entry.token == identity.token,
         text: String::new(),
     }
 }

@@ -23,7 +23,10 @@ pub fn ready(backend: &dyn StatusReader) -> Reply {
 
 fn health(failure: Option<String>) -> Reply {
     let status = if failure.is_none() { 200 } else { 503 };
-    Reply::json(status, &wire::Health { ok: failure.is_none(), cause: failure.unwrap_or_default() })
+    Reply::json(
+        status,
+        &wire::HealthResponse { ok: failure.is_none(), reason: failure.unwrap_or_default() },
+    )
 }
 
 pub fn metrics(backend: &dyn StatusReader) -> Reply {

@@ -38,6 +38,7 @@ fn to_wire(
         node: &backend.identity().node,
         status: &backend.status(),
         now: backend.now(),
+        last_list: backend.counters().last_list,
         dependency_index: &DependencyIndex::new(all, shown),
         role,
     };

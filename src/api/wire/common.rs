@@ -14,7 +14,7 @@ pub(super) fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
 
 /// The response to a request that has been completed.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub struct Done {
+pub struct MessageResponse {
     /// A sentence that describes the result.
     pub message: String,
 }

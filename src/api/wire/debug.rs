@@ -6,16 +6,16 @@ use super::common::is_zero;
 
 /// A thread dump or CPU profile of the agent.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
-pub struct Stacks {
+pub struct ThreadSamples {
     /// Number of times that the threads were sampled.
     pub rounds: u64,
-    pub items: Vec<Stack>,
+    pub items: Vec<StackSample>,
 }
 
 /// One stack trace observed on one of the agent's threads.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Stack {
+pub struct StackSample {
     /// The name of the thread.
     pub thread: String,
     /// Kernel thread state: `R` (running), `S` (sleeping) or `D` (waiting for disk). Omitted in a

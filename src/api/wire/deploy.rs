@@ -1,5 +1,6 @@
 //! JSON types for applying manifests.
 
+use super::enums::Change;
 use serde::{Deserialize, Serialize};
 
 /// The JSON body of a request to apply manifests.
@@ -25,7 +26,7 @@ pub struct Applied {
     /// revision.
     pub revision: u64,
     /// The result for each workload, in the order of the manifests.
-    pub items: Vec<AppliedItem>,
+    pub items: Vec<AppliedWorkload>,
     /// The result for each registry. Omitted if the manifests define none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub registries: Vec<AppliedRegistry>,
@@ -39,17 +40,17 @@ pub struct Applied {
 pub struct AppliedRegistry {
     pub name: String,
     /// The kind of change: `created`, `updated` or `unchanged`.
-    pub change: String,
+    pub change: Change,
 }
 
 /// The change that applying manifests made, or would make, to one workload.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub struct AppliedItem {
+pub struct AppliedWorkload {
     /// The workload's `application/name`.
     pub key: String,
     pub uid: String,
     /// The workload's generation after the change.
     pub generation: u64,
     /// The kind of change: `created`, `replaced`, `updated`, `unchanged`, `started` or `removed`.
-    pub change: String,
+    pub change: Change,
 }

@@ -6,7 +6,7 @@ use super::common::is_zero;
 
 /// A validation error in a manifest, with its location.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub struct Problem {
+pub struct ManifestError {
     /// The file name given by the client.
     pub file: String,
     /// Line number, starting at 1. Omitted if the error concerns the whole file.
@@ -48,7 +48,7 @@ impl ErrorDetail {
 
 /// A workload that matches an ambiguous name.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub struct Match {
+pub struct NameMatch {
     pub uid: String,
     /// The workload's `application/name`.
     pub key: String,

@@ -1,5 +1,6 @@
 //! JSON types for the event stream.
 
+use super::enums::{Health, TransitionReason};
 use serde::{Deserialize, Serialize};
 
 /// A change of a workload's state or health: one line of `/v1/events`.
@@ -13,11 +14,11 @@ pub struct Transition {
     pub at: u64,
     /// Time of the transition in milliseconds since the device booted. Unaffected by changes to the
     /// wall clock.
-    pub boot_time: u64,
+    pub uptime_ms: u64,
     /// ID of the device boot during which the transition happened.
     pub boot_id: String,
-    /// A one-word reason for the transition.
-    pub cause: String,
+    /// What caused the transition.
+    pub reason: TransitionReason,
     pub uid: String,
     /// The workload's `application/name`.
     pub key: String,
@@ -29,11 +30,11 @@ pub struct Transition {
     /// The new `State(Substate)`, or `Removed` once the workload is gone.
     pub to: String,
     /// Health after the transition. Omitted if the workload has no health check or is not running.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub health: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<Health>,
     /// The workload's status message at the time of the transition.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub info: String,
+    pub message: String,
     /// ID of the container that the transition concerns, if any.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub container_id: String,

@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::common::is_zero;
 
-/// A request to run a command in a container. The response is the command's output in
-/// [`frames`](crate::os::frames), and the last frame is an [`ExecEnd`]. A client that upgraded the
-/// connection also sends frames: stdin data and [`ExecControl`] messages.
+/// A request to run a command in a container. The response is the command's output in Docker's
+/// framing, and the last frame is an [`ExecResult`]. A client that upgraded the connection also
+/// sends frames: stdin data and [`ExecControl`] messages.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub struct ExecBody {
@@ -41,7 +41,7 @@ pub struct ExecControl {
 /// The result of an exec command.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 #[serde(rename_all = "camelCase")]
-pub struct ExecEnd {
+pub struct ExecResult {
     /// The exit code, following shell conventions: 127 if the command was not found, 126 if it is
     /// not executable, 128 or more if a signal killed it. Omitted if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -54,7 +54,7 @@ pub struct ExecEnd {
 /// An exec session in progress.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 #[serde(rename_all = "camelCase")]
-pub struct Session {
+pub struct ExecSession {
     /// Session ID, unique until the agent restarts.
     pub id: u64,
     /// The program and its arguments.
@@ -62,7 +62,7 @@ pub struct Session {
     /// Whether the command has a terminal.
     pub tty: bool,
     /// Address of the client that started the session, or `socket` for the Unix socket.
-    pub caller: String,
+    pub client: String,
     /// When the session started, in Unix milliseconds.
     pub started_at: u64,
 }

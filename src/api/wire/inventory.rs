@@ -25,7 +25,7 @@ pub struct Image {
 /// The result of pruning unused images.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
-pub struct Pruned {
+pub struct PrunedImages {
     /// Images that were removed, or would be removed in a dry run.
     pub items: Vec<Image>,
     /// One error message for each image that could not be removed.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// A journal entry: the record of an engine operation that the agent was about to perform.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Entry {
+pub struct JournalEntry {
     /// The entry's key in the store: `/wal/<node>/<seq in 20 digits>`.
     pub key: String,
     /// The entry's sequence number, which is never reused.
@@ -25,20 +25,20 @@ pub struct Entry {
     pub workload: String,
     /// Name of the container that replaying this entry may remove.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub instance: String,
+    pub container_name: String,
     /// Name of the replacement container, for a `replace-workload` entry.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub new: String,
+    pub replacement_name: String,
     /// When the entry was written, in Unix milliseconds.
     pub at: u64,
     /// Number of replay attempts so far.
-    pub tries: u32,
+    pub attempts: u32,
     /// Why the last replay attempt failed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
     /// Whether the current agent process wrote or claimed the entry, meaning that its operation is
     /// in progress or being retried.
-    pub own: bool,
+    pub claimed: bool,
     /// The raw text of an entry that cannot be parsed. Omitted in lists.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub text: String,

@@ -6,6 +6,7 @@ mod common;
 pub mod config;
 mod debug;
 mod deploy;
+mod enums;
 mod error;
 mod event;
 mod exec;
@@ -17,20 +18,25 @@ mod system;
 mod task;
 mod workload;
 
-pub use common::{Done, List};
+pub use crate::domain::status::state::RuntimeState;
+pub use common::{List, MessageResponse};
 pub use config::Settings;
-pub use debug::{Stack, Stacks};
-pub use deploy::{Applied, AppliedItem, AppliedRegistry, ApplyBody, ApplyFile};
-pub use error::{ErrorBody, ErrorDetail, Match, Problem};
+pub use debug::{StackSample, ThreadSamples};
+pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile};
+pub use enums::{
+    Action, Change, DesiredState, Health, Reason, RolloutPhase, State, Substate, TaskState,
+    TransitionReason,
+};
+pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;
-pub use exec::{ExecBody, ExecControl, ExecEnd, Session};
-pub use inventory::{Image, Pruned, Volume};
-pub use journal::Entry;
+pub use exec::{ExecBody, ExecControl, ExecResult, ExecSession};
+pub use inventory::{Image, PrunedImages, Volume};
+pub use journal::JournalEntry;
 pub use node::{NodeResources, NodeUsage, NodeWorkload};
 pub use output::OutputEvent;
 pub use system::{
-    Condition, Engine, Health, JournalCounts, Manifests, Queue, Quiesced, Recovering, Registry,
-    Status, Token, Version,
+    Condition, Engine, HealthResponse, JournalCounts, ManifestsDirectory, QuiescePeriod,
+    RecoveryProgress, Registry, Status, TaskQueue, Token, Version,
 };
 pub use task::{Accepted, Task};
-pub use workload::{Dependency, FailedUpdate, PullProgress, Workload};
+pub use workload::{Dependency, FailedUpdate, PullProgress, RejectedResize, Rollout, Workload};

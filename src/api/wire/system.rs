@@ -42,17 +42,17 @@ pub struct Status {
     pub revision: u64,
     pub engine: Engine,
     /// State of the engine's event stream: `up` or `down`.
-    pub stream: String,
+    pub event_stream: String,
     /// Number of workloads in each state, ignoring substates.
     pub counts: BTreeMap<String, usize>,
     /// Number of rollouts in progress and unfinished one-off runs, per application.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deploying: BTreeMap<String, usize>,
-    pub queue: Queue,
+    pub queue: TaskQueue,
     pub journal: JournalCounts,
     /// Present while reconciliation is paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub quiesced: Option<Quiesced>,
+    pub quiesced: Option<QuiescePeriod>,
     /// Progress of the journal replay, such as `3 of 12`. Omitted once the agent accepts changes.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub recovering: String,
@@ -61,7 +61,7 @@ pub struct Status {
     pub registries: Vec<Registry>,
     /// Status of the manifests directory. Omitted if the directory does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub manifests: Option<Manifests>,
+    pub manifests: Option<ManifestsDirectory>,
     /// Problems and notices that need the operator's attention.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
@@ -69,7 +69,7 @@ pub struct Status {
 
 /// The period for which reconciliation is paused.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Quiesced {
+pub struct QuiescePeriod {
     /// When the pause began, in Unix milliseconds.
     pub since: u64,
     /// When reconciliation resumes automatically, in Unix milliseconds.
@@ -101,13 +101,13 @@ pub struct Engine {
 /// The manifests directory, as of its last scan.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
-pub struct Manifests {
+pub struct ManifestsDirectory {
     pub directory: String,
     /// Number of manifest files in the directory.
     pub files: usize,
     /// Number of manifest files that are still being written or have just changed.
     #[serde(default, skip_serializing_if = "is_zero")]
-    pub settling: usize,
+    pub changing: usize,
     /// The first few directory entries that were ignored because they are not manifests.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ignored: Vec<String>,
@@ -118,7 +118,7 @@ pub struct Manifests {
 
 /// The size and capacity of the task queue.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Queue {
+pub struct TaskQueue {
     /// Number of unfinished tasks.
     pub tasks: usize,
     /// Maximum number of unfinished tasks. Further requests get HTTP 429.
@@ -137,14 +137,14 @@ pub struct JournalCounts {
 /// Progress of the journal replay, sent as the details of the temporary error that requests get
 /// during recovery.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Recovering {
+pub struct RecoveryProgress {
     /// Number of journal entries replayed so far.
     pub done: usize,
     /// Total number of journal entries to replay.
     pub total: usize,
 }
 
-impl fmt::Display for Recovering {
+impl fmt::Display for RecoveryProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of {}", self.done, self.total)
     }
@@ -176,10 +176,10 @@ pub struct Version {
 
 /// The response of `/health/live` and `/health/ready`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub struct Health {
+pub struct HealthResponse {
     /// Whether the health check passed.
     pub ok: bool,
     /// Why the health check failed.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub cause: String,
+    pub reason: String,
 }

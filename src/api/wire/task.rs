@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::common::is_zero;
+use super::enums::{Action, TaskState};
 use super::workload::PullProgress;
 
 /// The response when an action or an image pull has been accepted as a background task.
@@ -21,21 +22,20 @@ pub struct Accepted {
 #[expect(missing_docs, reason = "the fields mirror domain::Task")]
 pub struct Task {
     pub id: u64,
-    pub verb: String,
+    pub action: Action,
     /// The workload's UID. Omitted for an image pull.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uid: String,
     /// The workload's `application/name`, or the image reference for a pull.
     pub key: String,
-    /// The task's state: `pending`, `running`, `done`, `failed` or `superseded`.
-    pub state: String,
+    pub state: TaskState,
     /// Whether the task is blocked, either because reconciliation is paused or by the workloads in
-    /// `heldBy`.
+    /// `blockedBy`.
     #[serde(default, skip_serializing_if = "is_zero")]
-    pub held: bool,
+    pub blocked: bool,
     /// The dependent workloads that block a removal, as `application/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub held_by: Vec<String>,
+    pub blocked_by: Vec<String>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
     /// Download progress, if the task is an image pull.

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::common::is_zero;
+use super::enums::{DesiredState, Health, Reason, RolloutPhase, State, Substate};
+use crate::domain::status::state::RuntimeState;
 
 /// The status of one workload. Timestamps are in Unix milliseconds.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
@@ -22,26 +24,34 @@ pub struct Workload {
     pub image: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub image_id: String,
-    pub desired_state: String,
+    pub desired_state: DesiredState,
     pub generation: u64,
     #[serde(skip_serializing_if = "is_zero")]
     pub observed_generation: u64,
-    pub state: String,
-    pub substate: String,
+    pub state: State,
+    pub substate: Substate,
+    /// Why the workload is in its state. `state_info` says the same in a sentence.
+    pub reason: Reason,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state_info: String,
     /// Whether the workload has pending work that is delayed because reconciliation is paused.
     #[serde(skip_serializing_if = "is_zero")]
-    pub held: bool,
-    pub runtime_state: String,
-    /// `starting`, `healthy` or `unhealthy`. Omitted if the workload has no health check or is not
-    /// running.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub health: String,
+    pub quiesced: bool,
+    pub runtime_state: RuntimeState,
+    /// When the engine last confirmed the state. Omitted if it has not done so yet.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub observed_at: u64,
+    pub rollout: Rollout,
+    /// Whether the manifest defines a health check. A check in the image does not count.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub has_health_check: bool,
+    /// Omitted if the workload has no health check or is not running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<Health>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pull_progress: Option<PullProgress>,
-    /// Why the last image pull failed: `name`, `connect`, `tls`, `clock`, `auth`, `notFound`,
-    /// `rate`, `space` or `stalled`. Omitted if it did not fail or the reason is unknown.
+    /// Why the last image pull failed, such as `auth`. Omitted if it did not fail or the reason is
+    /// unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub pull_error: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -78,6 +88,8 @@ pub struct Workload {
     pub next_attempt_at: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_update: Option<FailedUpdate>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rejected_resize: Option<RejectedResize>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dependencies: Vec<Dependency>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -102,13 +114,34 @@ impl Workload {
     /// check.
     pub fn state_and_health(&self) -> String {
         let state = self.full_state();
-        if self.health.is_empty() { state } else { format!("{state} {}", self.health) }
+        match self.health {
+            Some(health) => format!("{state} {health}"),
+            None => state,
+        }
     }
+}
+
+/// The progress of a workload's desired generation.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Rollout {
+    /// How far the rollout has come.
+    pub phase: RolloutPhase,
+    /// The generation that `phase` refers to.
+    pub generation: u64,
+}
+
+/// The last change of resource limits that the engine rejected since the agent started.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct RejectedResize {
+    /// The generation that had the rejected limits.
+    pub generation: u64,
+    /// The engine's error.
+    pub message: String,
 }
 
 /// One dependency of a workload, with its current state.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 pub struct Dependency {
     /// The `application/name` of the workload that is depended on.
     pub name: String,
@@ -116,6 +149,9 @@ pub struct Dependency {
     pub condition: String,
     /// Whether the dependency currently meets the condition.
     pub met: bool,
+    /// Whether the workload's start or update is waiting for this dependency.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub awaited: bool,
     /// The dependency's `State(Substate)`. Omitted if that workload does not exist.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state: String,
@@ -125,10 +161,10 @@ pub struct Dependency {
     /// Set if the wait for this dependency will not end on its own. Explains why, and what would
     /// end it.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub blocked: String,
+    pub blocked_reason: String,
     /// Whether only a manifest change can end the wait for this dependency.
     #[serde(skip_serializing_if = "is_zero")]
-    pub never: bool,
+    pub unsatisfiable: bool,
 }
 
 /// The progress of an image pull.
@@ -141,7 +177,7 @@ pub struct PullProgress {
     pub total_bytes: u64,
     /// Milliseconds since the pull last made progress. Omitted unless the pause is unusually long.
     #[serde(skip_serializing_if = "is_zero")]
-    pub quiet_ms: u64,
+    pub stalled_ms: u64,
 }
 
 /// An update of a workload that failed.
@@ -151,11 +187,11 @@ pub struct FailedUpdate {
     /// The generation that failed to roll out.
     pub generation: u64,
     /// Why the update failed.
-    pub cause: String,
+    pub message: String,
     /// Whether the agent retries the update automatically. If not, only a rebuild or a newer
     /// generation triggers another attempt.
     #[serde(default)]
-    pub retries: bool,
+    pub will_retry: bool,
     /// The last lines of output from the failed container.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub output: Vec<String>,

@@ -4,7 +4,7 @@ use std::error::Error as _;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use crate::api::wire::{ErrorDetail, Match, Recovering};
+use crate::api::wire::{ErrorDetail, NameMatch, RecoveryProgress};
 use crate::cli::error::{CliError, Exit};
 
 const START_HINT: &str = "start the agent with `systemctl start bargee` or `bargee agent`";
@@ -77,7 +77,7 @@ impl From<ApiError> for CliError {
             409 => Exit::Conflict,
             _ => Exit::Failure,
         };
-        let is_ambiguous = detail.read::<Vec<Match>>().is_some();
+        let is_ambiguous = detail.read::<Vec<NameMatch>>().is_some();
         let hint = match status {
             404 => Some("run `bargee ps -a` to list all workloads"),
             409 if is_ambiguous => Some("use APPLICATION/NAME or the UID"),
@@ -97,7 +97,7 @@ pub(crate) fn stream_error(stream: &str, error: &io::Error) -> CliError {
 }
 
 pub(super) fn is_recovering(detail: &ErrorDetail) -> bool {
-    detail.read::<Recovering>().is_some()
+    detail.read::<RecoveryProgress>().is_some()
 }
 
 fn io_error_kind(error: &ureq::Error) -> Option<ErrorKind> {

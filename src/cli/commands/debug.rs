@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, process};
 
 use crate::api::http::query::encode;
-use crate::api::wire::{Stack, Stacks};
+use crate::api::wire::{StackSample, ThreadSamples};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Result};
 use crate::cli::output::Format;
@@ -79,7 +79,7 @@ impl Command {
         source
     }
 
-    fn load_stacks(&self, cx: &mut Context) -> Result<Stacks> {
+    fn load_stacks(&self, cx: &mut Context) -> Result<ThreadSamples> {
         if let Some(file) = &self.source().from {
             let stacks = fs::read(file).and_then(|json| Ok(serde_json::from_slice(&json)?));
             return stacks.map_err(|error| {
@@ -119,7 +119,7 @@ impl Symbols {
     }
 
     /// Returns the functions of `stack`, innermost first. Unknown functions appear as addresses.
-    fn resolve(&self, stack: &Stack) -> Vec<String> {
+    fn resolve(&self, stack: &StackSample) -> Vec<String> {
         let resolve = |(depth, address): (usize, &u64)| {
             // A return address points after the call, possibly into the next function.
             let call_site = address.saturating_sub(u64::from(depth > 0));
@@ -143,7 +143,7 @@ fn parse_nm_line(line: &str) -> Option<(u64, Option<String>)> {
     Some((u64::from_str_radix(address, 16).ok()?, is_function.then(|| name.to_owned())))
 }
 
-fn print_threads(cx: &mut Context, stacks: &Stacks, symbols: &Symbols) -> Result {
+fn print_threads(cx: &mut Context, stacks: &ThreadSamples, symbols: &Symbols) -> Result {
     for stack in &stacks.items {
         let state = match stack.state.as_str() {
             "R" => "running",
@@ -166,7 +166,7 @@ struct Samples {
     own: u64,
 }
 
-fn print_profile(cx: &mut Context, stacks: &Stacks, symbols: &Symbols) -> Result {
+fn print_profile(cx: &mut Context, stacks: &ThreadSamples, symbols: &Symbols) -> Result {
     let mut threads: BTreeMap<&str, u64> = BTreeMap::new();
     let mut functions: BTreeMap<String, Samples> = BTreeMap::new();
     for stack in &stacks.items {

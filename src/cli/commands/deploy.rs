@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::api::wire::{Applied, AppliedItem, ApplyBody};
+use crate::api::wire::{Applied, AppliedWorkload, ApplyBody, Change};
 use crate::cli::client::ApiError;
 use crate::cli::context::Context;
 use crate::cli::error::Result;
@@ -10,6 +10,7 @@ use crate::cli::global::parse_duration;
 use crate::cli::manifest_files;
 use crate::cli::output::diagnostics;
 use crate::cli::wait::deploy::wait_for_rollouts;
+use crate::cli::wait::rollout::WaitFor;
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -18,13 +19,15 @@ Either all manifests are applied or none. Stopped workloads stay stopped, and ot
 not changed. Workloads from the agent's manifests directory can only be changed there.
 
 With --wait, a workload is ready when it has run for 5s (and is healthy, if its manifest has a \
-health check), has succeeded, or was stopped by request. The wait fails early if a dependency \
-cannot be met. An update that exits within 30s is still rolled back after --wait has returned.
+health check), has succeeded, or was stopped by request. An update is ready only when its \
+rollout is complete, which takes 30s; if it is rolled back, the command exits with 1. With \
+--wait-for=running, an update is ready like any other workload, and may be rolled back afterward. \
+The wait fails early if a dependency cannot be met.
 
 Examples:
   bargee deploy -f web.yaml
   bargee deploy -f manifests/ --prune --dry-run
-  cat web.yaml | bargee deploy -f - --wait=2m";
+  cat web.yaml | bargee deploy -f - --wait=5m";
 
 /// Create or update workloads from manifests
 #[derive(clap::Args)]
@@ -46,7 +49,7 @@ pub(crate) struct Args {
     /// Allow memory reservations to exceed the node's capacity
     #[arg(long)]
     overcommit: bool,
-    /// Wait up to TIME for all workloads to be ready [default: 60s]
+    /// Wait up to TIME for all workloads to be ready [default: 2m]
     #[arg(
         long,
         value_name = "TIME",
@@ -55,6 +58,9 @@ pub(crate) struct Args {
         value_parser = parse_duration
     )]
     wait: Option<Option<Millis>>,
+    /// When an update counts as ready; implies --wait [default: complete]
+    #[arg(long, value_name = "STAGE", conflicts_with = "dry_run")]
+    wait_for: Option<WaitFor>,
 }
 
 impl Args {
@@ -69,7 +75,7 @@ impl Args {
         let manifests = manifest_files::read(&self.files, cx.io.stdin)?;
         if self.prune && !self.dry_run {
             let preview = self.apply(cx, &manifests, true)?;
-            for item in preview.items.iter().filter(|item| item.change == "removed") {
+            for item in preview.items.iter().filter(|item| item.change == Change::Removed) {
                 cx.io.note(&format!("{} will be removed: it is not in the manifests", item.key));
             }
         }
@@ -78,8 +84,11 @@ impl Args {
         for warning in &applied.warnings {
             cx.io.warn(warning);
         }
-        let Some(timeout) = self.wait else { return Ok(()) };
-        wait_for_rollouts(cx, &applied.items, timeout.unwrap_or(Millis(limits::DEPLOY_WAIT_MS)))
+        if self.wait.is_none() && self.wait_for.is_none() {
+            return Ok(());
+        }
+        let timeout = self.wait.flatten().unwrap_or(Millis(limits::DEPLOY_WAIT_MS));
+        wait_for_rollouts(cx, &applied.items, self.wait_for.unwrap_or_default(), timeout)
     }
 
     fn apply(&self, cx: &mut Context, manifests: &ApplyBody, dry_run: bool) -> Result<Applied> {
@@ -99,22 +108,23 @@ impl Args {
         if cx.format.is_structured() {
             return cx.print_data(applied);
         }
-        for AppliedItem { key, change, generation, .. } in &applied.items {
-            cx.io.println(&format!("{key} {} (generation {generation})", self.describe(change)))?;
+        for AppliedWorkload { key, change, generation, .. } in &applied.items {
+            cx.io
+                .println(&format!("{key} {} (generation {generation})", self.describe(*change)))?;
         }
         for registry in &applied.registries {
-            let change = self.describe(&registry.change);
+            let change = self.describe(registry.change);
             cx.io.println(&format!("registry {} {change}", registry.name))?;
         }
         Ok(())
     }
 
-    fn describe(&self, change: &str) -> String {
+    fn describe(&self, change: Change) -> String {
         match change {
-            "unchanged" if self.dry_run => "would stay unchanged".to_owned(),
+            Change::Unchanged if self.dry_run => "would stay unchanged".to_owned(),
             _ if self.dry_run => format!("would be {change}"),
-            "removed" => "is being removed".to_owned(),
-            _ => change.to_owned(),
+            Change::Removed => "is being removed".to_owned(),
+            _ => change.to_string(),
         }
     }
 }

@@ -59,10 +59,10 @@ impl Args {
 }
 
 fn describe(event: &Transition) -> String {
-    let Transition { seq, key, cause: reason, .. } = event;
+    let Transition { seq, key, reason, to, .. } = event;
     let time = rfc3339::utc(event.at);
     let from = if event.from.is_empty() { "new" } else { &event.from };
-    let to = join_nonempty(&[&event.to, &event.health], " ");
-    let summary = format!("{seq}  {time}  {key}  {from} -> {to}  [{reason}]");
-    join_nonempty(&[&summary, &event.info], "  ")
+    let health = event.health.map(|health| format!(" {health}")).unwrap_or_default();
+    let summary = format!("{seq}  {time}  {key}  {from} -> {to}{health}  [{reason}]");
+    join_nonempty(&[&summary, &event.message], "  ")
 }

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use crate::api::http::query::encode;
-use crate::api::wire::{ExecBody, ExecControl, ExecEnd, List, Session};
+use crate::api::wire::{ExecBody, ExecControl, ExecResult, ExecSession, List};
 use crate::cli::client::{Request, stream_error, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
@@ -174,7 +174,7 @@ fn copy_output(stream: impl Read, io: &mut Io) -> Result {
     }
 }
 
-fn exit_status(end: &ExecEnd) -> Result {
+fn exit_status(end: &ExecResult) -> Result {
     match end.exit_code {
         Some(0) => Ok(()),
         Some(code) => Err(CliError::silent(Exit::from_process(code))),
@@ -183,7 +183,7 @@ fn exit_status(end: &ExecEnd) -> Result {
 }
 
 fn list_sessions(cx: &mut Context, path: &str) -> Result {
-    let sessions: List<Session> = cx.get(path)?;
+    let sessions: List<ExecSession> = cx.get(path)?;
     if cx.format.is_structured() {
         return cx.print_data(&sessions);
     }
@@ -191,7 +191,7 @@ fn list_sessions(cx: &mut Context, path: &str) -> Result {
         [
             session.id.to_string(),
             cx.age(session.started_at),
-            session.caller,
+            session.client,
             if session.tty { "yes" } else { "no" }.to_owned(),
             session.command.join(" "),
         ]

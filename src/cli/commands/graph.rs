@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::api::wire::{Dependency, List, Workload};
+use crate::api::wire::{Dependency, DesiredState, Health, List, Workload};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::output::Format;
@@ -31,7 +31,9 @@ impl Args {
         let mut workloads = WorkloadsByKey::new();
         for workload in cx.get::<List<Workload>>("/v1/ms")?.items {
             // A workload that is being removed can share its key with its replacement.
-            if workload.desired_state != "deleted" || !workloads.contains_key(&workload.key()) {
+            if workload.desired_state != DesiredState::Deleted
+                || !workloads.contains_key(&workload.key())
+            {
                 workloads.insert(workload.key(), workload);
             }
         }
@@ -55,8 +57,8 @@ struct Node<'a> {
     /// `None` for a dependency that does not exist.
     #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<String>,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    health: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    health: Option<Health>,
 }
 
 /// `from` depends on `to`.
@@ -74,7 +76,7 @@ impl<'a> Graph<'a> {
         let mut edges = Vec::new();
         let mut missing = BTreeSet::new();
         for (name, workload) in workloads {
-            nodes.push(Node { name, state: Some(workload.full_state()), health: &workload.health });
+            nodes.push(Node { name, state: Some(workload.full_state()), health: workload.health });
             for Dependency { name: to, condition, met, .. } in &workload.dependencies {
                 edges.push(Edge { from: name, to, condition, met: *met });
                 if !workloads.contains_key(to) {
@@ -82,7 +84,7 @@ impl<'a> Graph<'a> {
                 }
             }
         }
-        nodes.extend(missing.into_iter().map(|name| Node { name, state: None, health: "" }));
+        nodes.extend(missing.into_iter().map(|name| Node { name, state: None, health: None }));
         Self { workloads: nodes, dependencies: edges }
     }
 
@@ -92,7 +94,8 @@ impl<'a> Graph<'a> {
         let mut dot = String::from("digraph bargee {\n  node [shape=box];\n");
         for Node { name, state, health } in &self.workloads {
             let style = if state.is_some() { "" } else { ", style=dashed" };
-            let state = join_nonempty(&[state.as_deref().unwrap_or("missing"), health], " ");
+            let health = health.map(|health| health.to_string()).unwrap_or_default();
+            let state = join_nonempty(&[state.as_deref().unwrap_or("missing"), &health], " ");
             let (name, state) = (escape(name), escape(&state));
             dot += &format!("  \"{name}\" [label=\"{name}\\n{state}\"{style}];\n");
         }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::NonEmptyStringValueParser;
 
 use crate::api::http::query::encode;
-use crate::api::wire::{Accepted, Image, List, Pruned};
+use crate::api::wire::{Accepted, Image, List, PrunedImages};
 use crate::cli::client::ApiError;
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
@@ -176,7 +176,7 @@ impl Read for ProgressReader<'_> {
 
 fn prune(cx: &mut Context, dry_run: bool) -> Result {
     cx.client.set_timeout_ms(limits::CLI_LOAD_MS);
-    let pruned: Pruned = cx.post(&format!("/v1/images:prune?dryRun={dry_run}"), b"")?;
+    let pruned: PrunedImages = cx.post(&format!("/v1/images:prune?dryRun={dry_run}"), b"")?;
     let mut errors = ErrorCollector::default();
     for message in &pruned.failed {
         errors.report(&CliError::failed(message), cx.io.stderr);

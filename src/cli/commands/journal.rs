@@ -1,6 +1,6 @@
 //! `bargee journal`.
 
-use crate::api::wire::{Entry, List};
+use crate::api::wire::{JournalEntry, List};
 use crate::cli::client::ApiError;
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
@@ -60,7 +60,7 @@ impl Command {
 }
 
 fn list(cx: &mut Context) -> Result {
-    let entries: List<Entry> = cx.get("/v1/journal")?;
+    let entries: List<JournalEntry> = cx.get("/v1/journal")?;
     if cx.format.is_structured() {
         return cx.print_data(&entries);
     }
@@ -71,9 +71,9 @@ fn list(cx: &mut Context) -> Result {
             entry.kind.clone(),
             entry.direction.clone(),
             workload_name(entry).to_owned(),
-            entry.instance.clone(),
+            entry.container_name.clone(),
             cx.age(entry.at),
-            entry.tries.to_string(),
+            entry.attempts.to_string(),
             entry.error.clone(),
         ]
     });
@@ -84,7 +84,7 @@ fn list(cx: &mut Context) -> Result {
     Ok(())
 }
 
-fn fetch(cx: &mut Context, seq: u64) -> Result<Entry> {
+fn fetch(cx: &mut Context, seq: u64) -> Result<JournalEntry> {
     cx.get(&format!("/v1/journal/{seq}")).map_err(with_hint)
 }
 
@@ -93,7 +93,7 @@ fn with_hint(error: ApiError) -> CliError {
 }
 
 /// Falls back to the UID if the workload no longer exists.
-fn workload_name(entry: &Entry) -> &str {
+fn workload_name(entry: &JournalEntry) -> &str {
     if entry.workload.is_empty() { &entry.uid } else { &entry.workload }
 }
 
@@ -115,8 +115,8 @@ fn confirm_drop(cx: &mut Context, seq: u64) -> Result {
     }
 }
 
-fn replay_effect(entry: &Entry) -> String {
-    let Entry { seq, instance: container, new: replacement, .. } = entry;
+fn replay_effect(entry: &JournalEntry) -> String {
+    let JournalEntry { seq, container_name: container, replacement_name: replacement, .. } = entry;
     let workload = workload_name(entry);
     match entry.direction.as_str() {
         _ if container.is_empty() => format!(

@@ -1,6 +1,6 @@
 //! `bargee ps`.
 
-use crate::api::wire::{List, Workload};
+use crate::api::wire::{List, Reason, State, Workload};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::output::progress::describe_pull;
@@ -27,7 +27,8 @@ impl Args {
         let mut list: List<Workload> = cx.get("/v1/ms")?;
         let total = list.items.len();
         if !self.all {
-            list.items.retain(|workload| !matches!(&*workload.state, "Stopped" | "Succeeded"));
+            list.items
+                .retain(|workload| !matches!(workload.state, State::Stopped | State::Succeeded));
         }
         if cx.format.is_structured() {
             return cx.print_data(&list);
@@ -44,7 +45,7 @@ impl Args {
 }
 
 fn row(cx: &Context, workload: &Workload) -> [String; 9] {
-    let is_running = workload.state == "Running" && workload.started_at > 0;
+    let is_running = workload.state == State::Running && workload.started_at > 0;
     [
         workload.key(),
         workload.state_and_health(),
@@ -62,8 +63,8 @@ fn message(workload: &Workload) -> String {
     let pull = workload.pull_progress.map(describe_pull).unwrap_or_default();
     // `state_info` mentions a failed update only if nothing else is wrong.
     let failed_update = match &workload.failed_update {
-        Some(update) if !workload.state_info.contains(&update.cause) => {
-            format!("generation {} failed: {}", update.generation, update.cause)
+        Some(update) if workload.reason != Reason::RolledBack => {
+            format!("generation {} failed: {}", update.generation, update.message)
         }
         _ => String::new(),
     };

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::api::wire::{Applied, AppliedItem, ErrorDetail, Problem, Workload};
+use crate::api::wire::{Applied, AppliedWorkload, ErrorDetail, ManifestError, State, Workload};
 use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Result};
@@ -84,7 +84,7 @@ impl Args {
         }
         for item in &applied.items {
             wait_for_resize(cx, item)?;
-            let AppliedItem { key, change, generation, .. } = item;
+            let AppliedWorkload { key, change, generation, .. } = item;
             cx.print_data_or(&applied, &format!("{key} {change} (generation {generation})"))?;
         }
         Ok(())
@@ -93,22 +93,24 @@ impl Args {
 
 /// Omits file and line, which refer to a manifest that the agent generated.
 fn validation_error(detail: ErrorDetail) -> CliError {
-    let problems: Vec<Problem> = detail.read().unwrap_or_default();
+    let problems: Vec<ManifestError> = detail.read().unwrap_or_default();
     let messages: Vec<_> =
         problems.iter().map(|problem| format!("{}: {}", problem.field, problem.message)).collect();
     CliError::failed(if messages.is_empty() { detail.message } else { messages.join("; ") })
 }
 
 /// Waits until the running container has the limits of `item`'s generation.
-fn wait_for_resize(cx: &mut Context, item: &AppliedItem) -> Result {
+fn wait_for_resize(cx: &mut Context, item: &AppliedWorkload) -> Result {
     let key = &item.key;
     let start_ms = cx.io.clock.now_ms();
     loop {
         let workload: Workload = cx.get(&workload_path(&item.uid))?;
         // The agent undoes a rejected resize by creating another generation.
         if workload.generation > item.generation {
-            return Err(match resize_rejection(&workload, item.generation) {
-                Some(reason) => CliError::failed(format!("{key}: failed to set limits: {reason}")),
+            let rejected =
+                workload.rejected_resize.filter(|resize| resize.generation == item.generation);
+            return Err(match rejected.map(|resize| resize.message) {
+                Some(error) => CliError::failed(format!("{key}: failed to set limits: {error}")),
                 None => CliError::failed(format!("{key}: the workload was changed concurrently"))
                     .with_hint("run `bargee node resources` to see the current limits"),
             });
@@ -116,7 +118,7 @@ fn wait_for_resize(cx: &mut Context, item: &AppliedItem) -> Result {
         if workload.observed_generation >= item.generation {
             return Ok(());
         }
-        if workload.state != "Running" {
+        if workload.state != State::Running {
             cx.io.note(&format!(
                 "{key} is not running; the limits apply when it starts, and `bargee inspect` will \
                  show if the engine rejects them"
@@ -136,12 +138,4 @@ fn wait_for_resize(cx: &mut Context, item: &AppliedItem) -> Result {
         }
         cx.io.clock.sleep_ms(limits::SET_POLL_MS);
     }
-}
-
-/// Returns why the engine rejected the limits of `generation`, if it did.
-fn resize_rejection(workload: &Workload, generation: u64) -> Option<&str> {
-    let error = workload.last_error.as_str();
-    // If restoring the old limits fails too, that error replaces the first one.
-    let restore_error = error.starts_with("limit container").then_some(error);
-    error.strip_prefix(&format!("generation {generation} was rejected: ")).or(restore_error)
 }

@@ -1,6 +1,6 @@
 //! `bargee status`.
 
-use crate::api::wire::{Engine, Manifests, Status};
+use crate::api::wire::{Engine, ManifestsDirectory, Status};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::text;
@@ -30,7 +30,7 @@ fn rows(status: &Status) -> Vec<(&'static str, String)> {
         ("store", status.store_id.clone()),
         ("ready", if status.ready { "yes" } else { "no" }.to_owned()),
         ("engine", describe_engine(&status.engine)),
-        ("event stream", status.stream.clone()),
+        ("event stream", status.event_stream.clone()),
         ("workloads", describe_workloads(status)),
         ("tasks", format!("{} of at most {}", status.queue.tasks, status.queue.limit)),
     ];
@@ -77,8 +77,8 @@ fn describe_workloads(status: &Status) -> String {
     format!("{total}: {}", counts.collect::<Vec<_>>().join(", "))
 }
 
-fn describe_manifests(manifests: &Manifests) -> String {
-    let Manifests { directory, files, settling: changing, ignored, ignored_count } = manifests;
+fn describe_manifests(manifests: &ManifestsDirectory) -> String {
+    let ManifestsDirectory { directory, files, changing, ignored, ignored_count } = manifests;
     let mut summary = format!("{files} in {directory}");
     if *changing > 0 {
         summary += &format!(", {changing} being written");

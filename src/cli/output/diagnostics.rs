@@ -2,7 +2,7 @@
 
 use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
 
-use crate::api::wire::{ApplyFile, ErrorDetail, Problem};
+use crate::api::wire::{ApplyFile, ErrorDetail, ManifestError};
 use crate::cli::error::CliError;
 use crate::cli::io::Io;
 use crate::cli::text::{self, sanitize};
@@ -13,7 +13,7 @@ const MAX_SOURCE_LINE_BYTES: usize = 200;
 /// Prints each problem of a 422 response and returns a summary error. `files` supplies the source
 /// lines.
 pub(crate) fn report(detail: &ErrorDetail, files: &[ApplyFile], io: &mut Io) -> CliError {
-    let problems: Vec<Problem> = detail.read().unwrap_or_default();
+    let problems: Vec<ManifestError> = detail.read().unwrap_or_default();
     if problems.is_empty() {
         return CliError::failed(&detail.message);
     }
@@ -26,8 +26,8 @@ pub(crate) fn report(detail: &ErrorDetail, files: &[ApplyFile], io: &mut Io) -> 
     CliError::failed(format!("nothing was applied: {count}"))
 }
 
-fn render(problem: &Problem, source_line: Option<&str>) -> String {
-    let Problem { file, line, field, message } = problem;
+fn render(problem: &ManifestError, source_line: Option<&str>) -> String {
+    let ManifestError { file, line, field, message } = problem;
     let location = if *line > 0 { format!("{file}:{line}") } else { file.clone() };
     let title = sanitize(&text::join_nonempty(&[&location, field, message], ": "));
     // The agent reports no column, so the whole line is underlined.
@@ -38,14 +38,14 @@ fn render(problem: &Problem, source_line: Option<&str>) -> String {
     Renderer::plain().render(&[Level::ERROR.primary_title(title).elements(snippet)])
 }
 
-fn source_line<'a>(problem: &Problem, source: &'a str) -> Option<&'a str> {
+fn source_line<'a>(problem: &ManifestError, source: &'a str) -> Option<&'a str> {
     let line = source.lines().nth(problem.line.checked_sub(1)?)?;
     let is_useful = !sanitize(line).trim().is_empty() && line.len() <= MAX_SOURCE_LINE_BYTES;
     (is_useful && !may_contain_secret(problem, line, source)).then_some(line)
 }
 
 /// Errors end up in CI logs, so registry credentials and environment values are never shown.
-fn may_contain_secret(problem: &Problem, line: &str, source: &str) -> bool {
+fn may_contain_secret(problem: &ManifestError, line: &str, source: &str) -> bool {
     // A syntax error has no field, so it could be anywhere in the file.
     let context = if problem.field.is_empty() { source } else { &problem.field };
     source.contains("Registry")

@@ -17,7 +17,7 @@ pub(crate) fn describe_pull(pull: PullProgress) -> String {
         (_, 0) => format!("{done} pulled"),
         (_, total) => format!("{done} of {} pulled", text::bytes(total)),
     };
-    match pull.quiet_ms {
+    match pull.stalled_ms {
         0 => amount,
         stalled_ms => format!("{amount}, stalled for {}", text::duration(stalled_ms)),
     }
@@ -98,8 +98,8 @@ mod tests {
 
     #[test]
     fn pull_description_shows_amount_and_stall() {
-        let describe = |done_bytes, total_bytes, quiet_ms| {
-            describe_pull(PullProgress { done_bytes, total_bytes, quiet_ms })
+        let describe = |done_bytes, total_bytes, stalled_ms| {
+            describe_pull(PullProgress { done_bytes, total_bytes, stalled_ms })
         };
         assert_eq!(describe(0, 0, 0), "no data received yet");
         assert_eq!(describe(0, 0, 25_000), "no data received yet, stalled for 25s");

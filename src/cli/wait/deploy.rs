@@ -1,8 +1,8 @@
 //! The polling loop and progress output of `deploy --wait`.
 
-use super::rollout::{RolloutWatch, WaitState, blocked_by};
+use super::rollout::{RolloutWatch, WaitFor, WaitState, blocked_by};
 use super::{Blocker, queued_error};
-use crate::api::wire::{AppliedItem, List, Workload};
+use crate::api::wire::{AppliedWorkload, List, Workload};
 use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
@@ -15,10 +15,12 @@ use crate::limits;
 /// Waits until every applied workload is ready or has failed, or until `timeout`.
 pub(crate) fn wait_for_rollouts(
     cx: &mut Context,
-    applied: &[AppliedItem],
+    applied: &[AppliedWorkload],
+    wait_for: WaitFor,
     timeout: Millis,
 ) -> Result {
-    let mut watches: Vec<_> = applied.iter().map(RolloutWatch::new).collect();
+    let mut watches: Vec<_> =
+        applied.iter().map(|item| RolloutWatch::new(item, wait_for)).collect();
     let mut display = LiveDisplay::new(cx.io);
     let mut printed = vec![String::new(); watches.len()];
     let start_ms = cx.io.clock.now_ms();
@@ -27,7 +29,7 @@ pub(crate) fn wait_for_rollouts(
         let now_ms = cx.io.clock.now_ms();
         for watch in watches.iter_mut().filter(|watch| !watch.is_finished()) {
             let workload = workloads.iter().find(|workload| workload.uid == watch.uid);
-            if let Some(workload) = workload.filter(|workload| workload.held) {
+            if let Some(workload) = workload.filter(|workload| workload.quiesced) {
                 let error = queued_error(&watch.key, "deploy", &workload.state_info);
                 return Err(error.with_hint(Blocker::Quiesced.hint()));
             }

@@ -1,8 +1,10 @@
 //! Polls the agent until an accepted request has taken effect.
 
 pub(crate) mod deploy;
-mod rollout;
+pub(crate) mod rollout;
 pub(crate) mod task;
+
+use std::fmt::Display;
 
 use super::context::Context;
 use super::error::{CliError, Exit};
@@ -46,6 +48,6 @@ impl Blocker {
 }
 
 /// Returns the error for a request that the agent has stored but cannot execute yet.
-fn queued_error(target: &str, action: &str, reason: &str) -> CliError {
+fn queued_error(target: &str, action: impl Display, reason: &str) -> CliError {
     CliError::new(Exit::Conflict, format!("{target}: {action} is queued: {reason}"))
 }

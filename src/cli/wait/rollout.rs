@@ -1,12 +1,23 @@
 //! Decides from polled statuses whether a deployed workload is ready. Performs no I/O.
 
-use serde_json::Value;
-
-use crate::api::wire::{AppliedItem, Dependency, FailedUpdate, PullProgress, Workload};
+use crate::api::wire::{
+    AppliedWorkload, Change, Dependency, DesiredState, FailedUpdate, Health, PullProgress,
+    RolloutPhase, RuntimeState, State, Substate, Workload,
+};
 use crate::cli::output::progress::describe_pull;
 use crate::cli::text::{self, join_nonempty};
 use crate::domain::time::Millis;
 use crate::limits;
+
+/// The stage at which an update counts as ready.
+#[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum WaitFor {
+    // The update can no longer be rolled back.
+    #[default]
+    Complete,
+    // The rule for a first deploy also applies to updates, which may still be rolled back.
+    Running,
+}
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum WaitState {
@@ -36,6 +47,7 @@ pub(crate) struct RolloutWatch {
     /// The last log lines of a failed update.
     pub(crate) failed_output: Vec<String>,
     generation: u64,
+    wait_for: WaitFor,
     /// The workload was pruned, so the wait ends when it is gone.
     pruned: bool,
     run: Option<Run>,
@@ -51,18 +63,20 @@ struct Run {
     started_at: u64,
     /// Uses the client's monotonic clock, unlike `started_at`.
     first_seen_ms: u64,
-    awaiting_health: bool,
+    /// True if only the minimum uptime is missing.
+    awaiting_uptime: bool,
 }
 
 impl RolloutWatch {
-    pub(crate) fn new(applied: &AppliedItem) -> Self {
+    pub(crate) fn new(applied: &AppliedWorkload, wait_for: WaitFor) -> Self {
         Self {
             key: applied.key.clone(),
             uid: applied.uid.clone(),
             pull: None,
             failed_output: Vec::new(),
             generation: applied.generation,
-            pruned: applied.change == "removed",
+            wait_for,
+            pruned: applied.change == Change::Removed,
             run: None,
             update_failed_at_ms: None,
             failed_in_last_poll: false,
@@ -103,7 +117,7 @@ impl RolloutWatch {
     pub(crate) fn time_out(&mut self, timeout: Millis) {
         let WaitState::Waiting { stage, detail } = &self.state else { return };
         let suffix = match &self.run {
-            Some(run) if !run.awaiting_health => {
+            Some(run) if run.awaiting_uptime => {
                 format!(", but for less than {}", Millis(limits::DEPLOY_SETTLED_MS))
             }
             _ if self.pull.is_some() => format!(", {detail}; the pull continues in the background"),
@@ -122,33 +136,35 @@ impl RolloutWatch {
         self.pull = workload.pull_progress;
         let previous_run = self.run.take();
         if let Some(update) = &workload.failed_update
-            && update.generation >= self.generation
+            && workload.rollout.phase == RolloutPhase::RolledBack
+            && workload.rollout.generation >= self.generation
         {
             return self.evaluate_failed_update(update, now_ms);
         }
-        match workload.desired_state.as_str() {
-            "stopped" => return WaitState::Ready("stopped by request"),
-            "deleted" => return self.failure("the workload is being removed"),
+        match workload.desired_state {
+            DesiredState::Stopped => return WaitState::Ready("stopped by request"),
+            DesiredState::Deleted => return self.failure("the workload is being removed"),
             _ => {}
         }
         // The first poll after an apply may still show an old failure, so require two in a row.
-        let failed = workload.state == "Failed" || workload.runtime_state == "FAILED";
+        let failed =
+            workload.state == State::Failed || workload.runtime_state == RuntimeState::Failed;
         if std::mem::replace(&mut self.failed_in_last_poll, failed) && failed {
             return self.failure(&describe_failure(workload));
         }
         let is_current = workload.observed_generation >= self.generation;
-        match workload.state.as_str() {
-            "Running" if is_current => self.evaluate_running(workload, previous_run, now_ms),
-            "Succeeded" if is_current => WaitState::Ready("succeeded"),
+        match workload.state {
+            State::Running if is_current => self.evaluate_running(workload, previous_run, now_ms),
+            State::Succeeded if is_current => WaitState::Ready("succeeded"),
             _ => describe_wait(workload),
         }
     }
 
     /// Fails the watch, after briefly waiting for the agent to collect the container's output.
     fn evaluate_failed_update(&mut self, update: &FailedUpdate, now_ms: u64) -> WaitState {
-        let retry = if update.retries { " (will be retried)" } else { "" };
+        let retry = if update.will_retry { " (will be retried)" } else { "" };
         let reason =
-            format!("update to generation {} failed: {}{retry}", update.generation, update.cause);
+            format!("update to generation {} failed: {}{retry}", update.generation, update.message);
         let failed_at_ms = *self.update_failed_at_ms.get_or_insert(now_ms);
         self.failed_output.clone_from(&update.output);
         if update.output_pending && now_ms - failed_at_ms < limits::DEPLOY_OUTPUT_MS {
@@ -167,18 +183,24 @@ impl RolloutWatch {
         let first_seen_ms = previous_run
             .filter(|run| run.container_id == container_id && run.started_at == started_at)
             .map_or(now_ms, |run| run.first_seen_ms);
-        let has_check = has_health_check(workload);
-        let awaiting_health = has_check && workload.health != "healthy";
-        self.run = Some(Run { container_id, started_at, first_seen_ms, awaiting_health });
+        let has_check = workload.has_health_check;
+        let awaiting_health = has_check && workload.health != Some(Health::Healthy);
+        let awaiting_rollout =
+            self.wait_for == WaitFor::Complete && workload.rollout.phase != RolloutPhase::Complete;
+        let awaiting_uptime = !awaiting_health && !awaiting_rollout;
+        self.run = Some(Run { container_id, started_at, first_seen_ms, awaiting_uptime });
 
         let uptime_ms = now_ms - first_seen_ms;
+        let detail = format!("up {}", text::duration(uptime_ms));
         if awaiting_health {
             WaitState::waiting(match workload.error_message.as_str() {
                 "" => format!("{}, waiting for the health check", workload.state_and_health()),
                 error => format!("{}: {error}", workload.full_state()),
             })
+        } else if awaiting_rollout {
+            let stage = format!("{}, verifying the rollout", workload.state_and_health());
+            WaitState::Waiting { stage, detail }
         } else if uptime_ms < limits::DEPLOY_SETTLED_MS {
-            let detail = format!("up {}", text::duration(uptime_ms));
             WaitState::Waiting { stage: workload.state_and_health(), detail }
         } else {
             WaitState::Ready(if has_check { "ready and healthy" } else { "ready" })
@@ -193,11 +215,13 @@ pub(crate) fn blocked_by(
     dependency: &Dependency,
     deployed: Option<&WaitState>,
 ) -> Option<String> {
-    let Dependency { name, condition, met, blocked, never, .. } = dependency;
-    let is_waiting = workload.substate == "WaitingToStart" && !met;
+    let Dependency { name, condition, met, blocked_reason, unsatisfiable, .. } = dependency;
+    let is_waiting = workload.substate == Substate::WaitingToStart && !met;
     match deployed {
-        Some(WaitState::Waiting { .. }) if !never => None,
-        _ if !blocked.is_empty() => Some(format!("blocked by dependency {name}: {blocked}")),
+        Some(WaitState::Waiting { .. }) if !unsatisfiable => None,
+        _ if !blocked_reason.is_empty() => {
+            Some(format!("blocked by dependency {name}: {blocked_reason}"))
+        }
         Some(WaitState::Failed(_)) if is_waiting && condition != "failed" => {
             Some(format!("dependency {name} did not become ready"))
         }
@@ -205,17 +229,10 @@ pub(crate) fn blocked_by(
     }
 }
 
-/// Returns true if the manifest enables a health check. The image's own check does not count.
-fn has_health_check(workload: &Workload) -> bool {
-    let json = workload.manifest.as_ref().map_or("", |manifest| manifest.get());
-    let manifest: Value = serde_json::from_str(json).unwrap_or_default();
-    manifest.pointer("/spec/healthCheck/test/0").is_some_and(|kind| kind != "NONE")
-}
-
 fn describe_wait(workload: &Workload) -> WaitState {
     let state = workload.full_state();
     if !workload.error_message.is_empty() {
-        let stage = format!("{state}: {}", without_image_name(workload, &workload.error_message));
+        let stage = format!("{state}: {}", workload.error_message);
         // `state_info` includes the countdown to the next attempt.
         let detail =
             workload.pull_progress.map_or_else(|| workload.state_info.clone(), describe_pull);
@@ -225,7 +242,7 @@ fn describe_wait(workload: &Workload) -> WaitState {
     if !dependencies.is_empty() {
         return WaitState::waiting(format!("{state}: waiting for {}", dependencies.join("; ")));
     }
-    let message = without_image_name(workload, &workload.state_info);
+    let message = &workload.state_info;
     if workload.next_attempt_at > 0 {
         // The message counts down, so it must not be part of the stage.
         return WaitState::Waiting { stage: state, detail: message.to_owned() };
@@ -234,22 +251,13 @@ fn describe_wait(workload: &Workload) -> WaitState {
     WaitState::Waiting { stage: join_nonempty(&[&state, message], ": "), detail }
 }
 
-/// Strips `pull IMAGE: ` from a pull error, so that the cause fits on a terminal line.
-fn without_image_name<'a>(workload: &Workload, message: &'a str) -> &'a str {
-    match message.strip_prefix("pull ").and_then(|rest| rest.split_once(": ")) {
-        Some((_, cause)) if !workload.pull_error.is_empty() => cause,
-        _ => message,
-    }
-}
-
 /// Describes the awaited dependencies. Unlike `state_info`, the result contains no timers.
 fn awaited_dependencies(workload: &Workload) -> Vec<String> {
     let describe = |Dependency { name, condition, state, .. }: &Dependency| match state.as_str() {
         "" => format!("{name}, which does not exist"),
         state => format!("{name} ({condition}), which is {state}"),
     };
-    let is_awaited = |dependency: &&Dependency| workload.state_info.contains(&dependency.name);
-    workload.dependencies.iter().filter(is_awaited).map(describe).collect()
+    workload.dependencies.iter().filter(|dependency| dependency.awaited).map(describe).collect()
 }
 
 fn describe_failure(workload: &Workload) -> String {
@@ -264,18 +272,17 @@ fn describe_failure(workload: &Workload) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::value::RawValue;
-
     use super::*;
+    use crate::api::wire::Rollout;
 
-    fn watch_for(change: &str) -> RolloutWatch {
+    fn watch_for(change: Change) -> RolloutWatch {
         let (key, uid) = ("shop/web".to_owned(), "u".to_owned());
-        RolloutWatch::new(&AppliedItem { key, uid, generation: 2, change: change.to_owned() })
+        RolloutWatch::new(&AppliedWorkload { key, uid, generation: 2, change }, WaitFor::Complete)
     }
 
     /// Feeds `(time, status)` polls to a new watch for generation 2.
     fn poll(polls: &[(u64, &Workload)]) -> RolloutWatch {
-        let mut watch = watch_for("replaced");
+        let mut watch = watch_for(Change::Replaced);
         for (now_ms, workload) in polls {
             assert!(!watch.is_finished(), "finished before {now_ms}: {watch:?}");
             watch.observe(Some(workload), *now_ms);
@@ -283,11 +290,12 @@ mod tests {
         watch
     }
 
-    fn workload(state: &str, substate: &str, observed_generation: u64) -> Workload {
+    fn workload(state: State, substate: Substate, observed_generation: u64) -> Workload {
         Workload {
-            desired_state: "running".to_owned(),
-            state: state.to_owned(),
-            substate: substate.to_owned(),
+            desired_state: DesiredState::Running,
+            state,
+            substate,
+            rollout: Rollout { phase: RolloutPhase::Complete, generation: 2 },
             observed_generation,
             container_id: "c1".to_owned(),
             started_at: 1,
@@ -296,17 +304,21 @@ mod tests {
     }
 
     fn running() -> Workload {
-        workload("Running", "Ok", 2)
+        workload(State::Running, Substate::Ok, 2)
     }
 
-    fn with_check(kind: &str, health: &str) -> Workload {
-        let json = format!(r#"{{"spec":{{"healthCheck":{{"test":["{kind}"]}}}}}}"#);
-        Workload { health: health.into(), manifest: RawValue::from_string(json).ok(), ..running() }
+    fn with_check(health: Option<Health>) -> Workload {
+        Workload { health, has_health_check: true, ..running() }
     }
 
     fn with_failed_update(update: FailedUpdate) -> Workload {
-        let update = FailedUpdate { cause: "no image".to_owned(), ..update };
-        Workload { failed_update: Some(update), ..workload("Running", "Ok", 1) }
+        let update = FailedUpdate { message: "no image".to_owned(), ..update };
+        let rollout = Rollout { phase: RolloutPhase::RolledBack, generation: update.generation };
+        Workload {
+            failed_update: Some(update),
+            rollout,
+            ..workload(State::Running, Substate::Ok, 1)
+        }
     }
 
     fn update(generation: u64) -> FailedUpdate {
@@ -328,7 +340,7 @@ mod tests {
             (1_000, &running()),
             (5_999, &running()),
             (6_000, &restarted),
-            (7_000, &workload("Pending", "Starting", 2)),
+            (7_000, &workload(State::Pending, Substate::Starting, 2)),
             (8_000, &restarted),
             (12_999, &restarted),
             (13_000, &restarted),
@@ -338,51 +350,48 @@ mod tests {
 
     #[test]
     fn waits_for_the_manifests_health_check() {
-        let unhealthy = Workload { error_message: "boom".into(), ..with_check("CMD", "unhealthy") };
+        let unhealthy =
+            Workload { error_message: "boom".into(), ..with_check(Some(Health::Unhealthy)) };
         let mut watch = poll(&[
-            (0, &with_check("CMD", "starting")),
-            (5_000, &with_check("CMD", "")),
+            (0, &with_check(Some(Health::Starting))),
+            (5_000, &with_check(None)),
             (100_000, &unhealthy),
         ]);
         let mut expired = watch.clone();
         expired.time_out(Millis(60_000));
         assert_eq!(expired.state, timed_out("Running(Ok): boom"));
-        watch.observe(Some(&with_check("CMD", "healthy")), 100_001);
+        watch.observe(Some(&with_check(Some(Health::Healthy))), 100_001);
         assert_eq!(watch.state, WaitState::Ready("ready and healthy"));
     }
 
     #[test]
-    fn ignores_disabled_and_image_health_checks() {
-        let image_check = Workload { health: "unhealthy".to_owned(), ..running() };
-        for web in [with_check("NONE", ""), image_check] {
-            assert_eq!(poll(&[(0, &web), (5_000, &web)]).state, WaitState::Ready("ready"));
-        }
+    fn ignores_the_health_check_of_the_image() {
+        let web = Workload { health: Some(Health::Unhealthy), ..running() };
+        assert_eq!(poll(&[(0, &web), (5_000, &web)]).state, WaitState::Ready("ready"));
     }
 
     #[test]
     fn ignores_the_previous_generation() {
         let watch = poll(&[
-            (0, &workload("Running", "Ok", 1)),
-            (10_000, &workload("Running", "Ok", 1)),
-            (20_000, &workload("Succeeded", "Ok", 1)),
-            (30_000, &workload("Succeeded", "Ok", 2)),
+            (0, &workload(State::Running, Substate::Ok, 1)),
+            (10_000, &workload(State::Running, Substate::Ok, 1)),
+            (20_000, &workload(State::Succeeded, Substate::Ok, 1)),
+            (30_000, &workload(State::Succeeded, Substate::Ok, 2)),
         ]);
         assert_eq!(watch.state, WaitState::Ready("succeeded"));
     }
 
     #[test]
     fn stopped_is_ready_but_deleted_fails() {
-        let state = |desired: &str| {
-            poll(&[(0, &Workload { desired_state: desired.into(), ..running() })]).state
-        };
-        assert_eq!(state("stopped"), WaitState::Ready("stopped by request"));
-        assert_eq!(state("deleted"), failed("the workload is being removed"));
+        let state = |desired_state| poll(&[(0, &Workload { desired_state, ..running() })]).state;
+        assert_eq!(state(DesiredState::Stopped), WaitState::Ready("stopped by request"));
+        assert_eq!(state(DesiredState::Deleted), failed("the workload is being removed"));
     }
 
     #[test]
     fn pruned_workload_is_ready_when_gone() {
-        let mut watch = watch_for("removed");
-        watch.observe(Some(&workload("Stopping", "RequestedAtRuntime", 1)), 0);
+        let mut watch = watch_for(Change::Removed);
+        watch.observe(Some(&workload(State::Stopping, Substate::RequestedAtRuntime, 1)), 0);
         assert!(!watch.is_finished());
         watch.observe(None, 1);
         assert_eq!(watch.state, WaitState::Ready("removed"));
@@ -390,11 +399,12 @@ mod tests {
 
     #[test]
     fn permanent_failure_ends_the_wait_on_the_second_poll() {
-        let exited = Workload { exit_code: Some(3), ..workload("Failed", "ExecFailed", 2) };
+        let exited =
+            Workload { exit_code: Some(3), ..workload(State::Failed, Substate::ExecFailed, 2) };
         let rejected = Workload {
-            runtime_state: "FAILED".to_owned(),
+            runtime_state: RuntimeState::Failed,
             error_message: "no such command".to_owned(),
-            ..workload("Pending", "StartingFailed", 1)
+            ..workload(State::Pending, Substate::StartingFailed, 1)
         };
         for (web, reason) in [
             (exited, "Failed(ExecFailed): exit code 3"),
@@ -406,8 +416,10 @@ mod tests {
 
     #[test]
     fn keeps_waiting_while_a_failed_start_is_retried() {
-        let web =
-            Workload { runtime_state: "QUEUED".into(), ..workload("Pending", "StartingFailed", 1) };
+        let web = Workload {
+            runtime_state: RuntimeState::Queued,
+            ..workload(State::Pending, Substate::StartingFailed, 1)
+        };
         let mut watch = poll(&[(0, &web), (1, &web), (2, &web)]);
         watch.time_out(Millis(60_000));
         assert_eq!(watch.state, timed_out("Pending(StartingFailed)"));
@@ -422,7 +434,8 @@ mod tests {
 
     #[test]
     fn failed_update_mentions_the_retry() {
-        let watch = poll(&[(0, &with_failed_update(FailedUpdate { retries: true, ..update(2) }))]);
+        let watch =
+            poll(&[(0, &with_failed_update(FailedUpdate { will_retry: true, ..update(2) }))]);
         let reason = "update to generation 2 failed: no image (will be retried)";
         assert_eq!(watch.state, failed(reason));
     }
@@ -441,13 +454,34 @@ mod tests {
     }
 
     #[test]
+    fn names_only_the_awaited_dependencies() {
+        let dependency = |name: &str, state: &str, awaited| Dependency {
+            name: name.into(),
+            condition: "running".into(),
+            state: state.into(),
+            awaited,
+            ..Dependency::default()
+        };
+        // The name of the dependency that is met is a prefix of the awaited one.
+        let web = Workload {
+            state_info: "waiting for shop/db2 to be running".into(),
+            dependencies: vec![
+                dependency("shop/db", "Running(Ok)", false),
+                dependency("shop/db2", "Pending(Starting)", true),
+            ],
+            ..workload(State::Pending, Substate::WaitingToStart, 0)
+        };
+        assert_eq!(awaited_dependencies(&web), ["shop/db2 (running), which is Pending(Starting)"]);
+    }
+
+    #[test]
     fn countdown_is_not_part_of_the_stage() {
         for (error, stage) in [("", "Pending(Starting)"), ("boom", "Pending(Starting): boom")] {
             let web = Workload {
                 state_info: "restart 1 in 9 s".to_owned(),
                 error_message: error.to_owned(),
                 next_attempt_at: 1,
-                ..workload("Pending", "Starting", 1)
+                ..workload(State::Pending, Substate::Starting, 1)
             };
             let expected =
                 WaitState::Waiting { stage: stage.into(), detail: web.state_info.clone() };

@@ -1,7 +1,7 @@
 //! Waits for background tasks: workload actions such as `stop`, and image pulls.
 
 use super::{Blocker, queued_error};
-use crate::api::wire::{Task, Workload};
+use crate::api::wire::{Action, Task, TaskState, Workload};
 use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
@@ -28,7 +28,7 @@ pub(crate) fn wait_for_action(
             }
             error => error.into(),
         })?;
-        if task.state == "done" {
+        if task.state == TaskState::Done {
             return Ok(task);
         }
         check_can_succeed(&task)?;
@@ -54,7 +54,7 @@ pub(crate) fn wait_for_pull(cx: &mut Context, image: &str, id: u64) -> Result<Ta
     loop {
         let task = match cx.get::<Task>(&format!("/v1/tasks/{id}")) {
             // A restarted agent reuses task IDs.
-            Ok(task) if task.verb == "pull" && task.key == image => task,
+            Ok(task) if task.action == Action::Pull && task.key == image => task,
             Ok(_) | Err(ApiError::Rejected(404, _)) => {
                 let message = format!("{image}: the pull was interrupted by an agent restart");
                 return Err(CliError::failed(message)
@@ -62,10 +62,12 @@ pub(crate) fn wait_for_pull(cx: &mut Context, image: &str, id: u64) -> Result<Ta
             }
             Err(error) => return Err(error.into()),
         };
-        match task.state.as_str() {
-            "done" => return Ok(task),
-            "pending" | "running" if task.held => return Err(quiesced_error(&task)),
-            "pending" | "running" => {}
+        match task.state {
+            TaskState::Done => return Ok(task),
+            TaskState::Pending | TaskState::Running if task.blocked => {
+                return Err(quiesced_error(&task));
+            }
+            TaskState::Pending | TaskState::Running => {}
             _ => {
                 let reason = if task.pull_error.is_empty() { "failed" } else { &task.pull_error };
                 return Err(CliError::failed(format!("{reason}: {}", task.message)));
@@ -95,19 +97,19 @@ impl Backoff {
 }
 
 fn check_can_succeed(task: &Task) -> Result {
-    let Task { key, verb: action, message, .. } = task;
-    match task.state.as_str() {
-        "failed" => Err(CliError::failed(format!("{key}: {action} failed: {message}"))
+    let Task { key, action, message, .. } = task;
+    match task.state {
+        TaskState::Failed => Err(CliError::failed(format!("{key}: {action} failed: {message}"))
             .with_hint(format!("run `bargee inspect {key}` for details"))),
-        "superseded" => {
+        TaskState::Superseded => {
             let cause = if message.is_empty() { "the workload's removal" } else { message };
             Err(CliError::new(Exit::Conflict, format!("{key}: {action} was superseded by {cause}")))
         }
-        _ if !task.held_by.is_empty() => Err(queued_error(key, action, message).with_hint(
+        _ if !task.blocked_by.is_empty() => Err(queued_error(key, action, message).with_hint(
             "the removal continues once the dependents are gone; use `bargee rm --cascade` to \
              remove them first, or `bargee rm --force` to ignore them",
         )),
-        _ if task.held => Err(quiesced_error(task)),
+        _ if task.blocked => Err(quiesced_error(task)),
         _ => Ok(()),
     }
 }
@@ -117,7 +119,7 @@ fn check_engine(cx: &mut Context, task: &Task) -> Result {
         Ok(status) if !status.engine.up => {
             let blocker = Blocker::EngineUnreachable;
             let reason = format!("{}: {}", blocker.reason(), status.engine.error);
-            Err(queued_error(&task.key, &task.verb, &reason).with_hint(blocker.hint()))
+            Err(queued_error(&task.key, task.action, &reason).with_hint(blocker.hint()))
         }
         _ => Ok(()),
     }
@@ -126,16 +128,16 @@ fn check_engine(cx: &mut Context, task: &Task) -> Result {
 fn print_current_state(cx: &mut Context, task: &Task) {
     if let Ok(workload) = cx.get::<Workload>(&workload_path(&task.uid)) {
         let state = join_nonempty(&[&workload.full_state(), &workload.state_info], ": ");
-        cx.io.note(&format!("{}: {} in progress: {state}", task.key, task.verb));
+        cx.io.note(&format!("{}: {} in progress: {state}", task.key, task.action));
     }
 }
 
 fn quiesced_error(task: &Task) -> CliError {
-    queued_error(&task.key, &task.verb, &task.message).with_hint(Blocker::Quiesced.hint())
+    queued_error(&task.key, task.action, &task.message).with_hint(Blocker::Quiesced.hint())
 }
 
 fn timeout_error(task: &Task) -> CliError {
-    let Task { key, verb: action, .. } = task;
+    let Task { key, action, .. } = task;
     let timeout = Millis(limits::TASK_WAIT_MS);
     CliError::failed(format!("{key}: timed out after {timeout} waiting for {action}"))
         .with_hint(format!("the agent keeps trying; run `bargee inspect {key}` to see its state"))

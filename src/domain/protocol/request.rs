@@ -8,6 +8,7 @@ use crate::domain::record::one_off::OneOffRun;
 use crate::domain::spec::registry::Registry;
 use crate::domain::spec::workload::{Image, WorkloadManifest};
 use crate::domain::status::condition::ConditionType;
+use crate::domain::status::task::TaskAction;
 use crate::domain::time::Millis;
 
 /// A request from the API to the reconciler.
@@ -98,15 +99,15 @@ impl WorkloadAction {
         matches!(self, Self::Remove | Self::RemoveNow)
     }
 
-    /// Returns the action's name as shown in tasks.
-    pub fn as_str(&self) -> &'static str {
+    /// Returns the action as shown in its task.
+    pub fn task_action(&self) -> TaskAction {
         match self {
-            Self::Start => "start",
-            Self::Stop => "stop",
-            Self::Restart => "restart",
-            Self::Rebuild => "rebuild",
-            Self::Kill(_) => "kill",
-            Self::Remove | Self::RemoveNow => "rm",
+            Self::Start => TaskAction::Start,
+            Self::Stop => TaskAction::Stop,
+            Self::Restart => TaskAction::Restart,
+            Self::Rebuild => TaskAction::Rebuild,
+            Self::Kill(_) => TaskAction::Kill,
+            Self::Remove | Self::RemoveNow => TaskAction::Remove,
         }
     }
 }

@@ -49,20 +49,6 @@ pub enum Change {
     Removed,
 }
 
-impl Change {
-    /// Returns the name used in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Created => "created",
-            Self::Replaced => "replaced",
-            Self::UpdatedInPlace => "updated",
-            Self::Unchanged => "unchanged",
-            Self::Started => "started",
-            Self::Removed => "removed",
-        }
-    }
-}
-
 /// Why the reconciler rejected an API request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Rejection {

@@ -310,7 +310,7 @@ impl Reconciler {
                         cx.out.respond(*request_id, Response::Accepted(task));
                     }
                     Requester::Api(_, Reply::Task { .. }) => {
-                        tasks.supersede(cx, uid, action.as_str())
+                        tasks.supersede(cx, uid, action.task_action())
                     }
                     _ => tasks.supersede(cx, uid, "apply"),
                 }

@@ -80,14 +80,14 @@ impl PullErrorReason {
     /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::Dns => "name",
+            Self::Dns => "dns",
             Self::Connect => "connect",
             Self::Tls => "tls",
-            Self::ClockSkew => "clock",
+            Self::ClockSkew => "clockSkew",
             Self::Auth => "auth",
             Self::NotFound => "notFound",
-            Self::RateLimited => "rate",
-            Self::DiskFull => "space",
+            Self::RateLimited => "rateLimited",
+            Self::DiskFull => "diskFull",
             Self::Stalled => "stalled",
         }
     }

@@ -1,5 +1,9 @@
 //! The states in which a workload is reported. `docs/states.md` lists them.
 
+use serde::{Deserialize, Serialize};
+
+use crate::util::text::display_as_serialized;
+
 /// A workload's `State(Substate)`, which is shown to users and used to evaluate dependencies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum State {
@@ -86,7 +90,8 @@ impl State {
 }
 
 /// The state of a workload's container, reported as `runtimeState`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[expect(missing_docs, reason = "the names are the words of the API; docs/states.md explains them")]
 pub enum RuntimeState {
     Queued,
@@ -103,28 +108,9 @@ pub enum RuntimeState {
     Deleting,
     Stopping,
     Stopped,
+    #[default]
+    #[serde(other)]
     Unknown,
 }
 
-impl RuntimeState {
-    /// Returns the name used in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Queued => "QUEUED",
-            Self::Pulling => "PULLING",
-            Self::Creating => "CREATING",
-            Self::Created => "CREATED",
-            Self::Starting => "STARTING",
-            Self::Running => "RUNNING",
-            Self::Updating => "UPDATING",
-            Self::Restarting => "RESTARTING",
-            Self::Exiting => "EXITING",
-            Self::StuckInRestart => "STUCK_IN_RESTART",
-            Self::Failed => "FAILED",
-            Self::Deleting => "DELETING",
-            Self::Stopping => "STOPPING",
-            Self::Stopped => "STOPPED",
-            Self::Unknown => "UNKNOWN",
-        }
-    }
-}
+display_as_serialized!(RuntimeState);

@@ -1,16 +1,18 @@
 //! Tasks track actions that finish after the API has responded, such as a restart.
 
+use serde::Serialize;
+
 use crate::domain::ids::{TaskId, Uid};
 use crate::domain::message::Message;
 use crate::domain::runtime::error::PullErrorReason;
 use crate::domain::status::workload::PullProgress;
+use crate::util::text::display_as_serialized;
 
 /// A workload action or image pull that was accepted and runs in the background.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Task {
     pub id: TaskId,
-    /// One of `start`, `stop`, `restart`, `rebuild`, `kill`, `rm` or `pull`.
-    pub action: &'static str,
+    pub action: TaskAction,
     /// The workload that the task acts on, or `None` for an image pull.
     pub uid: Option<Uid>,
     /// The workload's `application/name`, or the image reference.
@@ -41,6 +43,23 @@ impl Task {
     }
 }
 
+/// What a task does.
+#[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub enum TaskAction {
+    Start,
+    Stop,
+    Restart,
+    Rebuild,
+    Kill,
+    #[serde(rename = "rm")]
+    Remove,
+    /// Pulls an image, independently of any workload.
+    Pull,
+}
+
+display_as_serialized!(TaskAction);
+
 /// The state of a background task.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TaskState {
@@ -54,17 +73,4 @@ pub enum TaskState {
     Failed,
     /// A newer action on the same workload replaced the task.
     Superseded,
-}
-
-impl TaskState {
-    /// Returns the name used in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Pending => "pending",
-            Self::Running => "running",
-            Self::Done => "done",
-            Self::Failed => "failed",
-            Self::Superseded => "superseded",
-        }
-    }
 }

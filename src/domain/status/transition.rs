@@ -1,5 +1,7 @@
 //! The reason attached to each state transition of a workload.
 
+use serde::{Deserialize, Serialize};
+
 use super::state::State;
 use super::workload::WorkloadStatus;
 use crate::domain::ids::{BootId, ContainerId, Uid};
@@ -7,14 +9,16 @@ use crate::domain::message::Message;
 use crate::domain::runtime::health::Health;
 use crate::domain::time::BootInstant;
 
-/// Why a workload changed state.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// Why a workload changed state. The serde names are part of the stored format.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
 pub enum TransitionReason {
     /// The agent started and loaded this state from its store.
     AgentStart,
     /// The agent is shutting down.
     AgentStop,
     /// The workload's manifest is new or changed.
+    #[serde(rename = "declared")]
     SpecChanged,
     /// An API request, such as a stop, caused the transition.
     Request,
@@ -30,29 +34,7 @@ pub enum TransitionReason {
     Engine,
 }
 
-const NAMES: [(TransitionReason, &str); 9] = [
-    (TransitionReason::AgentStart, "agentStart"),
-    (TransitionReason::AgentStop, "agentStop"),
-    (TransitionReason::SpecChanged, "declared"),
-    (TransitionReason::Request, "request"),
-    (TransitionReason::Dependency, "dependency"),
-    (TransitionReason::Exit, "exit"),
-    (TransitionReason::Health, "health"),
-    (TransitionReason::Timer, "timer"),
-    (TransitionReason::Engine, "engine"),
-];
-
 impl TransitionReason {
-    /// Returns the name used in the API and in the store.
-    pub fn as_str(self) -> &'static str {
-        NAMES.iter().find(|(cause, _)| *cause == self).map_or("", |(_, word)| word)
-    }
-
-    /// Parses a name produced by [`TransitionReason::as_str`].
-    pub fn parse(text: &str) -> Option<Self> {
-        NAMES.iter().find(|(_, word)| *word == text).map(|(cause, _)| *cause)
-    }
-
     /// Returns a more specific reason by comparing the workload's status before and after the
     /// event.
     pub(crate) fn refine(self, before: Option<&WorkloadStatus>, after: &WorkloadStatus) -> Self {

@@ -4,6 +4,7 @@
 use std::thread;
 use std::time::Duration;
 
+use bargee::api::wire;
 use bargee::domain::time::Millis;
 use bargee::domain::timing::Timing;
 use bargee::limits;
@@ -29,9 +30,7 @@ fn hanging_starts_are_limited_to_four_and_block_nothing_else() {
         (device.engine.containers().len() == 33).then_some(())
     });
     until("four starts", || (device.engine.in_flight(Route::Start) == 4).then_some(()));
-    let waiting = device.until("w29", |workload| {
-        workload.state_info.contains("waiting for other containers to start")
-    });
+    let waiting = device.until("w29", |workload| workload.reason == wire::Reason::Queued);
     assert_eq!(waiting.full_state(), "Pending(Starting)");
     // Stopping, removing and inspecting containers must still work while four starts hang.
     for args in [["stop", "runs"], ["rm", "goes"], ["rm", "w29"]] {
@@ -142,7 +141,7 @@ fn stalled_pull_releases_its_slot_and_is_retried() {
     device.engine.publish("hangs:5000/b:1");
     device.engine.inject_for(Route::Pull, "hangs:5000/a", InjectedFault::StalledPull);
     device.deploy(&service_with_image("a", "hangs:5000/a:1"));
-    device.until("a", |workload| workload.runtime_state == "PULLING");
+    device.until("a", |workload| workload.runtime_state == wire::RuntimeState::Pulling);
     device.deploy(&service_with_image("b", "hangs:5000/b:1"));
     device.until_running(&["b"]);
     // The engine notices the agent's disconnect only after a short delay.

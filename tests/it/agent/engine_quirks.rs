@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::support::device::{Device, service, workload};
 use crate::support::scripted_engine::{IMAGE, InjectedFault, PULLED_IMAGE, Route};
 use crate::support::{pause, until};
+use bargee::api::wire;
 
 #[test]
 fn hanging_inspect_delays_only_its_own_workload() {
@@ -210,7 +211,7 @@ fn rejected_start_is_reported_and_abandoned_after_five_attempts() {
     let device = Device::started();
     device.deploy(&workload("web", "refused", "restart: {delay: 100ms}"));
     let failed = until("the agent to give up on the workload", || {
-        Some(device.workload("web")).filter(|one| one.runtime_state == "FAILED")
+        Some(device.workload("web")).filter(|one| one.runtime_state == wire::RuntimeState::Failed)
     });
     assert_eq!(failed.full_state(), "Pending(StartingFailed)");
     assert!(failed.error_message.contains("executable file not found"), "{}", failed.error_message);

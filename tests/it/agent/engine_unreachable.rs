@@ -8,6 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use crate::support::device::{Device, service};
 use crate::support::scripted_engine::{InjectedFault, Route, ScriptedEngine, SocketFile};
 use crate::support::{run_in_parallel, until};
+use bargee::api::wire;
 
 /// One way in which the fake container engine can fail.
 struct Outage {
@@ -133,7 +134,7 @@ fn check_outage(outage: &Outage) {
     assert_api_responds(&device, &NAMES);
     assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.request_summary());
     assert_eq!(device.fingerprint(), before);
-    assert_eq!(device.workload("later").state, "Pending");
+    assert_eq!(device.workload("later").state, wire::State::Pending);
     let lines = lines_since(&device, logged, outage);
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines[0].contains("container engine is unreachable"), "{lines:?}");
@@ -174,7 +175,11 @@ fn assert_api_responds(device: &Device, names: &[&str]) {
     assert_eq!(ps.code, 0, "{}", ps.err);
     for name in names {
         assert!(ps.out.contains(&format!("default/{name} ")), "{}", ps.out);
-        assert_eq!(device.workload(name).state, "Running", "the last observed state must be kept");
+        assert_eq!(
+            device.workload(name).state,
+            wire::State::Running,
+            "the last observed state must be kept"
+        );
     }
     let inspect = device.cli(&["inspect", names[0], "-o", "json"]);
     assert_eq!(inspect.code, 0, "{}", inspect.err);
@@ -231,7 +236,7 @@ fn b62_agent_reports_missing_socket_permission_and_recovers() {
     device.engine.close_connections();
     until("the permission error to be noticed", || device.not_ready_reason());
     device.allow_retries(2);
-    assert_eq!(device.workload("web").state, "Running");
+    assert_eq!(device.workload("web").state, wire::State::Running);
     device.expect_logged("container engine is unreachable", 2);
     chmod("engine", 0o755);
     device.until_ready();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::support::device::{Device, TIMING, service};
 use crate::support::scripted_engine::{InjectedFault, Route};
-use crate::support::timing::NEVER;
+use crate::support::timing::{NEVER, SHORT};
 use crate::support::until;
 use bargee::domain::timing::Timing;
 use bargee::os::clock;
@@ -93,10 +93,19 @@ fn missing_start_event_causes_polling_and_reconnect() {
     let before = device.container("web");
     device.engine.exit(&before.name, 1);
     device.until_started_again("web", &before);
-    until("the stream to be trusted", || (device.status().stream == "up").then_some(()));
+    until("the stream to be trusted", || (device.status().event_stream == "up").then_some(()));
     device.until_state("web", "Running(Ok)");
     device.engine.clear_requests();
     device.allow_retries(4);
     // Allow one list request, because a poll may already have been scheduled.
     assert!(device.engine.count(Route::List) <= 1, "{}", device.engine.request_summary());
+}
+
+#[test]
+fn each_container_list_advances_observed_at_without_a_transition() {
+    let device = Device::running_with(Timing { full_compare: SHORT, ..TIMING }, &["web"]);
+    let (first, events) = (device.workload("web").observed_at, device.get("/v1/events"));
+    assert_ne!(first, 0);
+    device.until("web", |web| web.observed_at >= first + 2 * SHORT.0);
+    assert_eq!(device.get("/v1/events"), events);
 }

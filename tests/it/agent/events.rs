@@ -1,6 +1,7 @@
 //! Tests that workload state transitions are kept in the store up to a fixed limit, and that no
 //! sequence number is ever reused.
 
+use bargee::api::wire;
 use bargee::api::wire::Transition;
 use bargee::limits::{TRANSITIONS_KEPT, TRANSITIONS_SPARE};
 
@@ -33,15 +34,16 @@ fn events_have_reasons_and_survive_agent_stop_and_crash() {
             .filter(|all| all.iter().any(|transition| transition.to == "Removed"))
     });
     let cause = |to: &str| {
-        &before
+        before
             .iter()
             .find(|transition| transition.key == "default/web" && transition.to == to)
             .unwrap()
-            .cause
+            .reason
+            .to_string()
     };
     let states = ["Pending(Starting)", "Running(Ok)", "Failed(ExecFailed)", "Removed"];
-    assert_eq!(states.map(cause), ["declared", "engine", "exit", "request"]);
-    assert!(before.iter().zip(1..).all(|(one, seq)| one.seq == seq && one.boot_time > 0));
+    assert_eq!(states.map(cause), ["specChanged", "engine", "exit", "request"]);
+    assert!(before.iter().zip(1..).all(|(one, seq)| one.seq == seq && one.uptime_ms > 0));
 
     // The last transition must be written to the database even though no other commit follows it.
     let last = before.len() as u64;
@@ -52,7 +54,10 @@ fn events_have_reasons_and_survive_agent_stop_and_crash() {
     device.start();
     assert_eq!(events(&device, 0)[..before.len()], before);
     let found = events(&device, last);
-    assert_eq!((&*found[0].key, &*found[0].cause), ("default/db", "agentStart"));
+    assert_eq!(
+        (&*found[0].key, found[0].reason),
+        ("default/db", wire::TransitionReason::AgentStart)
+    );
 
     // The latest transitions were reported to a client but are lost in this crash. Their sequence
     // numbers must not be reused.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::support::device::{Device, service};
 use crate::support::timing::assert_within;
+use bargee::api::wire;
 
 /// The read and write timeout of the test's connections to the agent.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,7 +46,7 @@ fn assert_others_are_served(device: &Device, case: &str) {
         || exchange(device, b"GET /health/live HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     let is_ok = |response: String| response.starts_with("HTTP/1.1 200");
     assert!(is_ok(next()) || is_ok(next()), "{case}");
-    assert_eq!(device.workload("web").state, "Running", "{case}");
+    assert_eq!(device.workload("web").state, wire::State::Running, "{case}");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use bargee::api::wire;
 use bargee::domain::timing::Timing;
 use bargee::limits;
 use serde_json::Value;
@@ -134,7 +135,7 @@ fn b121_duplicate_name_or_invalid_file_keeps_existing_workloads() {
 
     write(&device.manifests("b.yaml"), &service("db").replace("pull: never", "pull: never, x: 1"));
     until_condition(&device, "ManifestsRejected", &["b.yaml:5: spec.x: "]);
-    assert_eq!(device.workload("db").state, "Running");
+    assert_eq!(device.workload("db").state, wire::State::Running);
     // After an agent crash, the workloads of a file that has become invalid are restored from the
     // store.
     device.kill9();
@@ -185,7 +186,7 @@ fn directory_found_empty_at_start_suspends_sync_until_confirmed() {
         &["is empty", "default/web", "bargee confirm"],
     );
     pause(PAST_DEBOUNCE);
-    assert_eq!(device.workload("web").state, "Running");
+    assert_eq!(device.workload("web").state, wire::State::Running);
     // Syncing the emptied manifests directory stays suspended after another agent restart.
     device.kill9();
     device.start();
@@ -375,7 +376,7 @@ fn deploy_with_start_flag_starts_stopped_workload() {
     let device = Device::running(&["web"]);
     assert_eq!(device.cli(&["stop", "web"]).code, 0);
     device.deploy(&changed("web"));
-    assert_eq!(device.workload("web").desired_state, "stopped");
+    assert_eq!(device.workload("web").desired_state, wire::DesiredState::Stopped);
     let output =
         device.cli_with_stdin(&["deploy", "-f", "-", "--start"], changed("web").as_bytes());
     assert_eq!((output.code, output.out.as_str()), (0, "default/web started (generation 2)\n"));

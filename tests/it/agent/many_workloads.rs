@@ -7,6 +7,7 @@ use crate::support::device::{Device, TIMING, services};
 use crate::support::scripted_engine::Route;
 use crate::support::timing::{NEVER, SHORT};
 use crate::support::{pause, until};
+use bargee::api::wire;
 use bargee::domain::timing::Timing;
 
 const WORKLOAD_COUNT: usize = 1_000;
@@ -95,7 +96,9 @@ fn check_single_exit(device: &mut Device) {
     // Add the restarted container's process to the fake `/proc`. Otherwise the agent, which sees
     // all the other containers' processes, would consider it lost.
     device.use_fake_proc();
-    device.until("w500", |workload| workload.state == "Running" && workload.restart_count == 1);
+    device.until("w500", |workload| {
+        workload.state == wire::State::Running && workload.restart_count == 1
+    });
     pause(Duration::from_secs(1));
     let now = device.workloads();
     let text = |one| serde_json::to_string(one).unwrap();

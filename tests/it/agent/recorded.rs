@@ -4,6 +4,7 @@ use crate::support::device::{Device, workload};
 use crate::support::recorded::replay_fault;
 use crate::support::scripted_engine::{PULLED_IMAGE, Route};
 use crate::support::until;
+use bargee::api::wire;
 
 /// Starts an agent whose fake engine replays a real engine's ping, version, info and container list
 /// responses.
@@ -44,7 +45,7 @@ fn workload_recovers_from_recorded_engine_errors() {
     // instead of trusting that.
     device.engine.inject_next(Route::Kill, 1, replay_fault("kill-stopped"));
     assert_eq!(device.cli(&["stop", "web"]).code, 0);
-    device.until("web", |one| one.state == "Stopped");
+    device.until("web", |one| one.state == wire::State::Stopped);
     assert_eq!(device.container("web").id, container.id);
 }
 
@@ -54,7 +55,7 @@ fn missing_command_is_reported_with_recorded_engine_message() {
     device.engine.inject(Route::Start, replay_fault("start-no-command"));
     device.deploy(&workload("web", "serve", "restart: {delay: 100ms}"));
     let failed = until("the agent to give up on the workload", || {
-        Some(device.workload("web")).filter(|one| one.runtime_state == "FAILED")
+        Some(device.workload("web")).filter(|one| one.runtime_state == wire::RuntimeState::Failed)
     });
     assert_eq!(failed.full_state(), "Pending(StartingFailed)");
     assert!(failed.error_message.contains("/no/such/command"), "{}", failed.error_message);

@@ -6,6 +6,7 @@ use crate::support::device::{Device, TIMING, service, services, workload};
 use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::timing::SHORT;
 use crate::support::until;
+use bargee::api::wire;
 use bargee::domain::timing::Timing;
 
 fn names(prefix: &str, count: usize) -> Vec<String> {
@@ -124,7 +125,7 @@ fn unkillable_containers_are_reported_and_block_nothing_else() {
     // A redeployed workload must wait for its unkillable old container, or both would run at the
     // same time.
     device.deploy(&service(&removed[0]));
-    let waiting = device.until(&removed[0], |one| one.desired_state == "running");
+    let waiting = device.until(&removed[0], |one| one.desired_state == wire::DesiredState::Running);
     assert_eq!(waiting.full_state(), "Pending(WaitingToStart)");
     for container in device.engine.containers().iter().filter(|one| one.name.contains("undying")) {
         device.engine.exit(&container.name, 137);

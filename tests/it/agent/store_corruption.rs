@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::support::device::{Device, Fingerprint, service, services};
 use crate::support::{pause, run_in_parallel, until};
+use bargee::api::wire;
 
 /// The number of positions, spread evenly over the database file, at which a byte is corrupted.
 const FLIPS: u64 = 20;
@@ -231,7 +232,7 @@ fn agent_with_lost_store_leaves_containers_alone() {
         device.deploy(&(service("a") + &other + &service("c")));
         device.until_running(&["a", "c"]);
         let waiting = device.until_state("b", "Pending(WaitingToStart)");
-        assert!(waiting.state_info.contains("bargee adopt"), "{}", waiting.state_info);
+        assert_eq!(waiting.reason, wire::Reason::ForeignContainer);
         let after = device.fingerprint();
         assert!(before.iter().all(|one| after.contains(one)), "{before:?} {after:?}");
         assert_eq!(after.len(), 3);

@@ -160,11 +160,33 @@ fn schemas_are_closed_and_match_wire_type_fields() {
         })*};
     }
     compare! {
-        Workload Dependency PullProgress FailedUpdate Accepted Task ApplyBody ApplyFile Applied
-        AppliedRegistry Registry AppliedItem Problem Transition Status Quiesced Engine Manifests
-        Queue JournalCounts Recovering Entry Done Condition Token Version Health ErrorBody
-        ErrorDetail Match Stacks Stack ExecBody ExecControl ExecEnd Session NodeResources NodeUsage
-        NodeWorkload OutputEvent Image Pruned Volume
+        Workload Rollout RejectedResize Dependency PullProgress FailedUpdate Accepted Task ApplyBody
+        ApplyFile Applied AppliedRegistry Registry AppliedWorkload ManifestError Transition Status
+        QuiescePeriod Engine ManifestsDirectory TaskQueue JournalCounts RecoveryProgress
+        JournalEntry MessageResponse Condition Token Version HealthResponse ErrorBody ErrorDetail
+        NameMatch ThreadSamples StackSample ExecBody ExecControl ExecResult ExecSession
+        NodeResources NodeUsage NodeWorkload OutputEvent Image PrunedImages Volume
     }
     assert_eq!(schemas.keys().next(), None, "this schema is not compared with any wire type");
+}
+
+#[test]
+fn documented_enum_values_are_known_to_the_wire_types() {
+    fn check<T: de::DeserializeOwned + ToString>(schema: &str, field: &str) {
+        let property = &document()["components"]["schemas"][schema]["properties"][field];
+        for value in property["enum"].as_array().unwrap() {
+            assert_eq!(*value, T::deserialize(value).unwrap().to_string(), "{schema}.{field}");
+        }
+    }
+    check::<wire::DesiredState>("Workload", "desiredState");
+    check::<wire::State>("Workload", "state");
+    check::<wire::Substate>("Workload", "substate");
+    check::<wire::Reason>("Workload", "reason");
+    check::<wire::RuntimeState>("Workload", "runtimeState");
+    check::<wire::Health>("Workload", "health");
+    check::<wire::RolloutPhase>("Rollout", "phase");
+    check::<wire::Action>("Task", "action");
+    check::<wire::TaskState>("Task", "state");
+    check::<wire::Change>("AppliedWorkload", "change");
+    check::<wire::TransitionReason>("Transition", "reason");
 }

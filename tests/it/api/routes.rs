@@ -29,14 +29,14 @@ fn readiness_check_reports_why_agent_is_not_ready() {
     assert_eq!(ready().status, 200);
     test_server.fake.set(|state| state.status.listed = false);
     assert_eq!(ready().status, 503);
-    assert!(ready().json()["cause"].as_str().unwrap().contains("not been listed yet"));
+    assert!(ready().json()["reason"].as_str().unwrap().contains("not been listed yet"));
     test_server.fake.set(|state| {
         state.status.engine_up = false;
         state.status.engine_error = "no socket".into();
     });
     assert_eq!(
         ready().json(),
-        json!({"ok": false, "cause": "container engine is unreachable: no socket"})
+        json!({"ok": false, "reason": "container engine is unreachable: no socket"})
     );
     assert_eq!(get(&test_server.socket, "/health/live").status, 200);
 }
@@ -54,6 +54,8 @@ fn running_workload_has_expected_json_fields() {
             "node": "gate-1", "engine": "docker", "image": "nginx:1.27",
             "imageId": "sha256:abc", "desiredState": "running", "generation": 1,
             "observedGeneration": 1, "state": "Running", "substate": "Ok",
+            "reason": "Running", "observedAt": NOW.wall_ms - 100_000,
+            "rollout": {"phase": "Complete", "generation": 1},
             "runtimeState": "RUNNING", "containerId": "c-web", "pid": 77,
             "ipAddress": "10.0.0.2", "ports": ["0.0.0.0:8080->80/tcp"],
             "createdAt": NOW.wall_ms - 90_000, "startedAt": NOW.wall_ms - 61_000,
@@ -120,7 +122,7 @@ fn failing_workload_has_error_and_retry_fields() {
         "pullProgress": {"doneBytes": 1, "totalBytes": 2}, "exitCode": 0,
         "errorMessage": "boom", "lastError": "boom", "lastErrorAt": 5, "restartCount": 2,
         "failureCount": 3, "failedUpdate": {
-            "generation": 4, "cause": "no image", "retries": true,
+            "generation": 4, "message": "no image", "willRetry": true,
             "output": ["one", "two"], "outputPending": true,
         },
     });
@@ -129,6 +131,25 @@ fn failing_workload_has_error_and_retry_fields() {
     }
     for absent in ["observedGeneration", "containerId", "pid", "startedAt", "cpuUsage", "ports"] {
         assert!(workload.get(absent).is_none(), "{absent}");
+    }
+}
+
+#[test]
+fn observed_at_is_the_latest_confirmation_by_the_engine() {
+    let seconds_ago = |seconds: u64| BootInstant(NOW.instant.0 - seconds * 1_000);
+    for (changed, is_unresponsive, expected) in [
+        (Some(50), false, Some(20)),
+        (Some(5), false, Some(5)),
+        (Some(50), true, Some(50)),
+        (None, false, None),
+    ] {
+        let observed_at = changed.map(seconds_ago);
+        let web = WorkloadStatus { observed_at, is_unresponsive, ..view("shop", "web", WEB) };
+        let test_server = serve(FakeBackend::new().with([web]));
+        test_server.fake.set(|state| state.last_list = Some(seconds_ago(20)));
+        let workload = get(&test_server.socket, "/v1/ms/web").json();
+        let expected = expected.map(|seconds: u64| NOW.wall_ms - seconds * 1_000);
+        assert_eq!(workload["observedAt"].as_u64(), expected, "{changed:?}");
     }
 }
 
@@ -201,7 +222,7 @@ fn task_route_reports_state_and_message() {
     });
     call(&test_server.socket, "POST", "/v1/ms/web/stop");
     let expected = json!({
-        "id": 1, "verb": "stop", "uid": WEB, "key": "shop/web", "state": "failed",
+        "id": 1, "action": "stop", "uid": WEB, "key": "shop/web", "state": "failed",
         "message": "too bad",
     });
     assert_eq!(get(&test_server.socket, "/v1/tasks/1").json(), expected);
@@ -323,7 +344,7 @@ fn system_routes_report_status_version_and_config() {
             "engine": {
                 "name": "docker", "version": "20.10.24", "apiVersion": "1.41", "up": true,
             },
-            "stream": "up", "counts": {"Running": 1, "Stopped": 1},
+            "eventStream": "up", "counts": {"Running": 1, "Stopped": 1},
             "queue": {"tasks": 3, "limit": limits::TASK_QUEUE},
             "journal": {"entries": 0, "failing": 0},
             "conditions": [{

@@ -89,8 +89,8 @@ fn events_are_newline_delimited_json() {
         line,
         json!({
             "seq": 2, "at": NOW.wall_ms, "uid": WEB, "key": "shop/web", "generation": 1,
-            "from": "Pending(Initial)", "to": "Running(Ok)", "info": "up",
-            "bootTime": 100_000, "bootId": "b007", "cause": "engine",
+            "from": "Pending(Initial)", "to": "Running(Ok)", "message": "up",
+            "uptimeMs": 100_000, "bootId": "b007", "reason": "engine",
         })
     );
     assert_eq!(stream.chunk(), "", "the stream should end without follow");

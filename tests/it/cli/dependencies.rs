@@ -74,9 +74,9 @@ fn api_shows_the_state_of_each_dependency() {
     let server = serve(FakeBackend::new().with([web, in_state("db", DB, State::PendingStarting)]));
     let expected = json!([
         {"name": "shop/db", "condition": "running", "met": false, "state": "Pending(Starting)",
-         "since": NOW.wall_ms - 12_000},
+         "awaited": true, "since": NOW.wall_ms - 12_000},
         {"name": "shop/gone", "condition": "succeeded", "met": false,
-         "blocked": "the workload does not exist; deploy it"},
+         "awaited": true, "blockedReason": "the workload does not exist; deploy it"},
     ]);
     assert_eq!(get(&server.socket, "/v1/ms/web").json()["dependencies"], expected);
     let list = get(&server.socket, "/v1/ms?state=pending").json();
@@ -91,7 +91,7 @@ fn running_workload_is_not_blocked_by_a_stopped_dependency() {
     let server = serve(FakeBackend::new().with([web, stopped("shop", "db", DB)]));
     let web = get(&server.socket, "/v1/ms/web").json();
     assert_eq!(web["dependencies"][0]["met"], false);
-    assert_eq!(web["dependencies"][0].get("blocked"), None);
+    assert_eq!(web["dependencies"][0].get("blockedReason"), None);
     assert_eq!(web.get("stateInfo"), None);
 }
 
@@ -184,7 +184,7 @@ fn rm_does_not_wait_for_running_dependents() {
     let server = blocked_removal(Desired::Running);
     assert_eq!(Terminal::of(&server).run("rm db --no-wait").exit, 0);
     let task = get(&server.socket, "/v1/tasks/1").json();
-    assert_eq!((&task["held"], &task["heldBy"]), (&json!(true), &json!(["shop/web"])));
+    assert_eq!((&task["blocked"], &task["blockedBy"]), (&json!(true), &json!(["shop/web"])));
 }
 
 #[test]

@@ -14,7 +14,7 @@ use bargee::domain::runtime::error::PullErrorReason;
 use bargee::domain::spec::workload::ValidationError;
 use bargee::domain::status::reason::StatusReason;
 use bargee::domain::status::state::{RuntimeState, State};
-use bargee::domain::status::workload::{PullProgress, WorkloadStatus};
+use bargee::domain::status::workload::{PullProgress, RolloutPhase, WorkloadStatus};
 use bargee::limits;
 use insta::assert_snapshot;
 
@@ -228,8 +228,45 @@ fn wait_fails_early_when_the_workload_fails() {
 fn wait_shows_the_output_of_a_failed_update() {
     assert_snapshot!(deploy_web("deploy -f - --wait", |_| WorkloadStatus {
         failed_update: Some((2, "exitCode=3".into())),
+        rollout_phase: RolloutPhase::RolledBack,
         failed_output: "one\n\ttwo\x1b".into(),
         ..running()
+    }));
+}
+
+fn verifying() -> WorkloadStatus {
+    WorkloadStatus { rollout_phase: RolloutPhase::Verifying, ..running() }
+}
+
+/// The statuses of an update to `sh -c 'sleep 12; exit 1'`.
+fn crashing_after_12_seconds(now_ms: u64) -> WorkloadStatus {
+    match now_ms {
+        0..12_000 => verifying(),
+        _ => WorkloadStatus {
+            rollout_phase: RolloutPhase::RolledBack,
+            failed_update: Some((2, "exitCode=1 oomKilled=false".into())),
+            observed_generation: 1,
+            ..running()
+        },
+    }
+}
+
+#[test]
+fn wait_fails_when_a_running_update_is_rolled_back() {
+    assert_snapshot!(deploy_web("deploy -f - --wait", crashing_after_12_seconds));
+}
+
+#[test]
+fn wait_for_running_does_not_wait_for_the_verification() {
+    assert_snapshot!(deploy_web("deploy -f - --wait-for=running", crashing_after_12_seconds));
+}
+
+#[test]
+fn default_timeout_covers_a_slow_pull_and_the_verification() {
+    assert_snapshot!(deploy_web("deploy -f - --wait", |now| match now {
+        0..60_000 => pulling(0),
+        60_000..90_000 => verifying(),
+        _ => running(),
     }));
 }
 

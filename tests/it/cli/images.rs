@@ -12,7 +12,7 @@ use bargee::domain::runtime::inventory::{
 };
 use bargee::domain::spec::workload::{Mount, MountSource};
 use bargee::domain::status::inventory::workload_usage;
-use bargee::domain::status::task::{Task, TaskState};
+use bargee::domain::status::task::{Task, TaskAction, TaskState};
 use bargee::domain::status::workload::PullProgress;
 use insta::assert_snapshot;
 use serde_json::json;
@@ -93,7 +93,7 @@ fn rm_reports_results_and_rejections() {
 fn pull_task(state: TaskState, message: &str) -> Task {
     Task {
         id: PULL,
-        action: "pull",
+        action: TaskAction::Pull,
         uid: None,
         key: "team/app:1".into(),
         state,

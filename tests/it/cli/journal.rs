@@ -74,21 +74,22 @@ fn api_lists_entries() {
         {
             "key": "/wal/gate-1/00000000000000000007", "seq": 7, "type": "create-workload",
             "direction": "create", "uid": WEB, "workload": "shop/web",
-            "instance": "bargee-web-1", "at": at, "tries": 0, "own": true,
+            "containerName": "bargee-web-1", "at": at, "attempts": 0, "claimed": true,
         },
         {
             "key": "/wal/gate-1/00000000000000000008", "seq": 8, "type": "create-workload",
-            "direction": "remove", "uid": DB, "instance": "bargee-db-1", "at": at, "tries": 2,
-            "error": "connection\nrefused", "own": false,
+            "direction": "remove", "uid": DB, "containerName": "bargee-db-1",
+            "at": at, "attempts": 2,
+            "error": "connection\nrefused", "claimed": false,
         },
         {
             "key": "/wal/gate-1/00000000000000000009", "seq": 9, "type": "replace-workload",
-            "uid": WEB, "workload": "shop/web", "instance": "bargee-web-1",
-            "new": "bargee-web-2", "at": at, "tries": 0, "own": false,
+            "uid": WEB, "workload": "shop/web", "containerName": "bargee-web-1",
+            "replacementName": "bargee-web-2", "at": at, "attempts": 0, "claimed": false,
         },
         {
             "key": "/wal/gate-1/18446744073709551615", "seq": u64::MAX, "type": "fold-space",
-            "at": at, "tries": 0, "own": false,
+            "at": at, "attempts": 0, "claimed": false,
         },
     ]);
     assert_eq!(get(&server.socket, "/v1/journal").json(), json!({"items": items}));

@@ -52,11 +52,11 @@ fn action_does_not_wait_while_quiesced() {
     let server = quiesced_agent();
     assert_snapshot!(Terminal::of(&server).transcript(&["stop web db"]));
     let task = get(&server.socket, "/v1/tasks/1").json();
-    assert_eq!((&task["state"], &task["held"]), (&json!("pending"), &json!(true)));
+    assert_eq!((&task["state"], &task["blocked"]), (&json!("pending"), &json!(true)));
     assert_eq!(task["message"], "reconciliation is paused for another 840s");
     let done = get(&server.socket, "/v1/tasks/2").json();
     assert_eq!(
-        (&done["state"], done.get("held"), done.get("message")),
+        (&done["state"], done.get("blocked"), done.get("message")),
         (&json!("done"), None, None)
     );
     assert_eq!(Terminal::of(&server).run("stop web --no-wait").exit, 0);
@@ -75,13 +75,13 @@ fn deploy_does_not_wait_while_quiesced() {
 fn workloads_and_status_show_the_pause() {
     let server = quiesced_agent();
     let web = get(&server.socket, "/v1/ms/web").json();
-    assert_eq!(web["held"], true);
+    assert_eq!(web["quiesced"], true);
     assert_eq!(
         web["stateInfo"],
         "reconciliation is paused for another 840s; exitCode=1; restart 1"
     );
     let db = get(&server.socket, "/v1/ms/db").json();
-    assert_eq!((db.get("held"), db.get("stateInfo")), (None, None));
+    assert_eq!((db.get("quiesced"), db.get("stateInfo")), (None, None));
     let status = get(&server.socket, "/v1/system/status").json();
     let (since, until) = (NOW.wall_ms - 60_000, NOW.wall_ms + 840_000);
     assert_eq!(status["quiesced"], json!({"since": since, "until": until}));

@@ -27,7 +27,7 @@ fn health_status_and_journal_are_served() {
     assert_eq!(get(&server.socket, "/v1/journal/7").code(), "NOT_FOUND");
     let ready = get(&server.socket, "/health/ready");
     assert_eq!(ready.status, 503);
-    assert_eq!(ready.json(), json!({"ok": false, "cause": "recovering 3 of 12"}));
+    assert_eq!(ready.json(), json!({"ok": false, "reason": "recovering 3 of 12"}));
     let status = get(&server.socket, "/v1/system/status").json();
     assert_eq!((&status["recovering"], &status["ready"]), (&json!("3 of 12"), &json!(false)));
     let out = Terminal::of(&server).run("status").out;

@@ -1,7 +1,11 @@
 //! `bargee set`.
 
+use std::sync::Arc;
+
 use crate::cli::terminal::Terminal;
 use crate::support::fake_backend::{FakeBackend, WEB, serve, view};
+use bargee::domain::protocol::response::{Applied, Change};
+use bargee::domain::status::workload::{RejectedResize, WorkloadStatus};
 
 #[test]
 fn changes_only_the_given_limits() {
@@ -11,4 +15,22 @@ fn changes_only_the_given_limits() {
     let manifest = server.fake.set(|state| state.applied[0].0[0].text.clone());
     let resources = r#""spec":{"resources":{"cpus":0.5,"memorySwap":"64Mi"}}"#;
     assert!(manifest.contains(resources), "{manifest}");
+}
+
+#[test]
+fn reports_a_rejection_only_for_its_own_generation() {
+    for (generation, expected) in [(2, "failed to set limits: too small"), (1, "concurrently")] {
+        // The agent undoes the resize of generation 2 by creating generation 3.
+        let rejected_resize = Some(RejectedResize { generation, message: "too small".into() });
+        let web = WorkloadStatus { generation: 2, rejected_resize, ..view("shop", "web", WEB) };
+        let (key, uid) = (web.manifest.key.clone(), web.uid.clone());
+        let applied = Applied { key, uid, generation: 2, change: Change::UpdatedInPlace };
+        let undone = Arc::new(WorkloadStatus { generation: 3, ..web.clone() });
+        let server = serve(FakeBackend::new().with([web]));
+        server.fake.set(|state| state.apply_results.push_back(Ok(vec![applied])));
+        let undo = |_| server.fake.set(|state| state.views = vec![undone.clone()]);
+        let output = Terminal::of(&server).on_sleep(undo).run("set web --memory 1Mi");
+        assert_eq!(output.exit, 1);
+        assert!(output.err.contains(expected), "{}", output.err);
+    }
 }

@@ -43,7 +43,7 @@ fn status_of_a_degraded_agent() {
     });
     assert_snapshot!(Terminal::of(&server).transcript(&["status"]));
     let status = Terminal::of(&server).run("status -o json").json();
-    assert_eq!(status["stream"], "down");
+    assert_eq!(status["eventStream"], "down");
     assert_eq!(status["journal"], json!({"entries": 4, "failing": 2}));
     assert_eq!((status.get("recovering"), status.get("quiesced")), (None, None));
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use bargee::api::wire::Entry;
+use bargee::api::wire::JournalEntry;
 use bargee::os::clock;
 
 use crate::crash::database::{JournalRow, corrupt, insert};
@@ -70,7 +70,7 @@ fn until_failing_entries(device: &Device, failing: usize) {
     });
 }
 
-fn seqs(entries: &[Entry]) -> Vec<u64> {
+fn seqs(entries: &[JournalEntry]) -> Vec<u64> {
     entries.iter().map(|entry| entry.seq).collect()
 }
 

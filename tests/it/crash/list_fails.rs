@@ -1,7 +1,7 @@
 //! Tests crash recovery when the engine's container list fails, hangs, or is empty while pings fail
 //! too. The agent must leave interrupted operations alone until it gets a reliable list.
 
-use bargee::api::wire::Entry;
+use bargee::api::wire::JournalEntry;
 
 use crate::crash::helpers::{QUICK_RECOVERY, assert_restart_changes_nothing};
 use crate::support::converged::{ExpectedState, ExpectedWorkload, SystemState, until_converged};
@@ -113,6 +113,6 @@ fn changes_nothing_while_container_list_is_unreliable() {
 }
 
 /// Returns the sequence number, direction and container name of each journal entry.
-fn entry_summaries(entries: &[Entry]) -> Vec<(u64, &str, &str)> {
-    entries.iter().map(|entry| (entry.seq, &*entry.direction, &*entry.instance)).collect()
+fn entry_summaries(entries: &[JournalEntry]) -> Vec<(u64, &str, &str)> {
+    entries.iter().map(|entry| (entry.seq, &*entry.direction, &*entry.container_name)).collect()
 }

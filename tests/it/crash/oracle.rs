@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use bargee::api::wire::{Entry, FailedUpdate, Workload};
+use bargee::api::wire;
+use bargee::api::wire::{FailedUpdate, JournalEntry, Workload};
 
 use crate::support::converged::{EngineContainer, ExpectedState, ExpectedWorkload, SystemState};
 
@@ -36,9 +37,9 @@ fn converged_state() -> SystemState {
         uid: "u".to_owned(),
         application: "shop".to_owned(),
         name: "web".to_owned(),
-        desired_state: "running".to_owned(),
-        state: "Running".to_owned(),
-        substate: "Ok".to_owned(),
+        desired_state: wire::DesiredState::Running,
+        state: wire::State::Running,
+        substate: wire::Substate::Ok,
         generation: 2,
         observed_generation: 2,
         container_id: "c".to_owned(),
@@ -74,9 +75,9 @@ fn reports_each_kind_of_unconverged_state() {
         ("generation \"2\" and \"1\"", |state| state.containers = vec![container("c", 1)]),
         ("observed generation", |state| state.workloads[0].observed_generation = 1),
         ("the workload does not exist", |state| state.workloads.clear()),
-        ("Starting", |state| state.workloads[0].substate = "Starting".to_owned()),
+        ("Starting", |state| state.workloads[0].substate = wire::Substate::Starting),
         ("network m", |state| state.networks.push("m".to_owned())),
-        ("in the journal", |state| state.journal.push(Entry::default())),
+        ("in the journal", |state| state.journal.push(JournalEntry::default())),
         ("in progress", |state| state.busy_reason = "1 tasks are in progress".to_owned()),
         ("bug: x", |state| state.log = "a\nbug: x\n".to_owned()),
     ];
@@ -110,7 +111,7 @@ fn distinguishes_rolled_back_and_never_created_workloads() {
     let failed = |state: &mut SystemState| {
         state.containers = vec![container("c", 1)];
         let failed =
-            FailedUpdate { generation: 2, cause: "x".to_owned(), ..FailedUpdate::default() };
+            FailedUpdate { generation: 2, message: "x".to_owned(), ..FailedUpdate::default() };
         state.workloads[0].failed_update = Some(failed);
     };
     let rolled_back = |running| ExpectedState::RolledBack { running, desired: 2 };
@@ -125,7 +126,7 @@ fn distinguishes_rolled_back_and_never_created_workloads() {
         state.containers.clear();
         state.networks = vec!["bargee-s-shop".to_owned()];
         let web = &mut state.workloads[0];
-        (web.state, web.substate) = ("Pending".to_owned(), "Starting".to_owned());
+        (web.state, web.substate) = (wire::State::Pending, wire::Substate::Starting);
         web.container_id.clear();
     };
     assert!(matches(ExpectedState::Waiting(2), without_container));

@@ -8,6 +8,7 @@ use crate::support::manifest::Manifest;
 use crate::support::proxy::Proxy;
 use crate::support::registry::Registry;
 use crate::support::until;
+use bargee::api::wire;
 
 /// Starts an agent that reaches the engine through `proxy`, with a `bystander` workload that must
 /// stay unaffected.
@@ -30,7 +31,7 @@ fn b20_sigterm_during_pull_leaves_workloads_running() {
     let pulled = Manifest::new("web", &["/busybox", "sleep", "100000"]);
     let pulled = pulled.with("image", registry.image("1")).with("pull", "missing");
     agent.deploy(&[pulled]);
-    agent.until("web", "pulling", |workload| workload.runtime_state == "PULLING");
+    agent.until("web", "pulling", |workload| workload.runtime_state == wire::RuntimeState::Pulling);
     agent.sigterm();
     assert_eq!(container_runs(&agent), before);
 

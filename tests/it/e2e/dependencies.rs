@@ -3,6 +3,7 @@
 
 use std::{env, fs};
 
+use bargee::api::wire;
 use bargee::api::wire::Transition;
 use bargee::limits;
 use serde_json::{Value, json};
@@ -242,7 +243,7 @@ fn update_stops_dependents_first_and_restarts_them_afterward() {
     // revision, and its dependents run again.
     agent.deploy(&[Manifest::shell("db", "exit 1")]);
     agent.until("db", "rolled back", |workload| {
-        workload.failed_update.is_some() && workload.state == "Running"
+        workload.failed_update.is_some() && workload.state == wire::State::Running
     });
     agent.until_running(&["api", "web"]);
     let db = agent.workload("db");
@@ -347,7 +348,7 @@ fn dependency_cycle_is_rejected_from_cli_and_manifests_directory() {
     );
     assert_eq!((workload_states(), container_runs(&agent)), before);
     write_manifest("f.yaml", &[Manifest::service("f")]);
-    agent.until("x", "running", |workload| workload.state == "Running");
+    agent.until("x", "running", |workload| workload.state == wire::State::Running);
     assert_eq!(agent.condition("ManifestsRejected"), None);
 }
 
@@ -384,7 +385,7 @@ fn until_started(agent: &Agent, names: &[String]) {
     for name in names {
         agent.until_state(name, "Running(Ok)");
         let mut starting = agent.workloads();
-        starting.retain(|workload| workload.state_info == "being started");
+        starting.retain(|workload| workload.reason == wire::Reason::ContainerStarting);
         assert!(starting.len() <= limits::MAX_CONCURRENT_STARTS, "{starting:#?}");
     }
 }

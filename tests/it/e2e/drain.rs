@@ -6,6 +6,7 @@ use crate::support::agent::Agent;
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::until;
+use bargee::api::wire;
 
 /// Starts an agent that is configured to stop its workloads on shutdown.
 fn start_draining_agent() -> Agent {
@@ -37,7 +38,7 @@ fn drain_stops_workloads_rejects_changes_and_next_start_resumes_them() {
     wait_for_signal_trap(&agent, "deaf");
     agent.ok(&["stop", "off"]);
     agent.send_sigterm();
-    agent.until("deaf", "being stopped", |workload| workload.state == "Stopping");
+    agent.until("deaf", "being stopped", |workload| workload.state == wire::State::Stopping);
     let rejected = agent.run(&["start", "off"]);
     assert!(
         rejected.err.starts_with("error: the agent is shutting down and accepts no changes"),
@@ -97,7 +98,7 @@ fn workloads_resume_after_agent_is_killed_during_drain() {
     wait_for_signal_trap(&agent, "deaf");
     let before = container_runs(&agent);
     agent.send_sigterm();
-    agent.until("deaf", "being stopped", |workload| workload.state == "Stopping");
+    agent.until("deaf", "being stopped", |workload| workload.state == wire::State::Stopping);
     assert!(!agent.container("first").is_running());
     agent.kill9_and_start();
     agent.until_running(&["last", "deaf", "first"]);

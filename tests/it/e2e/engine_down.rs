@@ -12,6 +12,7 @@ use crate::support::docker_api::Container;
 use crate::support::engine::{Kind, TestEngine};
 use crate::support::manifest::Manifest;
 use crate::support::until;
+use bargee::api::wire;
 
 const SERVICES: [&str; 3] = ["always", "never", "on-failure"];
 
@@ -61,7 +62,7 @@ fn assert_recovered(
         // inspected the container again.
         let workload = agent.until(name, "running again", |one| {
             let unchanged = one.state_info.is_empty() && one.started_at == starts[name];
-            one.state == "Running"
+            one.state == wire::State::Running
                 && if interrupted { one.started_at != starts[name] } else { unchanged }
         });
         assert_eq!((workload.restart_count, workload.error_message.as_str()), (0, ""), "{name}");
@@ -112,7 +113,7 @@ fn b31_services_recover_after_engine_crash_without_counting_restarts() {
         agent.set_boot_id("next");
     }
     agent.launch();
-    assert_eq!(agent.workload("job").desired_state, "running");
+    assert_eq!(agent.workload("job").desired_state, wire::DesiredState::Running);
     engine.start_again();
     assert_recovered(&agent, &before, true);
 }
@@ -173,7 +174,10 @@ fn stopped_workload_stays_stopped_across_agent_and_engine_restarts() {
     let stopped = agent.container("web");
     let assert_stopped = |agent: &Agent| {
         agent.until_running(&["other"]);
-        assert_eq!(agent.until_state("web", "Stopped(Ok)").desired_state, "stopped");
+        assert_eq!(
+            agent.until_state("web", "Stopped(Ok)").desired_state,
+            wire::DesiredState::Stopped
+        );
         let now = agent.container("web");
         assert_eq!((now.is_running(), &now.started_at), (false, &stopped.started_at));
     };

@@ -9,6 +9,7 @@ use crate::support::docker_api::Container;
 use crate::support::engine::TestEngine;
 use crate::support::manifest::Manifest;
 use crate::support::until;
+use bargee::api::wire;
 
 /// Returns the engine's data directory and the alternative directory that the tests swap with it.
 fn data_dirs(engine: &TestEngine) -> [PathBuf; 2] {
@@ -65,7 +66,7 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     assert!(message.contains("default/db") && message.contains("bargee confirm"), "{message}");
     agent.until_state("db", "Pending(WaitingToStart)");
     let web = agent.until_state("web", "Pending(WaitingToStart)");
-    assert!(web.state_info.starts_with("EngineReplaced"), "{web:?}");
+    assert_eq!(web.reason, wire::Reason::EngineReplaced);
     assert!(web.next_attempt_at > 0, "{web:?}");
     // A newly deployed workload starts normally, while the existing ones keep waiting for the
     // engine's data, even across an agent restart.

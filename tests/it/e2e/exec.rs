@@ -1,7 +1,7 @@
 //! Tests of interactive use: `exec -it` on a terminal, piped input, exec sessions, and the progress
 //! display of `deploy --wait`.
 
-use bargee::api::wire::{List, Session};
+use bargee::api::wire::{ExecSession, List};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -18,8 +18,8 @@ fn agent_with_web() -> Agent {
     agent
 }
 
-fn sessions(agent: &Agent) -> Vec<Session> {
-    agent.json::<List<Session>>(&["exec", "--list", "web"]).items
+fn sessions(agent: &Agent) -> Vec<ExecSession> {
+    agent.json::<List<ExecSession>>(&["exec", "--list", "web"]).items
 }
 
 /// Waits until finished exec commands have left no sessions, container processes or agent threads
@@ -108,7 +108,7 @@ fn sessions_can_be_listed_and_ended_and_restore_the_terminal() {
     let (mut ended, mut killed) = (start_session(), start_session());
     let listed = sessions(&agent);
     assert_eq!(
-        listed.iter().map(|one| (one.tty, &*one.caller)).collect::<Vec<_>>(),
+        listed.iter().map(|one| (one.tty, &*one.client)).collect::<Vec<_>>(),
         [(true, "socket"); 2]
     );
     agent.ok(&["exec", "--end", &listed[0].id.to_string(), "web"]);

@@ -9,6 +9,7 @@ use crate::support::docker_api::DockerApi;
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::{pause, until};
+use bargee::api::wire;
 
 /// Returns the manifest of a service whose health check runs every second and marks it unhealthy
 /// after two failures.
@@ -43,13 +44,13 @@ fn b41_unhealthy_workload_is_restarted_with_doubling_backoff() {
     agent.deploy(&[with_health_check("web", "echo no good; exit 3")]);
     let message = "unhealthy: exitCode=3 output=no good";
     let waiting = agent.until("web", "in restart backoff", |workload| workload.next_attempt_at > 0);
-    let waiting = match waiting.state.as_str() {
-        "Stopping" => agent.until_state("web", "Pending(Starting)"),
+    let waiting = match waiting.state {
+        wire::State::Stopping => agent.until_state("web", "Pending(Starting)"),
         _ => waiting,
     };
     assert!(waiting.state_info.starts_with("unhealthy; restart 1"), "{waiting:?}");
     assert_eq!((&*waiting.error_message, waiting.restart_count), (message, 0));
-    assert_eq!(waiting.health, "");
+    assert_eq!(waiting.health, None);
 
     let web = agent.until("web", "restarted twice", |workload| workload.restart_count == 2);
     assert_eq!((&*web.last_error, &web.container_id), (message, &waiting.container_id));
@@ -66,12 +67,16 @@ fn b41_unhealthy_workload_is_restarted_with_doubling_backoff() {
     }
     // Every health change must appear in the agent's events, along with the health check's output.
     let transitions = event_stream.until("default/web", "Stopped(Ok)");
-    let changes =
-        transitions.iter().map(|transition| (transition.to.as_str(), transition.health.as_str()));
+    let changes = transitions.iter().map(|transition| (transition.to.as_str(), transition.health));
     let first: Vec<_> = changes.skip_while(|(to, _)| *to != "Running(Ok)").take(3).collect();
-    let stopping = ("Stopping(RequestedAtRuntime)", "unhealthy");
-    assert_eq!(first, [("Running(Ok)", "starting"), stopping, ("Pending(Starting)", "")]);
-    assert!(transitions.iter().any(|one| one.health == "unhealthy" && one.info.contains(message)));
+    let stopping = ("Stopping(RequestedAtRuntime)", Some(wire::Health::Unhealthy));
+    assert_eq!(
+        first,
+        [("Running(Ok)", Some(wire::Health::Starting)), stopping, ("Pending(Starting)", None)]
+    );
+    let mut unhealthy =
+        transitions.iter().filter(|event| event.health == Some(wire::Health::Unhealthy));
+    assert!(unhealthy.any(|event| event.message.contains(message)));
 }
 
 #[test]
@@ -81,12 +86,14 @@ fn unhealthy_workload_becomes_healthy_after_restart() {
     let line = "rm -f /bad; trap 'exit 0' TERM; sleep 100000 & wait";
     let check = json!({"test": ["CMD", "test", "!", "-e", "/bad"], "interval": "1s", "retries": 1});
     agent.deploy(&[Manifest::shell("web", line).fast_restart().with("healthCheck", check)]);
-    let before = agent.until("web", "healthy", |workload| workload.health == "healthy");
+    let before =
+        agent.until("web", "healthy", |workload| workload.health == Some(wire::Health::Healthy));
     assert!(agent.ok(&["ps"]).contains("Running(Ok) healthy"));
 
     exec(agent.docker(), &before.container_id, "touch /bad");
     agent.until("web", "restarted", |workload| workload.restart_count == 1);
-    let after = agent.until("web", "healthy again", |workload| workload.health == "healthy");
+    let after = agent
+        .until("web", "healthy again", |workload| workload.health == Some(wire::Health::Healthy));
     assert_eq!((after.restart_count, &after.container_id), (1, &before.container_id));
     assert_ne!(after.started_at, before.started_at);
     assert!(after.last_error.starts_with("unhealthy: exitCode=1"), "{}", after.last_error);
@@ -101,10 +108,12 @@ fn b41_report_only_and_image_health_checks_do_not_restart() {
     let off = from_image("off").with("healthCheck", json!({"test": ["NONE"]}));
     agent.deploy(&[with_report_only_check("web", "exit 4"), from_image("image"), off]);
 
-    let web = agent.until("web", "unhealthy", |workload| workload.health == "unhealthy");
+    let web = agent
+        .until("web", "unhealthy", |workload| workload.health == Some(wire::Health::Unhealthy));
     let message = "unhealthy: exitCode=4";
     assert_eq!((&*web.state_info, &*web.error_message), (message, message));
-    let image = agent.until("image", "unhealthy", |workload| workload.health == "unhealthy");
+    let image = agent
+        .until("image", "unhealthy", |workload| workload.health == Some(wire::Health::Unhealthy));
     assert_eq!((&*image.state_info, &*image.error_message), ("unhealthy: exitCode=1", ""));
     pause(Duration::from_secs(3));
     for before in [web, image, agent.workload("off")] {
@@ -112,7 +121,7 @@ fn b41_report_only_and_image_health_checks_do_not_restart() {
         assert_eq!(now.full_state(), "Running(Ok)");
         assert_eq!((now.started_at, now.restart_count), (before.started_at, 0));
     }
-    assert_eq!(agent.workload("off").health, "");
+    assert_eq!(agent.workload("off").health, None);
     assert!(agent.container("off").inspect["State"]["Health"].is_null());
 }
 
@@ -122,7 +131,8 @@ fn b43_hanging_probes_are_killed_and_do_not_accumulate() {
     let agent = Agent::on(shared());
     let hangs = with_report_only_check("web", json!(["CMD", "sleep", "500"]));
     agent.deploy(&[hangs.with("healthCheck.timeout", "1s")]);
-    let web = agent.until("web", "unhealthy", |workload| workload.health == "unhealthy");
+    let web = agent
+        .until("web", "unhealthy", |workload| workload.health == Some(wire::Health::Unhealthy));
     let message = "unhealthy: exitCode=-1 output=Health check exceeded timeout (1s)";
     assert_eq!(web.error_message, message);
     let path = format!("/containers/{}", web.container_id);
@@ -150,7 +160,8 @@ fn b41_unhealthy_restart_happens_exactly_once_despite_agent_crashes() {
     let docker = DockerApi::new(&shared().socket());
     let history = docker.record_events();
     agent.deploy(&[ignores_sigterm.with("healthCheck", check).with("stop.grace", "6s")]);
-    let first = agent.until("web", "being stopped", |workload| workload.state == "Stopping");
+    let first =
+        agent.until("web", "being stopped", |workload| workload.state == wire::State::Stopping);
     agent.kill9_and_start();
     // The restarted agent finishes the stop that was in progress, and then applies the usual
     // restart backoff for a short run.
@@ -172,8 +183,9 @@ fn adopts_healthy_workload_and_detects_health_change_while_down() {
     let test = "test ! -e /bad";
     agent.deploy(&[with_health_check("web", test), with_report_only_check("left", test)]);
     let wait_until_healthy = |agent: &Agent| {
-        ["web", "left"]
-            .map(|name| agent.until(name, "healthy", |workload| workload.health == "healthy"))
+        ["web", "left"].map(|name| {
+            agent.until(name, "healthy", |workload| workload.health == Some(wire::Health::Healthy))
+        })
     };
     let before = wait_until_healthy(&agent);
     agent.restart();
@@ -192,7 +204,7 @@ fn adopts_healthy_workload_and_detects_health_change_while_down() {
         });
     }
     agent.start();
-    agent.until("left", "unhealthy", |workload| workload.health == "unhealthy");
+    agent.until("left", "unhealthy", |workload| workload.health == Some(wire::Health::Unhealthy));
     agent.until("web", "restarted", |workload| workload.restart_count == 1);
     assert_eq!(agent.workload("left").started_at, before[1].started_at);
 }
@@ -213,11 +225,12 @@ fn rolls_back_when_new_container_turns_unhealthy() {
     let message = "unhealthy: exitCode=1 output=bad version";
     let expected_error = format!("update to generation 2 failed: {message}");
     assert!(output.err.contains(&expected_error), "{}", output.err);
-    let web =
-        agent.until("web", "healthy after the rollback", |workload| workload.health == "healthy");
+    let web = agent.until("web", "healthy after the rollback", |workload| {
+        workload.health == Some(wire::Health::Healthy)
+    });
     assert_eq!((&web.container_id, web.observed_generation), (&old.container_id, 1));
     assert_eq!((web.restart_count, &*web.error_message), (0, message));
-    assert_eq!(web.failed_update.unwrap().cause, message);
+    assert_eq!(web.failed_update.unwrap().message, message);
     until("the new container to be removed", || (agent.containers().len() == 1).then_some(()));
     assert_eq!(
         history.start_count(&old.container_id),
@@ -234,7 +247,7 @@ fn deploy_waits_for_health_and_names_unhealthy_workloads() {
     let never = with_report_only_check("never", "echo still broken; exit 1");
     let output = agent.deploy_with(&["--wait"], std::slice::from_ref(&soon));
     output.expect(0, &["deploy"]);
-    assert_eq!(agent.workload("soon").health, "healthy");
+    assert_eq!(agent.workload("soon").health, Some(wire::Health::Healthy));
     let output = agent.deploy_with(&["--wait=10s"], &[soon, never]);
     assert_eq!(output.code, 1, "{output:?}");
     let expected_error = "timed out after 10s waiting for default/never: Running(Ok): \

@@ -9,6 +9,7 @@ use crate::support::agent::Agent;
 use crate::support::engine::{Kind, TestEngine, shared, shared_of};
 use crate::support::manifest::Manifest;
 use crate::support::until;
+use bargee::api::wire;
 
 /// Returns the manifest of a service whose health check runs every second and marks it unhealthy
 /// after two failures.
@@ -55,8 +56,9 @@ fn workload_becomes_healthy_again_when_check_recovers() {
     let test = "test ! -e /bad";
     let shown = with_health_check("shown", test).with("healthCheck.onUnhealthy", "none");
     agent.deploy(&[with_health_check("web", test), shown]);
-    let wait_until_healthy =
-        |name| agent.until(name, "healthy", |workload| workload.health == "healthy");
+    let wait_until_healthy = |name| {
+        agent.until(name, "healthy", |workload| workload.health == Some(wire::Health::Healthy))
+    };
     let (web, shown) = (wait_until_healthy("web"), wait_until_healthy("shown"));
     for name in ["web", "shown"] {
         exec(&agent, name, "touch /bad");
@@ -66,7 +68,8 @@ fn workload_becomes_healthy_again_when_check_recovers() {
     assert_eq!((again.restart_count, &*again.last_error), (1, "unhealthy: exitCode=1"));
     assert_ne!(again.started_at, web.started_at);
 
-    let bad = agent.until("shown", "unhealthy", |workload| workload.health == "unhealthy");
+    let bad = agent
+        .until("shown", "unhealthy", |workload| workload.health == Some(wire::Health::Unhealthy));
     assert_eq!((&*bad.state_info, bad.started_at), ("unhealthy: exitCode=1", shown.started_at));
     exec(&agent, "shown", "rm /bad");
     let again = wait_until_healthy("shown");
@@ -118,10 +121,11 @@ fn two_hundred_probes_leak_no_processes() {
 fn health_checks_continue_after_agent_restart() {
     let mut agent = Agent::on(shared());
     agent.deploy(&[with_health_check("web", "test ! -e /bad")]);
-    let before = agent.until("web", "healthy", |workload| workload.health == "healthy");
+    let before =
+        agent.until("web", "healthy", |workload| workload.health == Some(wire::Health::Healthy));
     agent.restart();
     let now = agent.workload("web");
-    assert_eq!((now.health.as_str(), now.started_at), ("healthy", before.started_at));
+    assert_eq!((now.health, now.started_at), (Some(wire::Health::Healthy), before.started_at));
     exec(&agent, "web", "touch /bad");
     let again = agent.until("web", "restarted", |workload| workload.restart_count == 1);
     assert_eq!(again.last_error, "unhealthy: exitCode=1");
@@ -142,8 +146,8 @@ fn probes_do_not_write_to_podman_database() {
     };
     let (good, bad) = ("echo >> /tmp/probes", "echo >> /tmp/probes; echo no good; exit 3");
     agent.deploy(&[frequently_probed("good", good), frequently_probed("bad", bad)]);
-    agent.until("good", "healthy", |workload| workload.health == "healthy");
-    agent.until("bad", "unhealthy", |workload| workload.health == "unhealthy");
+    agent.until("good", "healthy", |workload| workload.health == Some(wire::Health::Healthy));
+    agent.until("bad", "unhealthy", |workload| workload.health == Some(wire::Health::Unhealthy));
     let data = engine.directory().join("podman");
     let database = || {
         ["libpod/bolt_state.db", "db.sql"].iter().find_map(|name| fs::read(data.join(name)).ok())
@@ -156,7 +160,7 @@ fn probes_do_not_write_to_podman_database() {
         exec(&agent, name, &wait_for_probes);
     }
     assert!(database().unwrap() == before, "Podman's database was modified");
-    assert_eq!(agent.workload("good").health, "healthy");
+    assert_eq!(agent.workload("good").health, Some(wire::Health::Healthy));
     assert_eq!(agent.workload("bad").state_info, "unhealthy: exitCode=3 output=no good");
 }
 

@@ -1,6 +1,7 @@
 //! Tests of pulling images from a registry: pull policies, progress, retries, cancellation and
 //! durability.
 
+use bargee::api::wire;
 use bargee::os::cancel::Cancel;
 
 use crate::e2e::adoption::container_runs;
@@ -30,8 +31,8 @@ fn missing_image_is_pulled_once_with_progress() {
         workload.pull_progress.is_some_and(|pull| pull.done_bytes > 0)
     });
     assert_eq!(
-        (pulling.full_state().as_str(), pulling.runtime_state.as_str()),
-        ("Pending(Starting)", "PULLING")
+        (pulling.full_state().as_str(), pulling.runtime_state),
+        ("Pending(Starting)", wire::RuntimeState::Pulling)
     );
     let progress = pulling.pull_progress.unwrap();
     assert!(progress.done_bytes < progress.total_bytes, "{progress:?}");
@@ -42,14 +43,14 @@ fn missing_image_is_pulled_once_with_progress() {
     agent.deploy(&[Manifest::service("other")]);
     agent.until_running(&["other"]);
     agent.ok(&["stop", "other"]);
-    assert_eq!(agent.workload("web").runtime_state, "PULLING");
+    assert_eq!(agent.workload("web").runtime_state, wire::RuntimeState::Pulling);
 
     registry.resume();
     let running = agent.until_state("web", "Running(Ok)");
     assert_eq!(running.pull_progress, None);
     let request_count = registry.requests();
     let again = web(&registry, "missing").with("env.NEW", "1");
-    agent.deploy_with(&["--wait"], &[again]).expect(0, &["deploy"]);
+    agent.deploy_with(&["--wait-for=running"], &[again]).expect(0, &["deploy"]);
     assert_eq!(
         registry.requests(),
         request_count,
@@ -74,7 +75,7 @@ fn pull_always_pulls_only_for_new_generation() {
     assert_eq!(agent.workload("web").image_id, first.image_id);
 
     let again = web(&registry, "always").with("env.NEW", "1");
-    agent.deploy_with(&["--wait"], &[again]).expect(0, &["deploy"]);
+    agent.deploy_with(&["--wait-for=running"], &[again]).expect(0, &["deploy"]);
     assert!(registry.requests() > request_count);
     assert_ne!(agent.workload("web").image_id, first.image_id);
 }
@@ -150,7 +151,7 @@ fn cancels_pull_that_is_no_longer_needed() {
         wait_for_progress("web");
         agent.deploy(std::slice::from_ref(&next));
         agent.until("next", "waiting for a pull slot", |workload| {
-            workload.state_info.starts_with("waiting for other pulls")
+            workload.reason == wire::Reason::ImagePullQueued
         });
         cancel(&agent);
         let aborted = |pulls| (registry.aborted_downloads() == pulls).then_some(());
@@ -198,7 +199,7 @@ fn pulled_image_is_synced_before_old_container_is_stopped() {
     // If a pull contacts the registry but downloads nothing new, no disk sync is needed.
     let request_count = registry.requests();
     let again = web(&registry, "always").with("env.NEW", "1");
-    agent.deploy_with(&["--wait"], &[again]).expect(0, &["deploy"]);
+    agent.deploy_with(&["--wait-for=running"], &[again]).expect(0, &["deploy"]);
     assert!(registry.requests() > request_count);
     assert_eq!(strace.count("syncfs,sync"), 1, "{}", strace.log());
 }

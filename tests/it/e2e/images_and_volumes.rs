@@ -1,7 +1,7 @@
 //! Tests of the `bargee image` and `bargee volume` commands: listing, pulling, loading, pruning and
 //! removal.
 
-use bargee::api::wire::{Image, List, Pruned, Task, Volume};
+use bargee::api::wire::{Image, List, PrunedImages, Task, Volume};
 use serde_json::json;
 
 use crate::support::agent::{Agent, write_file};
@@ -17,7 +17,7 @@ fn web(name: &str, image: &str) -> Manifest {
 }
 
 fn prunable_tags(agent: &Agent) -> Vec<String> {
-    let pruned: Pruned = agent.json(&["image", "prune", "--dry-run"]);
+    let pruned: PrunedImages = agent.json(&["image", "prune", "--dry-run"]);
     let mut tags: Vec<String> = pruned.items.into_iter().flat_map(|image| image.tags).collect();
     tags.sort();
     tags
@@ -45,7 +45,7 @@ fn prune_removes_only_unneeded_images_that_bargee_pulled() {
     agent.ok(&["stop", "idle"]);
     // For 30 s after an update, the previous revision's image is still needed for a possible
     // rollback.
-    agent.deploy_with(&["--wait"], &[web("web", &image("2"))]).expect(0, &["deploy"]);
+    agent.deploy_with(&["--wait-for=running"], &[web("web", &image("2"))]).expect(0, &["deploy"]);
     assert_eq!(prunable_tags(&agent), [""; 0]);
     agent.kill9_and_start();
     agent.ok(&["rm", "web"]);

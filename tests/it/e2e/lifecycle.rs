@@ -6,6 +6,7 @@ use serde_json::Value;
 use crate::support::agent::Agent;
 use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
+use bargee::api::wire;
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
@@ -88,7 +89,7 @@ fn exit_after_kill_command_follows_restart_policy() {
 
     agent.ok(&["kill", "web", "job"]);
     let web = agent.until("web", "running again", |workload| {
-        workload.state == "Running" && workload.started_at > before[0].started_at
+        workload.state == wire::State::Running && workload.started_at > before[0].started_at
     });
     assert_eq!((web.restart_count, web.last_error.as_str()), (1, "exitCode=137 oomKilled=false"));
     let job = agent.until_state("job", "Failed(ExecFailed)");
@@ -164,8 +165,9 @@ fn events_report_each_transition_once_and_in_order() {
     }
     let text = agent.ok(&["events"]);
     assert!(text.contains("told/web  Stopping(RequestedAtRuntime) -> Removed"), "{text}");
-    let reasons: Vec<_> = transitions.iter().map(|transition| transition.cause.as_str()).collect();
-    assert_eq!(reasons[..5], ["declared", "engine", "request", "engine", "request"]);
+    let reasons: Vec<_> =
+        transitions.iter().map(|transition| transition.reason.to_string()).collect();
+    assert_eq!(reasons[..5], ["specChanged", "engine", "request", "engine", "request"]);
 }
 
 #[test]

@@ -13,6 +13,7 @@ use crate::support::agent::{Agent, Lines, write_file};
 use crate::support::engine::{Kind, TestEngine, shared};
 use crate::support::manifest::Manifest;
 use crate::support::{open_fd_count, proc_status_field, size_from_env, thread_count, until};
+use bargee::api::wire;
 
 /// Returns the manifest of a workload that prints `word` once at startup and runs the shell command
 /// `on_sigusr1` whenever it receives SIGUSR1.
@@ -84,7 +85,7 @@ fn follow_includes_output_of_update_that_fails_immediately() {
         agent.deploy(&[Manifest::shell("web", &format!("echo {message}; exit 1"))]);
         assert!(std::iter::from_fn(|| log.next()).any(|line| line.contains(&message)));
         agent.until("web", "rolled back", |workload| {
-            workload.state == "Running" && workload.failed_update.is_some()
+            workload.state == wire::State::Running && workload.failed_update.is_some()
         });
     }
 }
@@ -186,7 +187,7 @@ fn secret_in_health_check_output_is_redacted_everywhere() {
     let check = json!({"test": test, "interval": "1s", "retries": 1, "onUnhealthy": "none"});
     let web = Manifest::service("web").with("env", json!({"PW": {"file": file}}));
     agent.deploy(&[web.with("healthCheck", check)]);
-    agent.until("web", "healthy", |workload| workload.health == "healthy");
+    agent.until("web", "healthy", |workload| workload.health == Some(wire::Health::Healthy));
     // Change the secret file and the manifest, so that only the running container still records the
     // old value and the fact that it is a secret.
     write_file(&file, b"another");

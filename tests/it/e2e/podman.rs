@@ -13,6 +13,7 @@ use crate::support::docker_api::DockerApi;
 use crate::support::engine::{Kind, TestEngine, shared_of};
 use crate::support::manifest::Manifest;
 use crate::support::until;
+use bargee::api::wire;
 
 fn pid(agent: &Agent, name: &str) -> i32 {
     let pid = &agent.container(name).inspect["State"]["Pid"];
@@ -110,7 +111,7 @@ fn polls_engine_when_events_are_disabled() {
     DockerApi::new(&engine.socket())
         .post(&format!("/containers/{}/kill?signal=KILL", web.id), &Value::Null);
     agent.until("web", "started again", |workload| {
-        workload.restart_count == 1 && workload.state == "Running"
+        workload.restart_count == 1 && workload.state == wire::State::Running
     });
     assert_eq!(agent.container("web").id, web.id);
 }

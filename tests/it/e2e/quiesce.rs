@@ -8,6 +8,7 @@ use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::proxy::{Proxy, is_change};
 use crate::support::until;
+use bargee::api::wire;
 
 fn mutating_requests(proxy: &Proxy) -> Vec<String> {
     proxy.requests().into_iter().filter(|line| is_change(line)).collect()
@@ -34,10 +35,10 @@ fn quiesce_defers_repairs_and_requests_across_agent_crash() {
         agent.docker().delete(&format!("/containers/{}?force=1", agent.container("drifting").id))
     );
     agent.until("crashing", "observed as exited", |workload| {
-        workload.runtime_state == "EXITING" && workload.held
+        workload.runtime_state == wire::RuntimeState::Exiting && workload.quiesced
     });
     agent.until("drifting", "observed as removed", |workload| {
-        workload.runtime_state == "QUEUED" && workload.held
+        workload.runtime_state == wire::RuntimeState::Queued && workload.quiesced
     });
 
     // User requests made while reconciliation is paused are not carried out yet, and the CLI exits
@@ -51,10 +52,10 @@ fn quiesce_defers_repairs_and_requests_across_agent_crash() {
     agent.kill9_and_start();
     let status = agent.status();
     assert!(status.ready && status.quiesced.is_some(), "{status:?}");
-    agent.until("crashing", "quiesced", |workload| workload.held);
+    agent.until("crashing", "quiesced", |workload| workload.quiesced);
     assert!(agent.workload("late").state_info.starts_with("reconciliation is paused for another "));
     let states = ["stopping", "going"].map(|name| agent.workload(name).desired_state);
-    assert_eq!(states, ["stopped", "deleted"]);
+    assert_eq!(states, [wire::DesiredState::Stopped, wire::DesiredState::Deleted]);
     assert_eq!(mutating_requests(&proxy), [""; 0]);
     assert_eq!(agent.container("stopping"), stopping);
 
@@ -79,7 +80,7 @@ fn quiesce_expires_after_its_duration() {
     assert!(agent.docker().delete(&format!("/containers/{}?force=1", before.id)));
     until("the quiesce to expire", || agent.status().quiesced.is_none().then_some(()));
     agent.until("web", "recreated", |workload| {
-        workload.state == "Running" && workload.container_id != before.id
+        workload.state == wire::State::Running && workload.container_id != before.id
     });
     assert!(agent.log().contains("reconciliation resumed after 3 s: the pause expired"));
 }

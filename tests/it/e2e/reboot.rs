@@ -10,6 +10,7 @@ use crate::support::agent::Agent;
 use crate::support::engine::TestEngine;
 use crate::support::manifest::Manifest;
 use crate::support::until;
+use bargee::api::wire;
 
 const SERVICES: [&str; 3] = ["always", "never", "on-failure"];
 const ALL: [&str; 8] =
@@ -110,7 +111,7 @@ fn b13_b28_power_cut_restarts_services_but_not_completed_jobs() {
     agent.kill9();
     agent.set_boot_id("third");
     agent.launch();
-    assert_eq!(agent.workload("once").desired_state, "running");
+    assert_eq!(agent.workload("once").desired_state, wire::DesiredState::Running);
     engine.start_again();
     assert_recovered(&agent, &before);
     until("one container per workload", || (agent.containers().len() == ALL.len()).then_some(()));

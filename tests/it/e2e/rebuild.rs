@@ -5,6 +5,7 @@ use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::registry::Registry;
 use crate::support::until;
+use bargee::api::wire;
 
 /// Returns the manifest of a service that uses the test registry's image, with the given pull
 /// policy.
@@ -42,7 +43,7 @@ fn rebuild_pulls_and_recreates_running_or_stopped_workload() {
     let (code, body) = agent.post("/v1/ms/web/rebuild");
     assert_eq!(code, 202, "{body}");
     let third = agent.until("web", "running again", |workload| {
-        workload.state == "Running" && workload.container_id != second.container_id
+        workload.state == wire::State::Running && workload.container_id != second.container_id
     });
     assert_eq!((third.image_id.as_str(), third.restart_count), (second.image_id.as_str(), 0));
     wait_for_single_container(&agent);
@@ -112,8 +113,9 @@ fn crash_loop_is_reported_then_given_up_or_retried_by_policy() {
     };
     let history = agent.docker().record_events();
     agent.deploy(&[crash_looping("held", "hold"), crash_looping("paced", "retry")]);
-    let held =
-        agent.until("held", "stuck", |workload| workload.runtime_state == "STUCK_IN_RESTART");
+    let held = agent.until("held", "stuck", |workload| {
+        workload.runtime_state == wire::RuntimeState::StuckInRestart
+    });
     assert_eq!((held.full_state().as_str(), held.restart_count), ("Failed(ExecFailed)", 10));
     assert!(held.state_info.starts_with("exitCode=1, and restarted 10 times"), "{held:?}");
     assert_eq!(held.next_attempt_at, 0);
@@ -130,7 +132,8 @@ fn crash_loop_is_reported_then_given_up_or_retried_by_policy() {
     // agent rolls back to the previous one. Either container crash-loops again.
     agent.run(&["rebuild", "held"]);
     let again = agent.until("held", "stuck again", |workload| {
-        workload.runtime_state == "STUCK_IN_RESTART" && workload.last_error_at > held.last_error_at
+        workload.runtime_state == wire::RuntimeState::StuckInRestart
+            && workload.last_error_at > held.last_error_at
     });
     assert_eq!(again.restart_count, 10, "the restart count must start from zero after a rebuild");
     assert_eq!(again.last_error, "exitCode=1 oomKilled=false");

@@ -7,6 +7,7 @@ use crate::support::agent::Agent;
 use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
 use crate::support::until;
+use bargee::api::wire;
 
 /// Returns the seconds between two engine timestamps that are less than a day apart.
 fn seconds_between(from: &str, to: &str) -> f64 {
@@ -115,7 +116,7 @@ fn b08_recovers_containers_removed_killed_or_stopped_externally() {
     }
     for workload in before {
         let again = agent.until(&workload.name, "running again", |now| {
-            now.state == "Running" && now.started_at != workload.started_at
+            now.state == wire::State::Running && now.started_at != workload.started_at
         });
         assert_eq!(again.restart_count, 1, "{}", workload.name);
         // A container that still exists is restarted in place, unless the engine cannot restart
@@ -138,8 +139,9 @@ fn gives_up_after_five_failed_start_attempts() {
     let agent = Agent::on(shared());
     let wrong = Manifest::new("web", &["/no/such/command"]);
     agent.deploy(&[wrong.with("restart", serde_json::json!({"delay": "1s", "maxDelay": "1s"}))]);
-    let failed =
-        agent.until("web", "failed permanently", |workload| workload.runtime_state == "FAILED");
+    let failed = agent.until("web", "failed permanently", |workload| {
+        workload.runtime_state == wire::RuntimeState::Failed
+    });
     assert_eq!(failed.full_state(), "Pending(StartingFailed)");
     assert_eq!((failed.failure_count, failed.restart_count), (5, 0));
     assert!(failed.error_message.contains("/no/such/command"), "{failed:?}");

@@ -7,6 +7,7 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use bargee::api::wire;
 use bargee::limits;
 use serde_json::{Value, json};
 
@@ -116,12 +117,12 @@ fn start_count(history: &EventRecorder, agent: &Agent) -> usize {
 fn assert_rolled_back(agent: &Agent, old: &Container, cause: &str) {
     let web = agent.until("web", "rolled back", |workload| {
         let is_old = workload.container_id == old.id || Kind::from_env().recreates_on_restart();
-        workload.state == "Running" && is_old && workload.failed_update.is_some()
+        workload.state == wire::State::Running && is_old && workload.failed_update.is_some()
     });
     assert_eq!((web.generation, web.observed_generation, web.restart_count), (2, 1, 0));
     let failed = web.failed_update.unwrap();
-    assert!(failed.generation == 2 && failed.cause.contains(cause), "{failed:?}");
-    assert!(failed.retries);
+    assert!(failed.generation == 2 && failed.message.contains(cause), "{failed:?}");
+    assert!(failed.will_retry);
     let next = web.next_attempt_at.saturating_sub(web.last_error_at);
     assert!(
         next.abs_diff(limits::UPDATE_RETRY_DELAYS_MS[0]) < 5_000,
@@ -135,7 +136,7 @@ fn assert_rolled_back(agent: &Agent, old: &Container, cause: &str) {
 fn assert_update_completes(agent: &Agent) {
     until("the old container to be removed", || (agent.containers().len() == 1).then_some(()));
     agent.until("web", "stable", |workload| {
-        workload.state == "Running" && workload.state_info.is_empty()
+        workload.state == wire::State::Running && workload.reason == wire::Reason::Running
     });
     let web = agent.workload("web");
     assert_eq!((web.observed_generation, web.failed_update), (2, None));
@@ -168,12 +169,11 @@ fn assert_rolls_back_from(line: &str, deploy: impl FnOnce(&Agent, Manifest)) {
     agent.assert_engine_clean();
 }
 
-/// The new revision crashes after one second, while `deploy --wait` is still waiting, so the
-/// command must report the failure.
+/// The new revision crashes long after `deploy --wait` has first seen it running.
 #[test]
 #[ignore = "test.sh smoke"]
 fn b106_rolls_back_when_new_container_exits() {
-    assert_rolls_back_from("sleep 1; exit 3", |agent, revision| {
+    assert_rolls_back_from("sleep 12; exit 3", |agent, revision| {
         let output = agent.deploy_with(&["--wait"], &[revision]);
         assert_eq!(output.code, 1, "{output:?}");
         let message = "update to generation 2 failed: exitCode=3 oomKilled=false (will be retried)";
@@ -213,7 +213,7 @@ fn b109_update_with_stalled_pull_causes_no_downtime() {
         .bridged()
         .with("ports", json!([format!("127.0.0.1:{port}:80")]));
     agent.deploy(&[pulled]);
-    agent.until("web", "half pulled", |workload| workload.state_info.contains("pulling"));
+    agent.until("web", "half pulled", |workload| workload.reason == wire::Reason::PullingImage);
     // The update fails once the pull has made no progress for so long that the agent abandons it as
     // stalled.
     assert_rolled_back(&agent, &old, "stalled");
@@ -278,7 +278,7 @@ fn update_under_verification_survives_agent_and_engine_crash() {
     agent.until_running(&["web"]);
     agent.deploy(&[Manifest::service("web").with("env", json!({"COLOUR": "blue"}))]);
     let new = agent.until("web", "updated", |workload| workload.observed_generation == 2);
-    assert!(new.state_info.contains("must run for"), "{}", new.state_info);
+    assert_eq!(new.reason, wire::Reason::VerifyingRollout);
 
     agent.kill9_and_start();
     let adopted = agent.until_state("web", "Running(Ok)");
@@ -291,7 +291,7 @@ fn update_under_verification_survives_agent_and_engine_crash() {
     until("the engine to be unreachable", || (!agent.status().engine.up).then_some(()));
     engine.start_again();
     let again = agent.until("web", "running again", |workload| {
-        workload.state == "Running" && workload.started_at != new.started_at
+        workload.state == wire::State::Running && workload.started_at != new.started_at
     });
     assert_eq!((&again.container_id, &again.failed_update), (&new.container_id, &None));
     assert_update_completes(&agent);

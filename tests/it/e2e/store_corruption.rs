@@ -10,6 +10,7 @@ use crate::support::agent::{Agent, write_file};
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::until;
+use bargee::api::wire;
 
 const NAMES: [&str; 2] = ["db", "web"];
 
@@ -39,7 +40,7 @@ fn empty_data_dir_neither_removes_nor_duplicates_containers() {
     agent.deploy(&[Manifest::service("web").bridged(), changed, Manifest::service("fresh")]);
     agent.until_running(&["web", "fresh"]);
     let waiting = agent.until_state("db", "Pending(WaitingToStart)");
-    assert!(waiting.state_info.contains("ForeignContainers"), "{}", waiting.state_info);
+    assert_eq!(waiting.reason, wire::Reason::ForeignContainer);
     let web = agent.container("web");
     assert_eq!(agent.workload("web").container_id, web.id);
     let without_fresh = || {
@@ -84,7 +85,10 @@ fn assert_recovers(stop_agent: fn(&mut Agent), damage: fn(&Path)) {
     assert!(message.contains("bargee.db"), "{message}");
     assert!(agent.flushed_log().contains(&message), "{message}");
     agent.until_running(&NAMES);
-    assert_eq!(agent.until_state("stopped", "Stopped(Ok)").desired_state, "stopped");
+    assert_eq!(
+        agent.until_state("stopped", "Stopped(Ok)").desired_state,
+        wire::DesiredState::Stopped
+    );
     assert_eq!(container_runs(&agent), before);
     assert_eq!((agent.workload("web").uid, agent.status().store_id), (uid, store));
 

@@ -14,6 +14,7 @@ use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::proxy::{Proxy, is_change};
 use crate::support::until;
+use bargee::api::wire;
 
 const NAMES: [&str; 2] = ["db", "web"];
 
@@ -54,7 +55,7 @@ fn adopts_containers_on_request_after_store_is_lost() {
     agent.deploy(&[service("db", "two"), service("web", "one")]);
     agent.until_running(&["web"]);
     let waiting = agent.until_state("db", "Pending(WaitingToStart)");
-    assert!(waiting.state_info.starts_with("ForeignContainers"), "{}", waiting.state_info);
+    assert_eq!(waiting.reason, wire::Reason::ForeignContainer);
     assert_eq!(container_runs(&agent), before);
 
     let adopted = agent.ok(&["adopt", "db"]);
@@ -94,14 +95,14 @@ fn adopt_all_adopts_containers_of_deployed_workloads() {
     let adopted = agent.ok(&["adopt", "--all"]);
     assert!(adopted.contains("without a matching workload: 1"), "{adopted}");
     agent.until("db", "running its new spec", |workload| {
-        workload.state == "Running" && workload.container_id != before[0].1
+        workload.state == wire::State::Running && workload.container_id != before[0].1
     });
     assert!(container_runs(&agent).contains(&before[1]));
     agent.deploy(&[service("web", "two")]);
     agent.until_state("web", "Pending(WaitingToStart)");
     agent.ok(&["adopt", "shop/web"]);
     agent.until("web", "running its new spec", |workload| {
-        workload.state == "Running" && workload.container_id != before[1].1
+        workload.state == wire::State::Running && workload.container_id != before[1].1
     });
     let expected = ["shop/db", "shop/web"].map(|key| ExpectedWorkload::exactly(key, Running(1)));
     until_converged(&expected, || {

@@ -10,6 +10,7 @@ use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
 use crate::support::timing::SHORT;
 use crate::support::until;
+use bargee::api::wire;
 use bargee::domain::timing::Timing;
 
 /// Deploys an update that must fail. Asserts that the failure is reported with `cause` and that the
@@ -22,7 +23,7 @@ fn assert_update_fails(agent: &Agent, generation: u64, manifest: Manifest, cause
     assert!(output.err.contains(&expected_error) && output.err.contains(cause), "{output:?}");
 
     let web = agent.until("web", "running again", |workload| {
-        workload.state == "Running" && workload.failed_update.is_some()
+        workload.state == wire::State::Running && workload.failed_update.is_some()
     });
     // containerd cannot restart an exited container, so an old container that was stopped for the
     // update is recreated there.
@@ -30,7 +31,7 @@ fn assert_update_fails(agent: &Agent, generation: u64, manifest: Manifest, cause
     assert_eq!((web.generation, web.observed_generation), (generation, 1));
     let failed = web.failed_update.unwrap();
     assert_eq!(failed.generation, generation);
-    assert!(failed.cause.contains(cause), "{}", failed.cause);
+    assert!(failed.message.contains(cause), "{}", failed.message);
     assert!(web.error_message.contains(cause), "{}", web.error_message);
     assert!(agent.ok(&["ps"]).contains(cause));
     until("the new container to be removed", || (agent.containers().len() == 1).then_some(()));

@@ -8,6 +8,7 @@ use crate::support::agent::Agent;
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::{until, wait_past_shutdown_exit_window};
+use bargee::api::wire;
 
 #[test]
 #[ignore = "test.sh --full arm"]
@@ -22,7 +23,7 @@ fn arm_binary_handles_full_workload_lifecycle() {
     let first = agent.workload("web");
     agent.ok(&["kill", "web"]);
     let again = agent.until("web", "running again", |workload| {
-        workload.state == "Running" && workload.started_at > first.started_at
+        workload.state == wire::State::Running && workload.started_at > first.started_at
     });
     assert_eq!((again.container_id, again.restart_count), (first.container_id, 1));
 

@@ -9,7 +9,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use bargee::api::wire::{Entry, List, Status, Workload};
+use bargee::api::wire::{JournalEntry, List, Status, Workload};
 
 use super::until;
 
@@ -26,7 +26,7 @@ pub struct SystemState {
     /// The workloads returned by `GET /v1/ms`.
     pub workloads: Vec<Workload>,
     /// The journal entries returned by `GET /v1/journal`.
-    pub journal: Vec<Entry>,
+    pub journal: Vec<JournalEntry>,
     /// Why the agent is still busy, or an empty string if it is idle.
     pub busy_reason: String,
     /// The agent's log output.
@@ -127,7 +127,7 @@ impl SystemState {
     pub fn read(get: impl Fn(&str) -> Option<(u16, String)>) -> Option<Self> {
         let body = |path| get(path).filter(|(status, _)| *status == 200).map(|(_, body)| body);
         let status: Status = serde_json::from_str(&body("/v1/system/status")?).unwrap();
-        let journal: List<Entry> = serde_json::from_str(&body("/v1/journal")?).unwrap();
+        let journal: List<JournalEntry> = serde_json::from_str(&body("/v1/journal")?).unwrap();
         let workloads: List<Workload> = serde_json::from_str(&body("/v1/ms")?).unwrap();
         Some(Self {
             busy_reason: busy_reason(&status),
@@ -197,7 +197,8 @@ impl SystemState {
         let Some(workload) = workload else {
             return Some("the workload does not exist".to_owned());
         };
-        let found = (&*workload.desired_state, &*workload.full_state(), workload.generation);
+        let found =
+            (&*workload.desired_state.to_string(), &*workload.full_state(), workload.generation);
         if found != (desired, state, generation) {
             return Some(format!("the workload is {found:?}"));
         }

@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use bargee::api::wire::{Entry, List, Status, Workload};
+use bargee::api::wire::{JournalEntry, List, Status, Workload};
 use bargee::domain::timing::Timing;
 use bargee::testkit;
 use nix::sys::signal::{Signal, kill};
@@ -410,8 +410,8 @@ impl Device {
         self.read(&format!("/v1/ms/{name}"))
     }
 
-    pub fn journal(&self) -> Vec<Entry> {
-        self.read::<List<Entry>>("/v1/journal").items
+    pub fn journal(&self) -> Vec<JournalEntry> {
+        self.read::<List<JournalEntry>>("/v1/journal").items
     }
 
     pub fn status(&self) -> Status {
@@ -428,7 +428,7 @@ impl Device {
     /// ready.
     pub fn not_ready_reason(&self) -> Option<String> {
         let (status, body) = self.get("/health/ready").unwrap();
-        let cause = serde_json::from_str::<Value>(&body).unwrap()["cause"].clone();
+        let cause = serde_json::from_str::<Value>(&body).unwrap()["reason"].clone();
         match status {
             200 => None,
             503 => Some(cause.as_str().unwrap().to_owned()),

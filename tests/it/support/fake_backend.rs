@@ -19,7 +19,7 @@ use bargee::api::backend::{
     Inventory, LogEntries, LogRequest, ManifestFile, NumberedTransition, PruneResult, StatusReader,
     Streams, Usage, WithUsers,
 };
-use bargee::api::wire::{Accepted, Done, Settings};
+use bargee::api::wire::{Accepted, MessageResponse, Settings};
 use bargee::api::{self, Server, ServerOptions};
 use bargee::domain::ids::{ContainerId, TaskId, Uid};
 use bargee::domain::message::Message;
@@ -78,6 +78,8 @@ pub struct FakeState {
     pub tasks: BTreeMap<u64, VecDeque<TaskState>>,
     /// The message that every task reports.
     pub task_message: Message,
+    /// When the engine last returned its container list.
+    pub last_list: Option<BootInstant>,
     pub transitions: Vec<Arc<Transition>>,
     pub journal: Vec<Arc<Entry>>,
     /// If set, every `submit` call (journal, adopt, ...) fails with this error.
@@ -231,7 +233,7 @@ impl StatusReader for FakeBackend {
             .map_or_else(String::new, |view| view.manifest.key.to_string());
         let states = inner.tasks.get_mut(&id.0)?;
         let state = if states.len() > 1 { states.pop_front()? } else { *states.front()? };
-        let action = action.as_str();
+        let action = action.task_action();
         let uid = Some(Uid::new(uid));
         let (progress, trouble) = (None, None);
         Some(Arc::new(Task {
@@ -251,7 +253,8 @@ impl StatusReader for FakeBackend {
     }
 
     fn counters(&self) -> Counters {
-        let mut counters = Counters::default();
+        let mut counters =
+            Counters { last_list: self.state.lock().last_list, ..Counters::default() };
         counters.steps.add(50);
         counters
     }
@@ -320,13 +323,13 @@ impl Commands for FakeBackend {
         Ok(Accepted { task, revision: 44 })
     }
 
-    fn submit(&self, request: Request) -> BackendResult<Done> {
+    fn submit(&self, request: Request) -> BackendResult<MessageResponse> {
         let mut state = self.state.lock();
         if let Some(error) = &state.request_error {
             return Err(error.clone());
         }
         state.requests.push(request);
-        Ok(Done { message: format!("act {} was carried out", state.requests.len()) })
+        Ok(MessageResponse { message: format!("act {} was carried out", state.requests.len()) })
     }
 
     fn find_damaged_rows(&self) -> Result<Vec<Uid>, BackendError> {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bargee::api::wire;
 use bargee::api::wire::Workload;
 use parking_lot::{Condvar, Mutex};
 
@@ -66,7 +67,7 @@ impl Permit<'_> {
     /// if the permit is not held.
     pub fn release_if_waiting(&mut self, state: &SystemState) {
         let is_verifying_rollout =
-            |workload: &Workload| workload.state_info.contains("must run for");
+            |workload: &Workload| workload.reason == wire::Reason::VerifyingRollout;
         let awaits_late_create = state.busy_reason.is_empty() && !state.journal.is_empty();
         if awaits_late_create || state.workloads.iter().any(is_verifying_rollout) {
             self.release();

@@ -113,8 +113,8 @@ fn short_delays_reach_crash_loop_limit_at_tenth_restart() {
     assert_eq!(crash_loop_logs(&world), [""; 0]);
     assert_eq!(crash_until(&mut world, begin, 181), [181]);
     assert!(world.stored_record("web").runs.crash_looping);
-    let line = "default/web: STUCK_IN_RESTART, restarted 10 times in 10 minutes; waiting 30s before \
-             each further restart";
+    let line = "default/web: STUCK_IN_RESTART, restarted 10 times in 10 minutes; waiting 30s \
+                before each further restart";
     assert_eq!(crash_loop_logs(&world), [line]);
     let rest: Vec<u64> = (211..=3_600).step_by(30).collect();
     assert_eq!(crash_until(&mut world, begin, 3_600), rest);
@@ -160,7 +160,10 @@ fn crash_loop_restarts_wait_for_max_delay() {
     world.advance(40_000);
     world.exit("web", 1);
     assert!(is_stuck(&world));
-    assert_reason!(world.status_of("web"), StatusReason::CrashLoop { ref exit, restart: Some(15) } if exit.code() == Some(1));
+    assert_reason!(
+        world.status_of("web"),
+        StatusReason::CrashLoop { ref exit, restart: Some(15) } if exit.code() == Some(1)
+    );
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 300_000)));
     // A failed start is also retried only after the maximum delay.
     world.fail_next("start", &[EngineErrorKind::Transient]);
@@ -225,7 +228,9 @@ fn user_action_or_new_generation_clears_crash_loop() {
             let mut world = crash_looping_world(loop_policy);
             assert!(is_stuck(&world));
             let id = world.container_id("web");
-            let name = action.as_ref().map_or("generation", WorkloadAction::as_str);
+            let name = &*action
+                .as_ref()
+                .map_or("generation".into(), |action| action.task_action().to_string());
             match action {
                 Some(action) => drop(
                     world.send_request(Request::Action(action, world.status_of("web").uid.clone())),
@@ -254,7 +259,9 @@ fn restart_schedule_starts_over_after_crash_loop_is_cleared() {
             Some(WorkloadAction::Rebuild),
             None,
         ] {
-            let name = action.as_ref().map_or("generation", WorkloadAction::as_str);
+            let name = &*action
+                .as_ref()
+                .map_or("generation".into(), |action| action.task_action().to_string());
             let mut world = World::new();
             world.apply(&[&with_restart_delays(1, 30, loop_policy)]);
             let begin = world.now;
@@ -341,5 +348,8 @@ fn clean_exits_count_toward_crash_loop_without_error() {
     world.exit("web", 0);
     assert!(is_stuck(&world));
     assert_eq!(world.status_of("web").error_message, "");
-    assert_reason!(world.status_of("web"), StatusReason::CrashLoop { ref exit, .. } if exit.code() == Some(0));
+    assert_reason!(
+        world.status_of("web"),
+        StatusReason::CrashLoop { ref exit, .. } if exit.code() == Some(0)
+    );
 }

@@ -337,7 +337,7 @@ fn prune_removes_only_local_workloads_of_same_application() {
         match world.send_request(Request::Apply(Apply { prune: true, dry_run, ..apply })) {
             Response::Applied(applied, _) => applied
                 .iter()
-                .map(|one| format!("{} {}", one.key, one.change.as_str()))
+                .map(|one| format!("{} {}", one.key, crate::api::wire::Change::from(one.change)))
                 .collect::<Vec<_>>(),
             other => panic!("{other:?}"),
         }

@@ -104,7 +104,10 @@ fn b65_containers_are_not_recreated_while_old_engine_may_return() {
         Some(BootInstant(world.now + REPLACEMENT_WAIT_MS))
     );
     assert_eq!(world.status_of("db").next_attempt, None);
-    assert_reason!(world.status_of("db"), StatusReason::EngineLost { ref volumes } if *volumes == ["data"]);
+    assert_reason!(
+        world.status_of("db"),
+        StatusReason::EngineLost { ref volumes } if *volumes == ["data"]
+    );
     world.advance(REPLACEMENT_WAIT_MS - 1);
     assert!(world.engine.calls.iter().all(|call| call == "list"), "{:?}", world.engine.calls);
     assert_eq!(ids, ["web", "db", "job", "off"].map(|name| world.container_id(name)));

@@ -115,7 +115,11 @@ fn never_healthy_container_restarts_with_backoff() {
         world.set_health("web", Unhealthy);
         let status = world.status_of("web");
         assert_eq!((status.state, status.health), (State::PendingStarting, None));
-        assert_reason!(status, StatusReason::Restarting { ref exit, restart } if exit.unhealthy && restart == status.restart_count + 1);
+        assert_reason!(
+            status,
+            StatusReason::Restarting { ref exit, restart }
+                if exit.unhealthy && restart == status.restart_count + 1
+        );
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + delay)));
         assert_eq!(status.error_message, UNHEALTHY_MESSAGE);
         world.advance(delay);
@@ -220,7 +224,10 @@ fn unhealthy_restarts_count_toward_crash_loop() {
     assert_eq!((restart_count(&world), world.stored_record("web").runs.crash_looping), (10, true));
     world.set_health("web", Unhealthy);
     assert_eq!(world.status_of("web").runtime_state, RuntimeState::StuckInRestart);
-    assert_reason!(world.status_of("web"), StatusReason::CrashLoop { ref exit, restart: Some(11) } if exit.unhealthy);
+    assert_reason!(
+        world.status_of("web"),
+        StatusReason::CrashLoop { ref exit, restart: Some(11) } if exit.unhealthy
+    );
     // With the give-up policy, a crash-looping workload is not stopped for being unhealthy, because
     // it would never be started again.
     let mut world = started_world(OnUnhealthy::Restart, |spec| {

@@ -207,7 +207,10 @@ fn lost_process_after_short_run_backs_off() {
     report_lost_process(&mut world, 1);
     let status = world.status_of("web");
     assert_eq!(status.state, State::PendingStarting);
-    assert_reason!(status, StatusReason::Restarting { ref exit, restart: 1 } if exit.error() == PROCESS_LOST_MESSAGE);
+    assert_reason!(
+        status,
+        StatusReason::Restarting { ref exit, restart: 1 } if exit.error() == PROCESS_LOST_MESSAGE
+    );
     assert!(status.next_attempt.is_some());
     world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);

@@ -152,7 +152,11 @@ fn pull_policy_never_reports_missing_image_without_pulling() {
     world.engine.missing_images.push("image:1".to_owned());
     world.apply(&[&workload("web", |spec| spec.pull = PullPolicy::Never)]);
     assert_eq!(world.call_count("pull"), 0);
-    assert_reason!(world.status_of("web"), StatusReason::StartBackOff { ref error, .. } | StatusReason::Rejected { ref error, .. } if error.contains("pull policy is never"));
+    assert_reason!(
+        world.status_of("web"),
+        StatusReason::StartBackOff { ref error, .. } | StatusReason::Rejected { ref error, .. }
+            if error.contains("pull policy is never")
+    );
     world.engine.missing_images.clear();
     world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);
@@ -291,4 +295,29 @@ fn unrecorded_new_container_still_undergoes_rollout_verification() {
         assert_eq!((world.state("web"), world.container_count()), (State::RunningOk, 1));
         assert_eq!(world.status_of("web").observed_generation, expected_generation);
     }
+}
+
+#[test]
+fn rollout_phase_and_observation_time_follow_the_container() {
+    let mut world = World::new();
+    world.apply(&[&workload("web", |_| {})]);
+    let progress = |world: &World| {
+        let status = world.status_of("web");
+        (status.rollout_phase, status.observed_at.map(|at| at.0))
+    };
+    let started_at = world.now;
+    world.advance(120_000);
+    assert_eq!(progress(&world), (RolloutPhase::Complete, Some(started_at)));
+
+    let updated_at = world.now;
+    world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
+    world.advance(29_999);
+    assert_eq!(progress(&world), (RolloutPhase::Verifying, Some(updated_at)));
+    world.advance(1);
+    assert_eq!(progress(&world), (RolloutPhase::Complete, Some(updated_at)));
+
+    world.apply(&[&workload("web", |spec| spec.image = "image:3".to_owned())]);
+    world.advance(12_000);
+    world.exit("web", 1);
+    assert_eq!(progress(&world), (RolloutPhase::RolledBack, Some(world.now)));
 }

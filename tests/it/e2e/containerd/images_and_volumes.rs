@@ -5,7 +5,7 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 
-use bargee::api::wire::{Image, List, Pruned};
+use bargee::api::wire::{Image, List, PrunedImages};
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
 
@@ -48,7 +48,7 @@ fn prune_keeps_images_needed_to_recreate_containers() {
     let registry = Registry::start();
     registry.publish("2");
     let prunable_tags = || {
-        let pruned: Pruned = agent.json(&["image", "prune", "--dry-run"]);
+        let pruned: PrunedImages = agent.json(&["image", "prune", "--dry-run"]);
         pruned.items.into_iter().flat_map(|image| image.tags).collect::<Vec<_>>()
     };
     let web = |tag: &str| {
@@ -62,7 +62,7 @@ fn prune_keeps_images_needed_to_recreate_containers() {
     agent.ok(&["stop", "web"]);
     assert_eq!(prunable_tags(), [""; 0]);
     agent.ok(&["start", "web"]);
-    agent.deploy_with(&["--wait"], &[web("2")]).expect(0, &["deploy"]);
+    agent.deploy_with(&["--wait-for=running"], &[web("2")]).expect(0, &["deploy"]);
     assert_eq!(prunable_tags(), [""; 0]);
     agent.ok(&["rm", "web"]);
     agent.ok(&["image", "pull", &registry.image("2")]);
@@ -93,7 +93,7 @@ fn recreated_container_keeps_its_image_until_rebuild() {
     assert_ne!(second.container_id, first.container_id);
     assert_eq!(second.image_id, first.image_id);
     agent.ok(&["stop", "web"]);
-    let pruned: Pruned = agent.json(&["image", "prune", "--dry-run"]);
+    let pruned: PrunedImages = agent.json(&["image", "prune", "--dry-run"]);
     assert_eq!(pruned.items, []);
     agent.ok(&["rebuild", "web"]);
     agent.until_running(&["web"]);

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bargee::api::wire;
 use bargee::api::wire::Applied;
 use serde_json::json;
 
@@ -240,7 +241,7 @@ impl Model {
         let found = |name: &str| {
             let key = format!("{}/{name}", self.application);
             let one = state.workloads.iter().find(|one| one.key() == key)?;
-            Some((one.desired_state == "running", one.generation))
+            Some((one.desired_state == wire::DesiredState::Running, one.generation))
         };
         let is_match = |workloads: &&ModelWorkloads| {
             NAMES.iter().all(|name| {

@@ -169,7 +169,10 @@ fn stopped_dependent_reports_which_update_it_waits_for() {
     world.advance(2_000);
     let status = world.status_of("w1");
     assert_eq!(status.state, State::PendingWaitingToStart);
-    assert_reason!(status, StatusReason::WaitingForDependencies(ref unmet) if unmet[0].is_being_replaced);
+    assert_reason!(
+        status,
+        StatusReason::WaitingForDependencies(ref unmet) if unmet[0].is_being_replaced
+    );
 }
 
 #[test]

@@ -116,7 +116,11 @@ fn update_waits_for_running_dependent_job() {
         world.apply(&[&with_image(&standalone("db"), 2)]);
         world.advance(MINUTE);
         assert_eq!((world.running_count(), world.status_of("db").observed_generation), (3, 1));
-        assert_reason!(world.status_of("db"), StatusReason::Updating(_, UpdateStep::WaitingForDependents(ref keys)) if keys.iter().any(|key| key.name.as_str() == "job"));
+        assert_reason!(
+            world.status_of("db"),
+            StatusReason::Updating(_, UpdateStep::WaitingForDependents(ref keys))
+                if keys.iter().any(|key| key.name.as_str() == "job")
+        );
         world.exit("job", 0);
         world.advance(MINUTE);
         assert_eq!((world.state("job"), world.running_count()), (State::SucceededOk, 2));

@@ -138,7 +138,11 @@ fn b106_rolls_back_immediately_when_new_revision_exits_within_30s() {
         assert_eq!(status.failed_update, Some((2, cause.into())));
         assert_eq!((status.error_message.full(), status.last_error.full()), (cause, cause));
         assert_eq!(status.next_attempt, Some(BootInstant(exited_at + 5 * MINUTE)));
-        assert_reason!(status, StatusReason::RolledBack { generation: 2, ref error, next_attempt: Some(2), .. } if *error == cause);
+        assert_reason!(
+            status,
+            StatusReason::RolledBack { generation: 2, ref error, next_attempt: Some(2), .. }
+                if *error == cause
+        );
         assert_eq!(status.rollout_phase, RolloutPhase::RolledBack);
     }
 }

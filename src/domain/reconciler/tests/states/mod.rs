@@ -194,7 +194,7 @@ fn format_status(world: &World) -> String {
         (false, true) => format!("`` {info} ``"),
         (false, false) => format!("`{info}`"),
     };
-    format!("{} | {} | {info}", format_state(status.state), status.runtime_state.as_str())
+    format!("{} | {} | {info}", format_state(status.state), status.runtime_state)
 }
 
 /// Replaces the fake engine's error messages and the random container name suffix with the
@@ -290,11 +290,7 @@ fn documented_event_table_matches_reconciler() {
     for situation in SITUATIONS {
         let world = situation();
         let status = world.status_of("w");
-        table.push_str(&format!(
-            " {} {} |",
-            format_state(status.state),
-            status.runtime_state.as_str()
-        ));
+        table.push_str(&format!(" {} {} |", format_state(status.state), status.runtime_state));
     }
     table.push_str(&format!("\n|---|{}\n", "---|".repeat(SITUATIONS.len())));
     for (name, trigger) in EVENT_CASES {

@@ -1,0 +1,143 @@
+//! Converts a workload's state and reason to the enumerated values of the API.
+
+use crate::api::wire::{self, Reason, Substate};
+use crate::domain::record::container::{Exit, ExitReason};
+use crate::domain::status::reason::{Pull, PullStage, StatusReason, StopCause, UpdateStep};
+use crate::domain::status::state::State;
+use crate::domain::status::workload::WorkloadStatus;
+
+/// Splits a state into the API's `state` and `substate`.
+pub(super) fn state_parts(state: State) -> (wire::State, Substate) {
+    use wire::State::{Failed, Pending, Running, Stopped, Stopping, Succeeded, Unknown};
+    match state {
+        State::PendingInitial => (Pending, Substate::Initial),
+        State::PendingWaitingToStart => (Pending, Substate::WaitingToStart),
+        State::PendingStarting => (Pending, Substate::Starting),
+        State::PendingStartingFailed => (Pending, Substate::StartingFailed),
+        State::RunningOk => (Running, Substate::Ok),
+        State::StoppingStopping => (Stopping, Substate::Stopping),
+        State::StoppingWaitingToStop => (Stopping, Substate::WaitingToStop),
+        State::StoppingRequestedAtRuntime => (Stopping, Substate::RequestedAtRuntime),
+        State::StoppingDeleteFailed => (Stopping, Substate::DeleteFailed),
+        State::StoppedOk => (Stopped, Substate::Ok),
+        State::SucceededOk => (Succeeded, Substate::Ok),
+        State::FailedExecFailed => (Failed, Substate::ExecFailed),
+        State::FailedUnknown => (Failed, Substate::Unknown),
+        State::FailedLost => (Failed, Substate::Lost),
+        // Only events have this state.
+        State::Removed => (Unknown, Substate::Unknown),
+    }
+}
+
+/// Returns the one-word `reason` of a workload.
+pub(super) fn reason(status: &WorkloadStatus) -> Reason {
+    use StatusReason as Detail;
+    match &status.reason {
+        Detail::NotInspected => Reason::NotInspected,
+        Detail::Accepted | Detail::AboutToStart { .. } | Detail::StartQueued => Reason::Queued,
+        Detail::WaitingForDependencies(_)
+        | Detail::Updating(_, UpdateStep::WaitingForDependencies(_)) => {
+            Reason::WaitingForDependency
+        }
+        Detail::WaitingForDependents { .. }
+        | Detail::Updating(_, UpdateStep::WaitingForDependents(_)) => Reason::WaitingForDependents,
+        Detail::WaitingForOldWorkload => Reason::WaitingForRemoval,
+        Detail::HostPathUnavailable(_) => Reason::HostPathUnavailable,
+        Detail::ForeignContainer(_) => Reason::ForeignContainer,
+        Detail::EngineLost { .. } => Reason::EngineReplaced,
+        Detail::Pulling(pull) | Detail::Updating(_, UpdateStep::Pulling(pull)) => pull_reason(pull),
+        Detail::Creating => Reason::ContainerCreating,
+        Detail::Starting => Reason::ContainerStarting,
+        Detail::StartBackOff { .. } if status.pull_error_reason.is_some() => {
+            Reason::ImagePullBackOff
+        }
+        Detail::StartBackOff { .. } => Reason::StartBackOff,
+        Detail::Rejected { .. } => Reason::SpecRejected,
+        Detail::Running { unhealthy: None, .. } => Reason::Running,
+        Detail::Running { .. } | Detail::Stopping { cause: StopCause::Unhealthy { .. }, .. } => {
+            Reason::Unhealthy
+        }
+        Detail::Updating(..) => Reason::Updating,
+        Detail::Verifying { .. } => Reason::VerifyingRollout,
+        Detail::RolledBack { .. } => Reason::RolledBack,
+        Detail::Restarting { exit, .. } if status.next_attempt.is_some() => {
+            exit_reason(exit).unwrap_or(Reason::CrashLoopBackOff)
+        }
+        Detail::Restarting { exit, .. } => exit_reason(exit).unwrap_or(Reason::Restarting),
+        Detail::CrashLoop { restart: Some(_), .. } => Reason::CrashLoopBackOff,
+        Detail::CrashLoop { restart: None, .. } => Reason::BackoffLimitExceeded,
+        Detail::Completed => Reason::Completed,
+        Detail::Failed(exit) => exit_reason(exit).unwrap_or(Reason::Error),
+        Detail::StopRequested
+        | Detail::Stopping { .. }
+        | Detail::Removing
+        | Detail::EngineStopping => Reason::Terminating,
+        Detail::Stopped => Reason::Stopped,
+        Detail::RemovalFailed(_) => Reason::RemovalFailed,
+        Detail::EngineRestarting => Reason::Restarting,
+        Detail::Paused => Reason::Paused,
+        Detail::UnknownState(_) => Reason::ContainerStatusUnknown,
+    }
+}
+
+fn pull_reason(pull: &Pull) -> Reason {
+    if pull.stage == PullStage::Queued { Reason::ImagePullQueued } else { Reason::PullingImage }
+}
+
+/// Returns the reason for an exit, or `None` if the process simply exited.
+fn exit_reason(exit: &Exit) -> Option<Reason> {
+    match exit.reason {
+        _ if exit.unhealthy => Some(Reason::Unhealthy),
+        _ if exit.oom_killed => Some(Reason::OomKilled),
+        ExitReason::Exited { .. } => None,
+        ExitReason::Vanished | ExitReason::ProcessLost => Some(Reason::ContainerLost),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::dependencies::unsatisfiable::tests::new_status;
+    use crate::domain::runtime::error::PullErrorReason;
+    use crate::domain::time::BootInstant;
+
+    #[test]
+    fn state_and_substate_have_the_names_used_in_events() {
+        for state in State::ALL.into_iter().filter(|state| *state != State::Removed) {
+            let (first, second) = state_parts(state);
+            assert_eq!(format!("{first}({second})"), state.text());
+        }
+    }
+
+    #[test]
+    fn failures_have_the_kubernetes_reasons() {
+        let exit = |oom_killed| {
+            let reason = ExitReason::Exited { code: 137, error: String::new() };
+            Exit { oom_killed, ..Exit::new(None, 1, reason) }
+        };
+        let restarting = |exit| StatusReason::Restarting { exit, restart: 1 };
+        let start_failed = || StatusReason::StartBackOff { error: "".into(), next_attempt: 2 };
+        for (detail, pull_error_reason, expected) in [
+            (restarting(exit(false)), None, "CrashLoopBackOff"),
+            (restarting(exit(true)), None, "OOMKilled"),
+            (restarting(Exit { unhealthy: true, ..exit(false) }), None, "Unhealthy"),
+            (StatusReason::Failed(exit(false)), None, "Error"),
+            (StatusReason::Failed(exit(true)), None, "OOMKilled"),
+            (start_failed(), Some(PullErrorReason::Auth), "ImagePullBackOff"),
+            (start_failed(), None, "StartBackOff"),
+        ] {
+            let next_attempt = Some(BootInstant(1));
+            let status =
+                WorkloadStatus { reason: detail, pull_error_reason, next_attempt, ..new_status() };
+            assert_eq!(reason(&status).to_string(), expected);
+        }
+    }
+
+    #[test]
+    fn values_of_a_newer_agent_are_read_as_unknown() {
+        let json = r#"{"state": "New", "reason": "New", "runtimeState": "NEW"}"#;
+        let workload: wire::Workload = serde_json::from_str(json).unwrap();
+        assert_eq!((workload.state, workload.reason), (wire::State::Unknown, Reason::Unknown));
+        assert_eq!(workload.runtime_state, wire::RuntimeState::Unknown);
+    }
+}

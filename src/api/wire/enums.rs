@@ -1,0 +1,117 @@
+//! The enumerated values of the API.
+//!
+//! Each enum reads a value that it does not know as `Unknown`, so that a client keeps working with
+//! a newer agent. `Display` prints the same name as JSON.
+
+use serde::{Deserialize, Serialize};
+
+use crate::domain::protocol::response;
+use crate::domain::record::Desired;
+use crate::domain::runtime::health;
+use crate::domain::status::{task, transition, workload};
+use crate::util::text::display_as_serialized;
+
+/// Declares an enum with an `Unknown` fallback. With `from`, also converts from a domain enum that
+/// has the same variants.
+macro_rules! api_enum {
+    ($(#[$meta:meta])* $name:ident { $($(#[$attribute:meta])* $variant:ident,)* }) => {
+        #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+        $(#[$meta])*
+        pub enum $name {
+            $($(#[$attribute])* $variant,)*
+            /// A value that this version of bargee does not know.
+            #[default]
+            #[serde(other)]
+            Unknown,
+        }
+        display_as_serialized!($name);
+    };
+    (
+        $(#[$meta:meta])*
+        $name:ident from $domain:ty { $($(#[$attribute:meta])* $variant:ident,)* }
+    ) => {
+        api_enum!($(#[$meta])* $name { $($(#[$attribute])* $variant,)* });
+        impl From<$domain> for $name {
+            fn from(value: $domain) -> Self {
+                match value {
+                    $(<$domain>::$variant => Self::$variant,)*
+                }
+            }
+        }
+    };
+}
+
+api_enum! {
+    /// The first part of a workload's `State(Substate)`.
+    State { Pending, Running, Stopping, Stopped, Succeeded, Failed, }
+}
+
+api_enum! {
+    /// The second part of a workload's `State(Substate)`. `Failed(Unknown)` is a regular state.
+    Substate {
+        Initial, WaitingToStart, Starting, StartingFailed, Ok, Stopping, WaitingToStop,
+        RequestedAtRuntime, DeleteFailed, ExecFailed, Lost,
+    }
+}
+
+api_enum! {
+    /// Why a workload is in its state. `docs/openapi.yaml` explains each value.
+    Reason {
+        NotInspected, Queued, WaitingForDependency, WaitingForDependents, WaitingForRemoval,
+        HostPathUnavailable, ForeignContainer, EngineReplaced,
+        ImagePullQueued, PullingImage, ImagePullBackOff,
+        ContainerCreating, ContainerStarting, StartBackOff, SpecRejected,
+        Running, Unhealthy, Updating, VerifyingRollout, RolledBack,
+        Restarting, CrashLoopBackOff, BackoffLimitExceeded,
+        #[serde(rename = "OOMKilled")] OomKilled,
+        Completed, Error, ContainerLost, Paused, ContainerStatusUnknown,
+        Terminating, Stopped, RemovalFailed,
+    }
+}
+
+api_enum! {
+    /// The state that the user has requested for a workload.
+    #[serde(rename_all = "camelCase")]
+    DesiredState from Desired { Running, Stopped, Deleted, }
+}
+
+api_enum! {
+    /// The result of a container's health check.
+    #[serde(rename_all = "camelCase")]
+    Health from health::Health { Starting, Healthy, Unhealthy, }
+}
+
+api_enum! {
+    /// How far the rollout of a generation has come.
+    RolloutPhase from workload::RolloutPhase { Progressing, Verifying, Complete, RolledBack, }
+}
+
+api_enum! {
+    /// What a task does.
+    #[serde(rename_all = "camelCase")]
+    Action from task::TaskAction {
+        Start, Stop, Restart, Rebuild, Kill, #[serde(rename = "rm")] Remove, Pull,
+    }
+}
+
+api_enum! {
+    /// The state of a task.
+    #[serde(rename_all = "camelCase")]
+    TaskState from task::TaskState { Pending, Running, Done, Failed, Superseded, }
+}
+
+api_enum! {
+    /// What applying a manifest did to a workload or registry.
+    #[serde(rename_all = "camelCase")]
+    Change from response::Change {
+        Created, Replaced, #[serde(rename = "updated")] UpdatedInPlace, Unchanged, Started, Removed,
+    }
+}
+
+api_enum! {
+    /// What caused a state transition.
+    #[serde(rename_all = "camelCase")]
+    TransitionReason from transition::TransitionReason {
+        AgentStart, AgentStop, SpecChanged, Request, Dependency, Exit, Health, Timer, Engine,
+    }
+}
