@@ -14,10 +14,19 @@ use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 use crate::limits;
 
-/// Rejects `changes` if the new workloads would exceed the node's workload limit.
+/// Rejects `changes` if they add workloads beyond the node's limit. Removals among the changes make
+/// room immediately. Earlier removals count until they have finished, so that they cannot pile up.
 pub(crate) fn check_workload_limit(cx: &Cx, changes: &[PendingChange]) -> Result<(), Rejection> {
-    let added = changes.iter().filter(|c| matches!(c, PendingChange::Insert(_))).count();
-    if cx.workloads.len() + added > limits::MAX_WORKLOADS {
+    let (mut count, mut adds) = (cx.workloads.len(), false);
+    for change in changes {
+        match change {
+            PendingChange::Insert(_) => (count, adds) = (count + 1, true),
+            PendingChange::CancelRemoval(_) => adds = true,
+            PendingChange::Action(_, action) if action.is_removal() => count -= 1,
+            _ => {}
+        }
+    }
+    if adds && count > limits::MAX_WORKLOADS {
         let max = limits::MAX_WORKLOADS;
         return Err(Rejection::Conflict(format!("a node can have at most {max} workloads")));
     }

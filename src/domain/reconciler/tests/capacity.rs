@@ -3,7 +3,9 @@
 
 use super::*;
 use crate::domain::protocol::response::Rejection;
+use crate::domain::reconciler::tests::world::Engine;
 use crate::domain::status::condition::ConditionType;
+use crate::limits;
 
 fn with_resources(
     name: &str,
@@ -163,4 +165,27 @@ fn resizing_exclusive_workloads_moves_only_affected_containers() {
         assert_eq!(sets, cam.into_iter().chain([plc]).collect::<Vec<_>>());
         assert_eq!((rest, world.call_count("limit")), (vec![pool.to_owned(); 10], moved));
     }
+}
+
+#[test]
+fn workload_limit_counts_the_removals_of_the_same_apply() {
+    let mut world = World::unconnected(Store::new(), Engine::default());
+    let all: Vec<_> =
+        (0..limits::MAX_WORKLOADS + 2).map(|n| workload(&format!("w{n}"), |_| {})).collect();
+    let all: Vec<_> = all.iter().collect();
+    let mut apply_from = |first: usize, prune: bool| {
+        let manifests = &all[first..first + limits::MAX_WORKLOADS];
+        let Request::Apply(apply) = world.build_apply(manifests) else { unreachable!() };
+        match world.send_request(Request::Apply(Apply { prune, ..apply })) {
+            Response::Applied(..) => true,
+            Response::Rejected(Rejection::Conflict(_)) => false,
+            other => panic!("{other:?}"),
+        }
+    };
+    assert!(apply_from(0, false));
+    assert!(!apply_from(1, false), "a full node should reject one more workload");
+    assert!(apply_from(1, true), "a full node should swap one workload for another");
+    // The engine is unreachable, so the pruned workload still exists.
+    assert!(apply_from(1, true), "an apply that adds nothing should always be accepted");
+    assert!(!apply_from(2, true), "unfinished removals should not pile up without bound");
 }
