@@ -309,7 +309,13 @@ impl Validator<'_> {
             PendingChange::Action(uid, action) if action.is_removal() => Some((uid, None)),
             _ => None,
         });
-        self.resources.check_capacity(self.cx, manifests, overcommit)
+        let restored = self.cx.workloads.select(changes.iter().filter_map(|change| match change {
+            PendingChange::CancelRemoval(uid) => Some(uid),
+            _ => None,
+        }));
+        let restored = restored.map(|workload| (workload.uid(), Some(&workload.record().manifest)));
+        // Restored workloads come first, so that a new manifest for one of them takes precedence.
+        self.resources.check_capacity(self.cx, restored.chain(manifests), overcommit)
     }
 }
 

@@ -1,6 +1,8 @@
 //! Tests that a workload is removed or stopped only after the workloads that depend on it.
 
 use super::*;
+use crate::domain::protocol::response::Rejection;
+use crate::domain::reconciler::tests::world::initial_state;
 
 use Condition::{Running, Succeeded};
 
@@ -237,4 +239,25 @@ fn drain_order_includes_workloads_pending_removal() {
     assert_eq!((sent(&world), world.state("web")), (1, State::StoppingRequestedAtRuntime));
     world.advance(60_000);
     assert_eq!((sent(&world), world.running_count()), (2, 0));
+}
+
+#[test]
+fn canceled_removal_counts_against_memory_and_cpus() {
+    let changes: [fn(&mut Spec); 2] = [
+        |spec| {
+            spec.resources.memory_reservation_bytes =
+                Some(initial_state(BOOT, &Store::new()).capacity.memory_bytes)
+        },
+        |spec| (spec.resources.cpus_milli, spec.resources.cpu_bind) = (Some(40_000), true),
+    ];
+    for take_most_of_the_node in changes {
+        let mut world = World::new();
+        let db = workload("db", take_most_of_the_node);
+        world.apply(&[&db, &dependent("web", &[("db", Condition::Running)])]);
+        world.request_action("db", WorkloadAction::Remove);
+        world.apply(&[&workload("other", take_most_of_the_node)]);
+        let cancel_removal = world.build_apply(&[&db]);
+        let response = world.send_request(cancel_removal);
+        assert!(matches!(response, Response::Rejected(Rejection::Conflict(_))), "{response:?}");
+    }
 }
