@@ -10,6 +10,7 @@ use crate::domain::protocol::commit::Write;
 use crate::domain::protocol::request::WorkloadAction;
 use crate::domain::protocol::response::Change;
 use crate::domain::record::container::NextStart;
+use crate::domain::record::migration::EngineMigration;
 use crate::domain::record::{Backoff, Desired, WorkloadRecord};
 use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::registry::Registries;
@@ -37,14 +38,16 @@ pub(crate) enum PendingChange {
     AcceptEngine(Uid),
     /// Replaces the full set of configured registries.
     Registries(Arc<Registries>),
+    /// Leaves the containers on previous engines in place. Carries the resulting migration state.
+    SkipCleanup(EngineMigration),
 }
 
 impl PendingChange {
     /// Returns the existing workload that this change affects, or `None` for a new workload or a
-    /// registry change.
+    /// change to the node.
     pub(crate) fn uid(&self) -> Option<&Uid> {
         match self {
-            Self::Insert(_) | Self::Registries(_) => None,
+            Self::Insert(_) | Self::Registries(_) | Self::SkipCleanup(_) => None,
             Self::UpdateSpec(uid, ..)
             | Self::SetResources(uid, _)
             | Self::UndoResize(uid, _)
@@ -60,6 +63,7 @@ impl PendingChange {
         match self {
             Self::Insert(record) => Some(Write::Insert(Arc::new((**record).clone()))),
             Self::Registries(all) => Some(Write::Registries(all.clone())),
+            Self::SkipCleanup(state) => Some(Write::SetEngineMigration(state.clone())),
             _ => None,
         }
     }
@@ -90,6 +94,7 @@ pub(crate) fn summarize_changes(cx: &Cx, changes: &[PendingChange]) -> String {
             PendingChange::CancelRemoval(uid) => ("kept", key(uid)),
             PendingChange::AcceptEngine(uid) => ("recreated", key(uid)),
             PendingChange::Registries(_) => ("registries changed", None),
+            PendingChange::SkipCleanup(_) => continue,
         };
         groups.entry(label).or_default().extend(key);
     }
@@ -127,7 +132,8 @@ pub(super) fn next_generation(record: &WorkloadRecord) -> u64 {
 
 pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange) {
     match change {
-        PendingChange::Insert(_) | PendingChange::Registries(_) => {}
+        PendingChange::Insert(_) | PendingChange::Registries(_) | PendingChange::SkipCleanup(_) => {
+        }
         PendingChange::SetOrigin(_, origin) => record.origin = Some(origin.clone()),
         PendingChange::AcceptEngine(_) => record.engine_lost_since = None,
         PendingChange::CancelRemoval(_) => set_desired_running(record),

@@ -89,14 +89,21 @@ impl EngineMonitor {
         Some(format!("migrating to {to}; named volumes will start empty there"))
     }
 
-    /// Cancels the cleanup of previous engines and leaves their containers in place. Returns `None`
-    /// if no cleanup is pending.
-    pub(crate) fn skip_old_engine_cleanup(&mut self, cx: &mut Cx) -> Option<String> {
-        cx.out.conditions.clear(ConditionType::OldEngineCleanupPending).then_some(())?;
-        let engines = mem::take(&mut self.migration.persisted.old_engines).into_keys();
-        let engines: Vec<&str> = engines.map(EngineKind::as_str).collect();
+    /// Returns the migration state to commit in order to skip the cleanup of previous engines, and a
+    /// message for the user.
+    pub(crate) fn plan_cleanup_skip(&self) -> (EngineMigration, String) {
+        let mut after = self.migration.persisted.clone();
+        let engines = mem::take(&mut after.old_engines).into_keys().map(EngineKind::as_str);
+        let engines = engines.collect::<Vec<_>>().join(" and ");
+        (after, format!("skipped the cleanup of the containers left on {engines}"))
+    }
+
+    /// Forgets the containers on previous engines, after the user's confirmation has been committed.
+    pub(crate) fn on_cleanup_skipped(&mut self, cx: &mut Cx) {
+        self.migration.persisted.old_engines.clear();
+        cx.out.conditions.clear(ConditionType::OldEngineCleanupPending);
+        // Progress that was reported during that commit has written the previous engines again.
         self.persist_migration(cx);
-        Some(format!("skipped the cleanup of the containers left on {}", engines.join(" and ")))
     }
 
     /// Takes the list of images that bargee pulled onto the migration's target engine, which is now

@@ -156,7 +156,8 @@ impl Reconciler {
                 Some(Response::Done(engine.confirm_migration()?).into())
             }
             ConditionType::OldEngineCleanupPending => {
-                Some(Response::Done(engine.skip_old_engine_cleanup(cx)?).into())
+                let (after, text) = engine.plan_cleanup_skip();
+                Some(Proposal::new(vec![PendingChange::SkipCleanup(after)], Response::Done(text)))
             }
             _ => None,
         }
@@ -292,6 +293,7 @@ impl Reconciler {
             PendingChange::AcceptEngine(uid) => {
                 self.engine.on_replacement_accepted(&mut self.cx, uid)
             }
+            PendingChange::SkipCleanup(_) => self.engine.on_cleanup_skipped(&mut self.cx),
             PendingChange::Registries(all) => {
                 self.images.set_registries(&mut self.cx, all.clone());
                 self.sources.reconsider_rejected();

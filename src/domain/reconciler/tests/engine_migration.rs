@@ -343,3 +343,23 @@ fn missing_image_is_retried_with_backoff_during_migration() {
     world.send_request(Request::Quiesce(Millis(MINUTE)));
     assert_waits(&next_step_from(&world, &statuses, &BTreeMap::new(), |_| {}), "bargee resume");
 }
+
+#[test]
+fn skipping_the_cleanup_is_acknowledged_only_once_it_is_durable() {
+    let mut store = Store::new();
+    store.durable.migration = with_leftovers(&[EngineKind::Containerd], "bargee-web-01234567");
+    let mut world = World::unconnected(store, Engine::default());
+    world.feed(Event::Migration(MigrationProgress::CleanupFailed("no socket".to_owned())));
+    let kind = ConditionType::OldEngineCleanupPending;
+
+    world.store.fails = true;
+    let response = confirm(&mut world, kind);
+    assert!(matches!(response, Response::Rejected(Rejection::Store(_))), "{response:?}");
+    assert!(world.status.conditions.contains(kind));
+    assert_eq!(world.status.old_engines.len(), 1);
+
+    world.store.fails = false;
+    assert!(matches!(confirm(&mut world, kind), Response::Done(_)));
+    assert!(world.store.durable.migration.old_engines.is_empty());
+    assert!(!world.status.conditions.contains(kind) && world.status.old_engines.is_empty());
+}
