@@ -155,6 +155,9 @@ pub const JOB_MS: u64 = 10 * 60_000;
 /// Average number of times each workload may be reconciled in one pass before the pass is assumed
 /// to be in an infinite loop.
 pub const MAX_PASS_ITERATIONS_PER_WORKLOAD: usize = 1_000;
+/// Number of decisions that may be executed for one workload in a row before planning is assumed to
+/// be in an infinite loop.
+pub const MAX_DECISIONS_PER_RECONCILE: usize = 8;
 /// Maximum number of workloads on one device.
 pub const MAX_WORKLOADS: usize = 10_000;
 

@@ -106,6 +106,7 @@ fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<
         integer("engine_up", "1 if the container engine is reachable.", status.engine_up.into()),
         histogram("engine_call_duration_seconds", "Time per engine call.", counters.engine_calls),
         histogram("reconcile_step_duration_seconds", "Time per reconciler step.", counters.steps),
+        integer("reconcile_loop_overruns_total", "Endless loops aborted.", status.loop_overruns),
         float("process_cpu_seconds_total", "CPU time used by the agent.", process.cpu_seconds),
         optional("process_resident_memory_bytes", "Resident memory.", process.resident_bytes),
         optional("process_threads", "Threads.", process.threads),

@@ -124,6 +124,8 @@ pub struct Reconciler {
     /// The node status that was last published.
     status: Arc<NodeStatus>,
     pass_stats: PassStats,
+    /// How often a reconcile loop was aborted at its bound.
+    loop_overruns: u64,
     /// The reason attached to state transitions caused by the event being handled.
     transition_reason: TransitionReason,
 }
@@ -165,6 +167,7 @@ impl Reconciler {
             tasks: Tasks::default(),
             status: Arc::default(),
             pass_stats: PassStats::default(),
+            loop_overruns: 0,
             transition_reason: TransitionReason::AgentStart,
         };
         if !initial.notices.is_empty() {

@@ -36,22 +36,19 @@ impl Reconciler {
     }
 
     pub(super) fn run_pass(&mut self) {
-        // Bound the loop, in case a bug makes workloads mark each other as due forever. Workloads
-        // that are still due are then handled with the next event.
-        let mut remaining_iterations =
-            limits::MAX_PASS_ITERATIONS_PER_WORKLOAD * (self.cx.workloads.len() + 1);
-        loop {
-            while let Some(uid) = self.cx.workloads.pop_due() {
-                self.reconcile_in_order(uid);
-                remaining_iterations -= 1;
-                if remaining_iterations == 0 {
-                    return self.cx.out.warn("bug: the reconcile pass did not terminate");
-                }
-            }
-            // Admit waiting starts only after all due workloads, because a due workload may come
-            // earlier in the start order.
-            let Some(uid) = self.operations.next_start(self.cx.now()) else { break };
+        let bound = limits::MAX_PASS_ITERATIONS_PER_WORKLOAD * (self.cx.workloads.len() + 1);
+        let mut iterations = 0;
+        // Admit waiting starts only after all due workloads, because a due workload may come earlier in
+        // the start order.
+        while let Some(uid) =
+            self.cx.workloads.pop_due().or_else(|| self.operations.next_start(self.cx.now()))
+        {
             self.reconcile_in_order(uid);
+            iterations += 1;
+            if iterations == bound {
+                // Workloads that are still due are handled with the next event.
+                return self.report_endless_loop("the reconcile pass did not terminate");
+            }
         }
         for queue_key in self.gc.begin_sweep() {
             self.reconcile_workload(&queue_key.uid);
@@ -59,6 +56,14 @@ impl Reconciler {
         if let Some(orphans) = self.gc.end_sweep() {
             self.journal.sweep_orphans(&mut self.cx, &orphans);
         }
+    }
+
+    /// Reports that a loop reached its bound, which only a bug can cause. Debug builds panic; release
+    /// builds log a warning, count it in a metric and carry on.
+    fn report_endless_loop(&mut self, description: &str) {
+        debug_assert!(false, "{description}");
+        self.loop_overruns += 1;
+        self.cx.out.warn(format!("bug: {description}"));
     }
 
     /// Reconciles `uid` after any of its dependencies that are due, so that its start is decided on
@@ -113,8 +118,8 @@ impl Reconciler {
                 self.cx.update(uid, |workload, _| workload.defer(Deferral::Quiesced));
                 break;
             }
-            if iteration == 8 {
-                self.cx.out.warn(format!("bug: planning did not converge: {decision:?}"));
+            if iteration == limits::MAX_DECISIONS_PER_RECONCILE {
+                self.report_endless_loop(&format!("planning did not converge: {decision:?}"));
                 break;
             }
             let starts = decision::leads_to_start(workload, &decision);

@@ -89,6 +89,7 @@ impl Reconciler {
             managed_images: self.images.managed(),
             manifests: self.sources.directory.status(),
             conditions: self.cx.out.conditions.clone(),
+            loop_overruns: self.loop_overruns,
             ..self.engine.status()
         };
         if *self.status != status {

@@ -49,6 +49,8 @@ pub struct NodeStatus {
     pub manifests: Option<Arc<ManifestDirStatus>>,
     /// Node conditions that need the user's attention.
     pub conditions: Conditions,
+    /// How often a reconcile loop was aborted because it did not terminate. Nonzero means a bug.
+    pub loop_overruns: u64,
 }
 
 /// The published status of a configured registry.

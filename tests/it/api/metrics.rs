@@ -15,6 +15,7 @@ const NAMES: &str = "workload_state workload_restarts_total workload_last_exit_c
     node_cpu_capacity_cores node_cpu_reserved_cores journal_entries journal_replayed_total \
     journal_oldest_entry_age_seconds task_queue_length engine_up \
     engine_call_duration_seconds_count reconcile_step_duration_seconds_count \
+    reconcile_loop_overruns_total \
     process_cpu_seconds_total process_resident_memory_bytes process_threads process_open_fds";
 
 fn scrape(workloads: usize) -> String {
