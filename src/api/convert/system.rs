@@ -4,7 +4,7 @@ use crate::api::backend::StatusReader;
 use crate::api::wire;
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::runtime::capabilities::Capabilities;
-use crate::domain::status::node::{ManifestDirStatus, NodeStatus, RegistryStatus};
+use crate::domain::status::node::{ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress};
 use crate::domain::time::Now;
 
 /// Returns a message that says how much longer reconciliation is paused, or `None` if it is not
@@ -50,7 +50,10 @@ pub fn status(backend: &dyn StatusReader) -> wire::Status {
         counts,
         deploying,
         queue: wire::TaskQueue { tasks: status.tasks, limit: crate::limits::TASK_QUEUE },
-        journal: wire::JournalCounts { entries: status.journal.0, failing: status.journal.1 },
+        journal: wire::JournalCounts {
+            entries: status.journal.entries,
+            failing: status.journal.failing,
+        },
         quiesced: status.quiesced.as_ref().map(|quiesced| quiesce_period(quiesced, backend.now())),
         recovering: recovering(&status).map(|progress| progress.to_string()).unwrap_or_default(),
         registries: registries(&status.registries, backend.now()),
@@ -90,7 +93,7 @@ fn manifests(scan: &ManifestDirStatus) -> wire::ManifestsDirectory {
 
 /// Returns the progress of the journal replay, or `None` once the replay has finished.
 fn recovering(status: &NodeStatus) -> Option<wire::RecoveryProgress> {
-    status.recovering.map(|(done, total)| wire::RecoveryProgress { done, total })
+    status.recovering.map(|ReplayProgress { done, total }| wire::RecoveryProgress { done, total })
 }
 
 /// Returns the reason why the agent is not ready, or `None` if it is ready.

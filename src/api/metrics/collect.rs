@@ -99,7 +99,7 @@ fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<
         integer("node_memory_reserved_bytes", "Reserved memory.", used.memory_reservation),
         integer("node_cpu_capacity_cores", "Number of CPUs.", capacity.cpus.len() as u64),
         float("node_cpu_reserved_cores", "CPUs reserved exclusively.", Some(used.bound_cpus)),
-        integer("journal_entries", "Unresolved journal entries.", status.journal.0 as u64),
+        integer("journal_entries", "Unresolved journal entries.", status.journal.entries as u64),
         integer("journal_replayed_total", "Entries resolved by a replay.", counters.replayed),
         float("journal_oldest_entry_age_seconds", "Age of the oldest entry.", Some(oldest)),
         integer("task_queue_length", "Unfinished tasks.", status.tasks as u64),

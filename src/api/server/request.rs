@@ -15,6 +15,7 @@ use crate::api::http::response::Reply;
 use crate::api::quota::Permits;
 use crate::api::route::{Route, parse_route};
 use crate::api::state::ApiState;
+use crate::domain::status::node::ReplayProgress;
 use crate::limits;
 use crate::os::log_context;
 
@@ -100,7 +101,7 @@ impl AdmittedRequest {
 /// Fails if the journal is still being replayed and `route` cannot be served until that finishes.
 fn require_recovered(state: &ApiState, route: &Route) -> ApiResult<()> {
     match state.backend.status().recovering {
-        Some((done, total)) if !route.is_allowed_during_recovery() => {
+        Some(ReplayProgress { done, total }) if !route.is_allowed_during_recovery() => {
             Err(ApiError::recovering(done, total))
         }
         _ => Ok(()),

@@ -15,6 +15,7 @@ use crate::domain::protocol::effect::Effect;
 use crate::domain::record::Desired;
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
 use crate::domain::state::Cx;
+use crate::domain::status::node::JournalCounts;
 use crate::domain::time::BootInstant;
 use orphans::OrphanCleanup;
 use replay::Replay;
@@ -87,8 +88,8 @@ impl Journal {
     }
 
     /// Returns the number of journal entries, and how many of them failed or cannot be read.
-    pub fn counts(&self) -> (usize, usize) {
-        (self.entries.len(), self.failing.len())
+    pub fn counts(&self) -> JournalCounts {
+        JournalCounts { entries: self.entries.len(), failing: self.failing.len() }
     }
 
     /// Returns true if there is a journal entry for this container name that is not already being

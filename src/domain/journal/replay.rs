@@ -9,6 +9,7 @@ use super::Journal;
 use crate::domain::ids::{ContainerId, ContainerName, Uid};
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
 use crate::domain::state::Cx;
+use crate::domain::status::node::ReplayProgress;
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
@@ -74,11 +75,11 @@ impl Journal {
         self.replay.accepts_changes
     }
 
-    /// Returns the number of journal entries replayed and the total, or `None` once the agent
-    /// accepts changes.
-    pub(crate) fn replay_progress(&self) -> Option<(usize, usize)> {
+    /// Returns the progress of the replay, or `None` once the agent accepts changes.
+    pub(crate) fn replay_progress(&self) -> Option<ReplayProgress> {
         let replay = &self.replay;
-        (!replay.accepts_changes).then(|| (replay.total - replay.blocking.len(), replay.total))
+        let done = replay.total - replay.blocking.len();
+        (!replay.accepts_changes).then_some(ReplayProgress { done, total: replay.total })
     }
 
     /// Starts replaying the journal entries that an earlier agent process left, in order. Called

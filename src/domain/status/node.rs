@@ -32,11 +32,10 @@ pub struct NodeStatus {
     pub stream_up: bool,
     /// True once the engine's containers have been listed since the agent started.
     pub listed: bool,
-    /// Progress of the journal replay at startup, as (entries done, total entries). `None` once the
-    /// agent accepts changes.
-    pub recovering: Option<(usize, usize)>,
-    /// The number of journal entries, and how many of them failed to replay or are unreadable.
-    pub journal: (usize, usize),
+    /// Progress of the journal replay at startup. `None` once the agent accepts changes.
+    pub recovering: Option<ReplayProgress>,
+    /// The number of unresolved journal entries.
+    pub journal: JournalCounts,
     /// Number of unfinished tasks.
     pub tasks: usize,
     /// Set while reconciliation is paused.
@@ -51,6 +50,24 @@ pub struct NodeStatus {
     pub conditions: Conditions,
     /// How often a reconcile loop was aborted because it did not terminate. Nonzero means a bug.
     pub loop_overruns: u64,
+}
+
+/// The progress of the journal replay at startup.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReplayProgress {
+    /// The number of entries that no longer keep the agent from accepting changes.
+    pub done: usize,
+    /// The number of readable entries found at startup.
+    pub total: usize,
+}
+
+/// The size of the write-ahead journal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct JournalCounts {
+    /// The number of unresolved entries.
+    pub entries: usize,
+    /// How many of the entries failed to replay or cannot be read.
+    pub failing: usize,
 }
 
 /// The published status of a configured registry.

@@ -1,6 +1,7 @@
 //! The API and the CLI while the agent is_replaying its journal after a restart.
 
 use bargee::cli::Clock;
+use bargee::domain::status::node::ReplayProgress;
 use bargee::domain::status::task::TaskState;
 use bargee::limits;
 use serde_json::json;
@@ -11,7 +12,7 @@ use crate::support::fake_backend::{FakeBackend, TestServer, WEB, serve, view};
 
 fn recovering() -> TestServer {
     let server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
-    server.fake.set(|state| state.status.recovering = Some((3, 12)));
+    server.fake.set(|state| state.status.recovering = Some(ReplayProgress { done: 3, total: 12 }));
     server
 }
 
@@ -75,7 +76,8 @@ fn commands_wait_until_the_replay_ends() {
         let server = recovering();
         server.fake.set(|state| state.views.push(view("shop", "db", "x").into()));
         let terminal = Terminal::of(&server).on_sleep(|now| {
-            let progress = if now < 5_000 { Some((4, 12)) } else { None };
+            let progress =
+                if now < 5_000 { Some(ReplayProgress { done: 4, total: 12 }) } else { None };
             server.fake.set(|state| state.status.recovering = progress);
         });
         let output = terminal.run(command);
@@ -115,7 +117,7 @@ fn second_replay_gets_a_new_timeout() {
     let terminal = Terminal::of(&server).on_sleep(|now| {
         // The agent restarts between two polls of the task.
         let is_replaying = now < 50_000 || (50_001..100_000).contains(&now);
-        let progress = is_replaying.then_some((3, 12));
+        let progress = is_replaying.then_some(ReplayProgress { done: 3, total: 12 });
         server.fake.set(|state| state.status.recovering = progress);
     });
     let output = terminal.run("stop web");

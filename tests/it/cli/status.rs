@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bargee::domain::status::condition::ConditionType;
-use bargee::domain::status::node::ManifestDirStatus;
+use bargee::domain::status::node::{JournalCounts, ManifestDirStatus};
 use bargee::domain::status::workload::WorkloadStatus;
 use insta::assert_snapshot;
 use serde_json::json;
@@ -27,7 +27,7 @@ fn status_of_a_degraded_agent() {
         state.status.engine_error = "connection refused".into();
         state.status.stream_up = false;
         state.status.tasks = 2;
-        state.status.journal = (4, 2);
+        state.status.journal = JournalCounts { entries: 4, failing: 2 };
         state.status.manifests = Some(Arc::new(ManifestDirStatus {
             path: "/m".into(),
             files: 3,

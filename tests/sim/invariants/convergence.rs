@@ -8,6 +8,7 @@ use bargee::domain::protocol::scan::{FileState, ScanResult};
 use bargee::domain::record::Desired;
 use bargee::domain::resources::cpuset;
 use bargee::domain::spec::workload::{CrashLoopPolicy, RestartPolicy};
+use bargee::domain::status::node::JournalCounts;
 use bargee::domain::status::state::{RuntimeState, State};
 use bargee::domain::status::workload::WorkloadStatus;
 use bargee::testkit::FakeContainer;
@@ -257,7 +258,9 @@ impl World {
             ));
         }
         let stored = &self.store.durable.entries;
-        if !stored.is_empty() || !agent.journal_entries.is_empty() || agent.status.journal != (0, 0)
+        if !stored.is_empty()
+            || !agent.journal_entries.is_empty()
+            || agent.status.journal != JournalCounts::default()
         {
             let counts = agent.status.journal;
             all.push(new_violation(

@@ -5,6 +5,7 @@ use super::journal::{add_duplicate, add_leftover_entry, assert_journal_empty, co
 use super::*;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::record::journal_entry::Intent;
+use crate::domain::status::node::{JournalCounts, ReplayProgress};
 use crate::limits;
 
 fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
@@ -53,7 +54,10 @@ fn unreadable_entry_is_kept_and_counted_without_blocking_replay() {
     let before = world.store.durable.entries[&unreadable].clone();
     world.crash_and_restart();
     assert_eq!(world.container_count(), 1, "the following entry should be replayed");
-    assert_eq!((world.status.recovering, world.status.journal), (None, (1, 1)));
+    assert_eq!(
+        (world.status.recovering, world.status.journal),
+        (None, JournalCounts { entries: 1, failing: 1 })
+    );
     assert_eq!(
         world.store.durable.entries.values().collect::<Vec<_>>(),
         [&before],
@@ -110,7 +114,7 @@ fn replay_removes_containers_of_deleted_workloads() {
     world.crash_and_restart();
     assert_eq!(
         world.status.recovering,
-        Some((4, 5)),
+        Some(ReplayProgress { done: 4, total: 5 }),
         "the running container should get its stop grace period"
     );
     world.advance(limits::STOP_GRACE_MS);
@@ -248,7 +252,10 @@ fn failing_entry_is_retried_with_backoff_and_blocks_nothing() {
     );
     add_leftover_entry(&mut world, intent);
     world.crash_and_restart();
-    assert_eq!((world.status.recovering, world.status.journal), (None, (2, 2)));
+    assert_eq!(
+        (world.status.recovering, world.status.journal),
+        (None, JournalCounts { entries: 2, failing: 2 })
+    );
     assert!(accepts_changes(&mut world));
     world.engine.calls.clear();
     world.advance(3_600_000);
@@ -279,7 +286,7 @@ fn hanging_replay_blocks_changes_for_limited_time() {
     add_leftover_entry(&mut world, intent);
     world.hanging_calls.push("inspect");
     world.crash_and_restart();
-    assert_eq!(world.status.recovering, Some((0, 3)));
+    assert_eq!(world.status.recovering, Some(ReplayProgress { done: 0, total: 3 }));
     assert!(!accepts_changes(&mut world));
     world.advance(limits::REPLAY_ENTRY_MS - 1);
     assert!(!accepts_changes(&mut world));
@@ -302,12 +309,16 @@ fn replay_with_unreachable_engine_blocks_changes_for_32s() {
     );
     world.engine.is_unreachable = true;
     world.crash_and_restart();
-    assert_eq!(world.status.recovering, Some((0, 1)));
+    assert_eq!(world.status.recovering, Some(ReplayProgress { done: 0, total: 1 }));
     world.advance(limits::REPLAY_ENTRY_MS - 1);
     assert!(!accepts_changes(&mut world));
     world.advance(1);
     assert!(accepts_changes(&mut world));
-    assert_eq!(world.status.journal, (1, 0), "no entry was attempted, so none should have failed");
+    assert_eq!(
+        world.status.journal,
+        JournalCounts { entries: 1, failing: 0 },
+        "no entry was attempted, so none should have failed"
+    );
     super::engine::revive_engine(&mut world);
     assert_eq!(world.container_count(), 2);
     assert_journal_empty(&world);
@@ -327,8 +338,8 @@ fn replay_reports_progress_and_resolves_10000_entries() {
     }
     world.hanging_calls.push("inspect");
     world.crash_and_restart();
-    assert_eq!(world.status.recovering, Some((0, 10_000)));
-    assert_eq!(world.status.journal, (10_000, 0));
+    assert_eq!(world.status.recovering, Some(ReplayProgress { done: 0, total: 10_000 }));
+    assert_eq!(world.status.journal, JournalCounts { entries: 10_000, failing: 0 });
     world.release_responses();
     world.advance(limits::REPLAY_MS);
     assert_eq!((world.status.recovering, world.container_count()), (None, 1));
@@ -357,12 +368,12 @@ fn replay_of_10000_hanging_entries_blocks_changes_at_most_60s() {
     }
     world.hanging_calls.push("inspect");
     world.crash_and_restart();
-    assert_eq!(world.status.recovering, Some((0, 10_000)));
+    assert_eq!(world.status.recovering, Some(ReplayProgress { done: 0, total: 10_000 }));
     world.advance(limits::REPLAY_MS - 1);
     assert!(!accepts_changes(&mut world));
     world.advance(1);
     assert!(accepts_changes(&mut world));
-    let failed = world.status.journal.1;
+    let failed = world.status.journal.failing;
     assert!((1..10).contains(&failed), "only attempted entries should have failed: {failed}");
     world.release_responses();
     world.advance(limits::RESTART_MAX_DELAY_MS);

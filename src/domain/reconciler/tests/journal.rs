@@ -4,6 +4,7 @@
 use super::*;
 use crate::domain::ids::ContainerName;
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
+use crate::domain::status::node::JournalCounts;
 use crate::limits;
 
 fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
@@ -39,7 +40,7 @@ pub(super) fn add_duplicate(world: &mut World, id: &str, phase: ContainerState) 
 pub(super) fn assert_journal_empty(world: &World) {
     assert!(world.store.durable.entries.is_empty(), "{:?}", world.store.durable.entries);
     assert!(world.entries.is_empty(), "{:?}", world.entries);
-    assert_eq!((world.status.recovering, world.status.journal), (None, (0, 0)));
+    assert_eq!((world.status.recovering, world.status.journal), (None, JournalCounts::default()));
 }
 
 /// The store fails when the new agent first claims a journal entry, so the entry still has the

@@ -5,6 +5,7 @@ use super::directory::valid_file;
 use super::*;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::record::Desired;
+use crate::domain::status::node::JournalCounts;
 use crate::limits;
 
 const MINUTE: u64 = 60_000;
@@ -309,15 +310,24 @@ fn journal_replay_waits_for_resume_without_blocking_requests() {
     world.quiesce(limits::QUIESCE_MS);
     let mut world = world.restart_agent(BOOT);
     world.engine.calls.clear();
-    assert_eq!((world.status.recovering, world.status.journal), (None, (1, 0)));
+    assert_eq!(
+        (world.status.recovering, world.status.journal),
+        (None, JournalCounts { entries: 1, failing: 0 })
+    );
     world.request_action("a", WorkloadAction::Stop);
     world.advance(5 * MINUTE);
     world.assert_only_read_calls();
-    assert_eq!((world.status.journal, world.container_count()), ((1, 0), 1));
+    assert_eq!(
+        (world.status.journal, world.container_count()),
+        (JournalCounts { entries: 1, failing: 0 }, 1)
+    );
     world.request_action("a", WorkloadAction::Start);
     world.resume();
     world.advance(5 * MINUTE);
-    assert_eq!((world.state("a"), world.status.journal), (State::RunningOk, (0, 0)));
+    assert_eq!(
+        (world.state("a"), world.status.journal),
+        (State::RunningOk, JournalCounts::default())
+    );
     assert_eq!(world.container_count(), 1);
 }
 

@@ -13,6 +13,7 @@ use crate::domain::record::Desired;
 use crate::domain::runtime::health::Health;
 use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
 use crate::domain::spec::workload::{CrashLoopPolicy, RestartSpec};
+use crate::domain::status::node::JournalCounts;
 use world::{Completion, CrashPoint, CrashTiming, FaultMode, InjectedFault, Interleaving};
 
 /// A SplitMix64 generator, so that a seed produces the same test run on every platform.
@@ -491,7 +492,11 @@ fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
     );
     let entries = (&world.store.durable.entries, &world.entries);
     assert!(entries.0.is_empty() && entries.1.is_empty(), "seed {seed}: {entries:?}");
-    assert_eq!((world.status.recovering, world.status.journal), (None, (0, 0)), "seed {seed}");
+    assert_eq!(
+        (world.status.recovering, world.status.journal),
+        (None, JournalCounts::default()),
+        "seed {seed}"
+    );
     assert_desired_states(&world, seed);
     assert_no_leftover_containers(&world, seed);
     world.engine.calls.clear();
