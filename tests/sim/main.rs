@@ -1,6 +1,6 @@
 //! The deterministic simulator. One seed reproduces a whole run of the real reconciler against an
-//! in-memory engine, store and clock, including all injected faults. `docs/architecture.md`
-//! explains how to run it.
+//! in-memory engine, store and clock, including all injected faults. `docs/internals.md`
+//! explains how to replay a seed and how to add a fault or an invariant.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 #![allow(clippy::print_stderr, clippy::print_stdout, reason = "a failing test prints its trace")]
 
