@@ -20,10 +20,10 @@ pub fn status(backend: &dyn StatusReader) -> wire::Status {
     let identity = backend.identity();
     let mut counts = std::collections::BTreeMap::new();
     let mut deploying = std::collections::BTreeMap::new();
-    for view in backend.workloads() {
-        *counts.entry(view.state.parts().0.to_owned()).or_insert(0) += 1;
-        if view.is_deploying() {
-            *deploying.entry(view.manifest.key.application.to_string()).or_insert(0) += 1;
+    for workload in backend.workloads() {
+        *counts.entry(workload.state.parts().0.to_owned()).or_insert(0) += 1;
+        if workload.is_deploying() {
+            *deploying.entry(workload.manifest.key.application.to_string()).or_insert(0) += 1;
         }
     }
     let now = backend.now();
@@ -108,16 +108,16 @@ pub fn not_ready_reason(status: &NodeStatus) -> Option<String> {
 }
 
 /// Converts registries to the JSON form used in the registry list and in the node status.
-pub fn registries(views: &[RegistryStatus], now: Now) -> Vec<wire::Registry> {
-    let show = |view: &RegistryStatus| wire::Registry {
-        name: view.name.as_str().to_owned(),
-        host: view.host.clone(),
-        source: view.source.as_str().to_owned(),
-        last_pull: view.last.map(|last| last.result.to_owned()).unwrap_or_default(),
+pub fn registries(registries: &[RegistryStatus], now: Now) -> Vec<wire::Registry> {
+    let show = |registry: &RegistryStatus| wire::Registry {
+        name: registry.name.as_str().to_owned(),
+        host: registry.host.clone(),
+        source: registry.source.as_str().to_owned(),
+        last_pull: registry.last.map(|last| last.result.to_owned()).unwrap_or_default(),
         // Correct for any change to the wall clock since the timestamp was taken.
-        since: view.last.map_or(0, |last| {
+        since: registry.last.map_or(0, |last| {
             last.since.wall_ms.saturating_add_signed(now.clock_jump_since(last.since))
         }),
     };
-    views.iter().map(show).collect()
+    registries.iter().map(show).collect()
 }
