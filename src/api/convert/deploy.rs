@@ -36,7 +36,7 @@ pub fn memory_overcommit_warning(
         let [sum, available] = [sum, available].map(|bytes| bytes.div_ceil(1 << 20));
         format!(
             "memory limits of all workloads total {sum}Mi, but this device has {available}Mi \
-             available; if they use that much, the kernel will kill applied of them"
+             available; if they use that much, the kernel will kill one of them"
         )
     })
 }
