@@ -1,6 +1,7 @@
 //! Tests that containers are created with the settings in their manifests: environment, ports,
 //! networks, volumes and limits.
 
+use bargee::api::wire;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -118,6 +119,7 @@ fn b29_named_volumes_persist_and_missing_host_path_delays_start() {
     let job = job.with("volumes", mounts);
     agent.deploy(std::slice::from_ref(&job));
     let waiting = agent.until_state("job", "Pending(WaitingToStart)");
+    assert_eq!(waiting.reason, wire::Reason::HostPathUnavailable);
     assert!(waiting.state_info.contains(disk.to_str().unwrap()), "{}", waiting.state_info);
     // A missing host path does not count as a workload failure, and the agent must not create the
     // path.

@@ -126,6 +126,7 @@ fn workloads_start_after_dependencies_including_short_jobs() {
     );
     let never = agent.workload("never");
     assert_eq!(never.full_state(), "Pending(WaitingToStart)");
+    assert_eq!(never.reason, wire::Reason::WaitingForDependency);
     for name in ["default/good", "default/bad"] {
         assert!(never.state_info.contains(name), "{never:?}");
     }

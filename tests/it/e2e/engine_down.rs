@@ -95,7 +95,7 @@ fn b31_services_recover_after_engine_crash_without_counting_restarts() {
     // While the engine is down, the agent's API keeps responding with the last observed state.
     let last_observed = agent.workload("always");
     assert_eq!(last_observed.full_state(), "Running(Ok)");
-    assert!(last_observed.state_info.contains("engine"), "{last_observed:?}");
+    assert!(last_observed.state_info.contains("unreachable"), "{last_observed:?}");
     assert_eq!(agent.run(&["ps"]).code, 0);
     assert_eq!(agent.get("/health/ready").unwrap().0, 503);
     engine.start_again();

@@ -162,7 +162,7 @@ fn migration_waits_for_new_engine_and_images_before_stopping() {
     };
     wait_for_message("looking for podman");
     podman.start_again();
-    wait_for_message("default/web: the image localtest/moved:1 is not on podman");
+    wait_for_message("image localtest/moved:1 is not present on podman");
     assert_eq!(agent.until_running(&["web"])[0].container_id, before[0].container_id);
     DockerApi::new(&podman.socket()).build_image("localtest/moved", "ENV MOVED=1");
     wait_until_on_engine(&agent, Kind::Podman);

@@ -124,5 +124,5 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     assert!(fresh.iter().all(|one| original.iter().all(|old| old.id != one.id)), "{fresh:?}");
     assert_eq!(fresh.len(), 2);
     let output = agent.ok(&["confirm"]);
-    assert!(output.contains("nothing"), "{output}");
+    assert!(output.contains("nothing is waiting for confirmation"), "{output}");
 }

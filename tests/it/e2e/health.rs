@@ -48,7 +48,7 @@ fn b41_unhealthy_workload_is_restarted_with_doubling_backoff() {
         wire::State::Stopping => agent.until_state("web", "Pending(Starting)"),
         _ => waiting,
     };
-    assert!(waiting.state_info.starts_with("unhealthy; restart 1"), "{waiting:?}");
+    assert_eq!(waiting.reason, wire::Reason::Unhealthy);
     assert_eq!((&*waiting.error_message, waiting.restart_count), (message, 0));
     assert_eq!(waiting.health, None);
 
@@ -167,7 +167,10 @@ fn b41_unhealthy_restart_happens_exactly_once_despite_agent_crashes() {
     // restart backoff for a short run.
     let waiting = agent.until_state("web", "Pending(Starting)");
     assert_eq!((waiting.restart_count, &waiting.container_id), (0, &first.container_id));
-    assert!(waiting.state_info.starts_with("unhealthy; restart 1 in "), "{waiting:?}");
+    assert!(
+        waiting.reason == wire::Reason::Unhealthy && waiting.next_attempt_at > 0,
+        "{waiting:?}"
+    );
     agent.kill9_and_start();
     let again = agent.until("web", "restarted", |workload| workload.restart_count == 1);
     assert_eq!(again.last_error, "unhealthy: exitCode=1");

@@ -41,8 +41,7 @@ fn failing_or_hanging_check_causes_restart_with_backoff() {
         let waiting = agent.until(name, "in restart backoff", |workload| {
             workload.full_state() == "Pending(Starting)" && workload.next_attempt_at > 0
         });
-        let info = format!("unhealthy; restart {}", waiting.restart_count + 1);
-        assert!(waiting.state_info.starts_with(&info), "{waiting:?}");
+        assert_eq!(waiting.reason, wire::Reason::Unhealthy);
         assert_eq!(waiting.error_message, message);
         let again = agent.until(name, "restarted twice", |workload| workload.restart_count == 2);
         assert_eq!(again.last_error, message);

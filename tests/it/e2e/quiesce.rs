@@ -53,7 +53,7 @@ fn quiesce_defers_repairs_and_requests_across_agent_crash() {
     let status = agent.status();
     assert!(status.ready && status.quiesced.is_some(), "{status:?}");
     agent.until("crashing", "quiesced", |workload| workload.quiesced);
-    assert!(agent.workload("late").state_info.starts_with("reconciliation is paused for another "));
+    assert!(agent.workload("late").quiesced);
     let states = ["stopping", "going"].map(|name| agent.workload(name).desired_state);
     assert_eq!(states, [wire::DesiredState::Stopped, wire::DesiredState::Deleted]);
     assert_eq!(mutating_requests(&proxy), [""; 0]);

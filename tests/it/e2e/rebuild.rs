@@ -117,7 +117,7 @@ fn crash_loop_is_reported_then_given_up_or_retried_by_policy() {
         workload.runtime_state == wire::RuntimeState::StuckInRestart
     });
     assert_eq!((held.full_state().as_str(), held.restart_count), ("Failed(ExecFailed)", 10));
-    assert!(held.state_info.starts_with("exitCode=1, and restarted 10 times"), "{held:?}");
+    assert_eq!(held.reason, wire::Reason::BackoffLimitExceeded);
     assert_eq!(held.next_attempt_at, 0);
     let log = agent.flushed_log();
     assert!(log.contains("default/held: STUCK_IN_RESTART, restarted 10 times"), "{log}");

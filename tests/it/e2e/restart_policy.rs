@@ -26,7 +26,7 @@ fn restarts_crashed_container_ten_seconds_after_exit() {
     agent.deploy(&[Manifest::shell("web", "exit 1")]);
     let waiting = agent.until("web", "in restart backoff", |workload| workload.next_attempt_at > 0);
     assert_eq!(waiting.full_state(), "Pending(Starting)");
-    assert!(waiting.state_info.starts_with("exitCode=1; restart 1 in "), "{waiting:?}");
+    assert_eq!((waiting.reason, waiting.restart_count), (wire::Reason::CrashLoopBackOff, 0));
     assert_eq!(waiting.error_message, "exitCode=1 oomKilled=false");
     assert_eq!(waiting.restart_count, 0);
     let first = agent.container("web");

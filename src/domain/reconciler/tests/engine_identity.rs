@@ -166,7 +166,10 @@ fn recreates_after_timeout_but_needs_confirmation_for_volumes() {
     assert_eq!(world.store.durable.engine, engine_id("B"));
     assert_eq!(world.running_count(), 2);
     assert!(confirm(&mut world).starts_with("nothing is waiting"));
-    assert_eq!(world.logs.iter().filter(|l| l.contains("vanished")).count(), 0);
+    for name in ["db", "web"] {
+        let status = world.status_of(name);
+        assert_eq!((status.restart_count, status.last_error.full()), (0, ""), "{name}");
+    }
 }
 
 #[test]

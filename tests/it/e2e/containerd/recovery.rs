@@ -1,6 +1,7 @@
 //! Tests of how the agent on containerd handles container exits, failed updates and its own
 //! crashes.
 
+use bargee::api::wire;
 use std::fs;
 use std::time::SystemTime;
 
@@ -35,7 +36,8 @@ fn rolls_back_when_new_container_crashes() {
         Manifest::service("web").with("env", serde_json::json!({"VERSION": "one"})).fast_restart();
     agent.deploy(&[good]);
     agent.until("web", "stable", |workload| {
-        workload.full_state() == "Running(Ok)" && workload.state_info.is_empty()
+        workload.reason == wire::Reason::Running
+            && workload.rollout.phase == wire::RolloutPhase::Complete
     });
     agent.deploy(&[Manifest::shell("web", "exit 7").fast_restart()]);
     let rolled_back = agent.until("web", "rolled back", |workload| {
