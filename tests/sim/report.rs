@@ -11,15 +11,14 @@ use crate::script::Script;
 /// Formats a script as Rust code that can be pasted into a regression test.
 pub fn script(script: &Script) -> String {
     let actions = script.actions.iter().map(|(wait, action)| {
-        let action =
-            format!("{action:?}").replace("([", "(vec![").replace("Valid([", "Valid(vec![");
+        let action = format!("{action:?}").replace("([", "(vec![");
         format!("    ({wait}, {action}),\n")
     });
     let actions: String = actions.collect();
-    let Script { seed, engine, max_latency_ms: pace_ms, .. } = script;
+    let Script { seed, engine, max_latency_ms, .. } = script;
     format!(
-        "Script {{ seed: {seed}, engine: {engine:?}, max_latency_ms: {pace_ms}, actions: \
-         vec![\n{actions}]}}"
+        "Script {{ seed: {seed}, engine: {engine:?}, max_latency_ms: {max_latency_ms}, \
+         actions: vec![\n{actions}]}}"
     )
 }
 

@@ -94,13 +94,26 @@ fn next_agent_reads_output_after_crash_before_removal() {
 }
 
 #[test]
-fn output_is_not_read_on_remove_or_rebuild() {
-    for action in [WorkloadAction::Remove, WorkloadAction::Rebuild] {
-        let mut world = stable_world(3_000, 1);
-        world.fail_next("remove", &[EngineErrorKind::Transient]);
-        world.apply(&[&web_manifest(1)]);
-        world.request_action("web", action);
-        world.advance(10 * MINUTE);
-        assert_eq!(world.call_count("read output"), 0);
-    }
+fn pending_output_is_not_read_after_workload_is_removed() {
+    let mut world = stable_world(3_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    // The output is read after the rollback's start, so a hanging start keeps it pending.
+    world.hanging_calls.push("start");
+    world.advance(3_000);
+    assert_eq!(failed_output(&world), ("", true));
+    world.request_action("web", WorkloadAction::Remove);
+    world.release_responses();
+    world.advance(10 * MINUTE);
+    assert_eq!((world.container_count(), world.call_count("read output")), (0, 0));
+}
+
+#[test]
+fn output_of_failed_rebuild_is_not_read() {
+    let mut world = stable_world(3_000, 1);
+    let old = world.container_id("web");
+    world.fail_next("exit after start", &[EngineErrorKind::Transient]);
+    world.request_action("web", WorkloadAction::Rebuild);
+    world.advance(10 * MINUTE);
+    assert_eq!((world.call_count("create"), world.container_id("web")), (1, old));
+    assert_eq!((world.container_count(), world.call_count("read output")), (1, 0));
 }
