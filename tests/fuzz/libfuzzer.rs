@@ -16,7 +16,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     match TARGET.get_or_init(|| env::var("FUZZ_TARGET").unwrap()).as_str() {
         "manifest" => targets::manifest(bytes),
         "config" => targets::config(bytes, Path::new(&env::var_os("FUZZ_FILE").unwrap())),
-        "guard" => targets::guard(bytes),
+        "http" => targets::http(bytes),
         "docker" => targets::docker(bytes),
         "cri-log" => targets::cri_log(bytes),
         other => panic!("unknown fuzz target {other}"),

@@ -36,7 +36,7 @@ pub fn config(bytes: &[u8], scratch_file: &Path) {
 
 /// Checks an HTTP request: the method and target contain no line breaks, an unauthenticated TCP
 /// client is rejected, and no more than `Content-Length` bytes are read as the body.
-pub fn guard(bytes: &[u8]) {
+pub fn http(bytes: &[u8]) {
     let Ok(Some((head, end))) = head::parse(bytes) else { return };
     assert!(head.method.bytes().chain(head.target.bytes()).all(|byte| byte.is_ascii_graphic()));
     assert_eq!(head::parse(&bytes[..end]), Ok(Some((head.clone(), end))));

@@ -35,8 +35,8 @@ fn config() {
 }
 
 #[test]
-fn guard() {
-    replay("tests/fuzz/corpus/guard", targets::guard);
+fn http() {
+    replay("tests/fuzz/corpus/http", targets::http);
 }
 
 #[test]

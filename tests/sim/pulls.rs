@@ -68,7 +68,10 @@ impl World {
             return;
         }
         self.log_operation(|| "cancel-pull".to_owned());
-        let is_this_pull = move |event: &SimEvent| matches!(event, SimEvent::PullFinished(_, id, ..) if *id == pull);
+        let is_this_pull = move |event: &SimEvent| match event {
+            SimEvent::PullFinished(_, id, ..) => *id == pull,
+            _ => false,
+        };
         if !self.cancel_events(is_this_pull).is_empty() {
             let fault =
                 EngineError::new(EngineErrorKind::Unreachable, "pull image", "", "cancelled");

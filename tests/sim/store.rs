@@ -95,7 +95,7 @@ impl Store {
             None => match self.transact(group) {
                 Ok(()) => group.iter().map(|_| Ok(())).collect(),
                 Err(_) => {
-                    group.iter().map(|one| self.transact(std::slice::from_ref(one))).collect()
+                    group.iter().map(|commit| self.transact(std::slice::from_ref(commit))).collect()
                 }
             },
         }

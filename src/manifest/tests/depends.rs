@@ -10,7 +10,8 @@ use crate::limits::MAX_DEPENDENCIES;
 fn read(line: &str) -> Vec<(String, Condition, OnUpdate)> {
     let spec = accepted(&workload(&format!("  dependsOn: {line}\n"))).spec;
     let all = spec.depends_on.iter();
-    all.map(|(key, one)| (key.to_string(), one.condition, one.on_update)).collect()
+    all.map(|(key, dependency)| (key.to_string(), dependency.condition, dependency.on_update))
+        .collect()
 }
 
 #[test]

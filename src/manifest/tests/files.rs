@@ -12,7 +12,7 @@ fn apply_accepts_multiple_documents_and_files() {
     let json = "{\"apiVersion\":\"bargee/v1\",\"kind\":\"Workload\",\"metadata\":{\"name\":\"c\"},\
                 \"spec\":{\"image\":\"x\",\"env\":{\"A\":1,\"B\":true,\"C\":\"\\u00e4\\/\\n\"}}}";
     let workloads = parse_files(&[("a.yaml", &both), ("b.json", json)]).unwrap();
-    let keys: Vec<String> = workloads.iter().map(|w| w.key.to_string()).collect();
+    let keys: Vec<String> = workloads.iter().map(|workload| workload.key.to_string()).collect();
     assert_eq!(keys, ["default/a", "default/b", "default/c"]);
     let env = &workloads[2].spec.env;
     assert_eq!((&*env["A"], &*env["B"], &*env["C"]), ("1", "true", "ä/\n"));

@@ -458,7 +458,8 @@ fn every_unsupported_field_is_rejected_on_apply() {
     use crate::domain::spec::engine_support::{Support, TABLE};
     for engine in EngineKind::ALL {
         for row in TABLE.iter().filter(|row| row.is_used.is_some()) {
-            let is_sample = |one: &&(_, _, &str)| (one.0, one.1) == (row.field, row.values);
+            let is_sample =
+                |sample: &&(_, _, &str)| (sample.0, sample.1) == (row.field, row.values);
             let sample = SAMPLES.iter().find(is_sample);
             let is_unsupported = row.support_on(engine) == Support::Unsupported;
             let Some((_, _, lines)) = sample else {

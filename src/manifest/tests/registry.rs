@@ -87,8 +87,8 @@ fn registry_accepts_either_ca_or_insecure() {
     let parse_trust = |spec: &str, engine| {
         let text = registry(&format!("  url: r:80\n  {spec}\n"));
         read(&text, Some(engine)).map(|mut all| {
-            let one = all.registries.remove(0);
-            (one.ca, one.insecure)
+            let parsed = all.registries.remove(0);
+            (parsed.ca, parsed.insecure)
         })
     };
     for engine in EngineKind::ALL {

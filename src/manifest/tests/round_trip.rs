@@ -86,9 +86,11 @@ fn resources() -> impl Strategy<Value = Resources> {
             let swaps = memory.is_some_and(|(_, _, swaps)| swaps);
             Resources {
                 cpus_milli,
-                memory_bytes: memory.map(|(one, _, _)| one),
-                memory_reservation_bytes: memory.map(|(one, other, _)| one.min(other)),
-                memory_swap_bytes: memory.filter(|_| swaps).map(|(one, other, _)| one.max(other)),
+                memory_bytes: memory.map(|(limit, _, _)| limit),
+                memory_reservation_bytes: memory.map(|(limit, other, _)| limit.min(other)),
+                memory_swap_bytes: memory
+                    .filter(|_| swaps)
+                    .map(|(limit, other, _)| limit.max(other)),
                 cpuset: cpuset.map(str::to_owned),
                 cpu_bind: cpuset.is_none() && cpus_milli.is_some_and(|milli| milli % 2 == 1),
                 pids,
@@ -132,8 +134,9 @@ fn privileges() -> impl Strategy<Value = SecurityContext> {
     let flags = (any::<bool>(), any::<bool>(), any::<bool>());
     (groups, proptest::option::of(capabilities), security_opts, flags).prop_map(
         |(groups, capability, security_opts, (privileged, read_only, adds))| {
-            let one: Vec<String> = capability.into_iter().map(str::to_owned).collect();
-            let (cap_add, cap_drop) = if adds { (one, Vec::new()) } else { (Vec::new(), one) };
+            let capabilities: Vec<String> = capability.into_iter().map(str::to_owned).collect();
+            let (cap_add, cap_drop) =
+                if adds { (capabilities, Vec::new()) } else { (Vec::new(), capabilities) };
             SecurityContext {
                 groups: groups.into_iter().collect(),
                 privileged: privileged && cap_drop.is_empty(),
@@ -165,7 +168,7 @@ fn security_context() -> impl Strategy<Value = SecurityContext> {
             let ulimit = |(name, a, b): (&str, Option<u64>, Option<u64>)| {
                 let (soft, hard) = match (a, b) {
                     (Some(a), Some(b)) => (Some(a.min(b)), Some(a.max(b))),
-                    (one, None) | (None, one) => (one, None),
+                    (capabilities, None) | (None, capabilities) => (capabilities, None),
                 };
                 (name.to_owned(), Ulimit { soft, hard })
             };
@@ -249,7 +252,7 @@ fn env() -> impl Strategy<Value = (BTreeMap<String, String>, BTreeMap<String, En
 
 /// Generates dependencies, some of them in the same application as the generated workload.
 fn depends_on() -> impl Strategy<Value = BTreeMap<WorkloadKey, Dependency>> {
-    let conditions: Vec<Condition> = Condition::NAMES.iter().map(|(_, one)| *one).collect();
+    let conditions: Vec<Condition> = Condition::NAMES.iter().map(|(_, value)| *value).collect();
     let updates = vec![OnUpdate::Restart, OnUpdate::Wait, OnUpdate::Ignore];
     let dependency = (proptest::sample::select(conditions), proptest::sample::select(updates))
         .prop_map(|(condition, on_update)| Dependency { condition, on_update });

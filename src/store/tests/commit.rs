@@ -36,7 +36,7 @@ fn quiesce_is_persisted_until_cleared() {
     let quiesce = Quiesce { boot, since: BootInstant(5), until: BootInstant(905_000) };
     let longer = Quiesce { until: BootInstant(9_000_000), ..quiesce.clone() };
     // When one transaction writes the pause twice, the last write wins.
-    let writes = [&quiesce, &longer].map(|one| Write::Quiesce(Some(one.clone())));
+    let writes = [&quiesce, &longer].map(|pause| Write::Quiesce(Some(pause.clone())));
     let group = writes.map(|write| commit(false, vec![write]));
     assert!(test_dir.open().store.commit(&group, 0).iter().all(Result::is_ok));
     assert_eq!(test_dir.open().quiesce, Some(longer));

@@ -193,7 +193,7 @@ fn b01_foreign_container_with_conflicting_name_is_left_alone() {
     device.engine.inject_next(Route::Create, 1, InjectedFault::NameConflict);
     device.deploy(&service("web"));
     let workload = until("the name conflict to be reported", || {
-        Some(device.workload("web")).filter(|one| !one.last_error.is_empty())
+        Some(device.workload("web")).filter(|workload| !workload.last_error.is_empty())
     });
     assert!(workload.last_error.contains("that bargee does not manage"), "{}", workload.last_error);
     device.until_running(&["web"]);
@@ -211,7 +211,8 @@ fn rejected_start_is_reported_and_abandoned_after_five_attempts() {
     let device = Device::started();
     device.deploy(&workload("web", "refused", "restart: {delay: 100ms}"));
     let failed = until("the agent to give up on the workload", || {
-        Some(device.workload("web")).filter(|one| one.runtime_state == wire::RuntimeState::Failed)
+        Some(device.workload("web"))
+            .filter(|workload| workload.runtime_state == wire::RuntimeState::Failed)
     });
     assert_eq!(failed.full_state(), "Pending(StartingFailed)");
     assert!(failed.error_message.contains("executable file not found"), "{}", failed.error_message);

@@ -145,7 +145,7 @@ fn check_outage(outage: &Outage) {
     device.until_running(&["a", "b", "c", "later"]);
     device.container("later");
     let after = device.fingerprint();
-    assert!(before.iter().all(|one| after.contains(one)), "{before:?} {after:?}");
+    assert!(before.iter().all(|container| after.contains(container)), "{before:?} {after:?}");
     assert_eq!(device.engine.count(Route::Create), 1);
     let lines = lines_since(&device, logged, outage);
     assert_eq!(lines.len(), 1, "{lines:?}");

@@ -43,7 +43,7 @@ fn events_have_reasons_and_survive_agent_stop_and_crash() {
     };
     let states = ["Pending(Starting)", "Running(Ok)", "Failed(ExecFailed)", "Removed"];
     assert_eq!(states.map(cause), ["specChanged", "engine", "exit", "request"]);
-    assert!(before.iter().zip(1..).all(|(one, seq)| one.seq == seq && one.uptime_ms > 0));
+    assert!(before.iter().zip(1..).all(|(event, seq)| event.seq == seq && event.uptime_ms > 0));
 
     // The last transition must be written to the database even though no other commit follows it.
     let last = before.len() as u64;

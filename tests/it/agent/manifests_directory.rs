@@ -332,7 +332,7 @@ fn converges_to_manifest_files_despite_agent_crashes() {
         device.start();
     }
     wait_until_only_running(&device, &["w4", "w5", "web"]);
-    let web = device.until("web", |one| one.observed_generation == one.generation);
+    let web = device.until("web", |workload| workload.observed_generation == workload.generation);
     let manifest: Value = serde_json::from_str(web.manifest.unwrap().get()).unwrap();
     assert_eq!(manifest["spec"]["user"], "5");
     until("the old containers to be removed", || {

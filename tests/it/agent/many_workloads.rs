@@ -101,7 +101,7 @@ fn check_single_exit(device: &mut Device) {
     });
     pause(Duration::from_secs(1));
     let now = device.workloads();
-    let text = |one| serde_json::to_string(one).unwrap();
+    let text = |workload| serde_json::to_string(workload).unwrap();
     let changed =
         now.iter().zip(&workloads_before).filter(|(now, before)| text(*now) != text(*before));
     assert_eq!(changed.map(|(now, _)| now.key()).collect::<Vec<_>>(), ["default/w500"]);

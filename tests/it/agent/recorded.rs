@@ -32,7 +32,7 @@ fn workload_recovers_from_recorded_engine_errors() {
     let web = web.replace(crate::support::scripted_engine::IMAGE, PULLED_IMAGE);
     device.deploy(&web);
     let wait_for_error = |fragment: &str| {
-        device.until("web", |one| one.last_error.contains(fragment));
+        device.until("web", |workload| workload.last_error.contains(fragment));
     };
     wait_for_error("manifest unknown");
     wait_for_error("address already in use");
@@ -45,7 +45,7 @@ fn workload_recovers_from_recorded_engine_errors() {
     // instead of trusting that.
     device.engine.inject_next(Route::Kill, 1, replay_fault("kill-stopped"));
     assert_eq!(device.cli(&["stop", "web"]).code, 0);
-    device.until("web", |one| one.state == wire::State::Stopped);
+    device.until("web", |workload| workload.state == wire::State::Stopped);
     assert_eq!(device.container("web").id, container.id);
 }
 
@@ -55,7 +55,8 @@ fn missing_command_is_reported_with_recorded_engine_message() {
     device.engine.inject(Route::Start, replay_fault("start-no-command"));
     device.deploy(&workload("web", "serve", "restart: {delay: 100ms}"));
     let failed = until("the agent to give up on the workload", || {
-        Some(device.workload("web")).filter(|one| one.runtime_state == wire::RuntimeState::Failed)
+        Some(device.workload("web"))
+            .filter(|workload| workload.runtime_state == wire::RuntimeState::Failed)
     });
     assert_eq!(failed.full_state(), "Pending(StartingFailed)");
     assert!(failed.error_message.contains("/no/such/command"), "{}", failed.error_message);

@@ -85,7 +85,9 @@ fn two_hundred_slow_stops_block_nothing_else() {
     assert_eq!(device.status().queue.tasks, 60);
 
     // Now let all the signaled containers exit.
-    for container in device.engine.containers().iter().filter(|one| signalled.contains(&*one.id)) {
+    for container in
+        device.engine.containers().iter().filter(|container| signalled.contains(&*container.id))
+    {
         device.engine.exit(&container.name, 0);
     }
     // 159 workloads should run: the 140 updated ones, 18 of the 20 new ones, and the one that
@@ -112,7 +114,7 @@ fn unkillable_containers_are_reported_and_block_nothing_else() {
     }
     let killed = "still running after SIGKILL";
     for name in &unkillable {
-        let stopping = device.until(name, |one| one.state_info.contains(killed));
+        let stopping = device.until(name, |workload| workload.state_info.contains(killed));
         assert_eq!(
             stopping.full_state(),
             "Stopping(RequestedAtRuntime)",
@@ -125,9 +127,12 @@ fn unkillable_containers_are_reported_and_block_nothing_else() {
     // A redeployed workload must wait for its unkillable old container, or both would run at the
     // same time.
     device.deploy(&service(&removed[0]));
-    let waiting = device.until(&removed[0], |one| one.desired_state == wire::DesiredState::Running);
+    let waiting =
+        device.until(&removed[0], |workload| workload.desired_state == wire::DesiredState::Running);
     assert_eq!(waiting.full_state(), "Pending(WaitingToStart)");
-    for container in device.engine.containers().iter().filter(|one| one.name.contains("undying")) {
+    for container in
+        device.engine.containers().iter().filter(|container| container.name.contains("undying"))
+    {
         device.engine.exit(&container.name, 137);
     }
     for name in stopped {

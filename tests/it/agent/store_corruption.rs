@@ -234,7 +234,7 @@ fn agent_with_lost_store_leaves_containers_alone() {
         let waiting = device.until_state("b", "Pending(WaitingToStart)");
         assert_eq!(waiting.reason, wire::Reason::ForeignContainer);
         let after = device.fingerprint();
-        assert!(before.iter().all(|one| after.contains(one)), "{before:?} {after:?}");
+        assert!(before.iter().all(|container| after.contains(container)), "{before:?} {after:?}");
         assert_eq!(after.len(), 3);
         assert_still_managed(&device);
         assert_eq!(device.engine.count(crate::support::scripted_engine::Route::Remove), 0);

@@ -132,9 +132,9 @@ fn status_message_names_dependents_that_block_a_removal() {
         blocking_dependents: names.iter().map(|name| shop(name)).collect(),
         ..in_state("web", WEB, State::StoppingWaitingToStop)
     };
-    let one = status_message([blocked_by(&["a"])]);
+    let single = status_message([blocked_by(&["a"])]);
     let many = status_message([blocked_by(&["a", "b", "c", "d", "e", "f", "g"])]);
-    assert_snapshot!([one, many].join("\n"));
+    assert_snapshot!([single, many].join("\n"));
 }
 
 fn agent_with_graph() -> TestServer {

@@ -17,11 +17,11 @@ fn assert_detects(case: impl Fn(&EngineUnderTest), inject_fault: impl Fn(&Script
 }
 
 macro_rules! assert_detects {
-    ($($name:ident: $module:ident::$case:ident, $bend:expr;)*) => {
+    ($($name:ident: $module:ident::$case:ident, $inject_fault:expr;)*) => {
         $(
             #[test]
             fn $name() {
-                assert_detects($module::$case, $bend);
+                assert_detects($module::$case, $inject_fault);
             }
         )*
     };
@@ -32,10 +32,14 @@ assert_detects! {
         |engine| engine.inject(Route::Inspect, InjectedFault::Status(404));
     detects_wrong_404_on_signal: lifecycle::delivers_signal_to_main_process,
         |engine| engine.inject(Route::Kill, InjectedFault::Status(404));
-    detects_lost_start_event: streams::delivers_events_in_order, |engine| engine.drop_events("start");
-    detects_lost_exit_event: lifecycle::inspect_reports_exit_code, |engine| engine.drop_events("die");
-    detects_lost_removal_event: streams::delivers_events_in_order, |engine| engine.drop_events("destroy");
-    detects_lost_oom_event: lifecycle::reports_oom_kill, |engine| engine.drop_events("oom");
+    detects_lost_start_event: streams::delivers_events_in_order,
+        |engine| engine.drop_events("start");
+    detects_lost_exit_event: lifecycle::inspect_reports_exit_code,
+        |engine| engine.drop_events("die");
+    detects_lost_removal_event: streams::delivers_events_in_order,
+        |engine| engine.drop_events("destroy");
+    detects_lost_oom_event: lifecycle::reports_oom_kill,
+        |engine| engine.drop_events("oom");
     detects_premature_start_response: lifecycle::inspect_reports_started_container,
         |engine| engine.set_defect(Defect::StartAcknowledgedEarly);
     detects_incomplete_container_list: lifecycle::lists_created_container_with_its_labels,

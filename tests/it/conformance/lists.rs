@@ -19,7 +19,8 @@ macro_rules! on {
                 #[test]
                 #[$tier]
                 fn $case() {
-                    crate::conformance::cases::$module::$case(&crate::conformance::engines::$engine());
+                    let engine = crate::conformance::engines::$engine();
+                    crate::conformance::cases::$module::$case(&engine);
                 }
             )*
         }

@@ -12,7 +12,9 @@ use crate::support::strace::Strace;
 use crate::support::until;
 
 /// The system calls that strace must log, including all the data that they write.
-const TRACED_SYSCALLS: &str = "openat,close,write,pwrite64,writev,pwritev,pwritev2,ftruncate,fallocate,rename,renameat,renameat2,unlink,unlinkat,link,linkat,fsync,fdatasync";
+const TRACED_SYSCALLS: &str = "openat,close,write,pwrite64,writev,pwritev,pwritev2,ftruncate,\
+                               fallocate,rename,renameat,renameat2,unlink,unlinkat,link,linkat,\
+                               fsync,fdatasync";
 
 /// Options that make strace print the path of each file descriptor and the written data in full.
 const STRACE_OPTIONS: [&str; 3] = ["-y", "-s", "4194304"];

@@ -113,7 +113,7 @@ fn b20_stop_and_removal_interrupted_by_sigterm_finish_after_restart() {
     }
     agent.sigterm();
     assert_eq!(container_runs(&agent), before);
-    assert!(agent.containers().iter().all(|one| one.is_running()));
+    assert!(agent.containers().iter().all(|container| container.is_running()));
 
     agent.start();
     agent.until_state("stopped", "Stopped(Ok)");

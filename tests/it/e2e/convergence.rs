@@ -78,8 +78,8 @@ pub fn assert_converged(
 /// Returns whether an engine request is the periodic retry for a workload whose container cannot be
 /// created.
 fn is_create_retry(state: &SystemState, line: &str) -> bool {
-    state.workloads.iter().filter(|workload| workload.container_id.is_empty()).any(|one| {
-        let name = format!("/containers/create?name=bargee-{}-", one.name);
+    state.workloads.iter().filter(|workload| workload.container_id.is_empty()).any(|workload| {
+        let name = format!("/containers/create?name=bargee-{}-", workload.name);
         line.contains(&name) || line.ends_with("/networks/create")
     })
 }

@@ -47,7 +47,7 @@ fn applies_environment_user_working_dir_and_entrypoint() {
         "QUOTED=a 'b' \"c\" $d",
     ];
     for line in expected {
-        assert!(log.lines().any(|one| one == line), "{line} is not in:\n{log}");
+        assert!(log.lines().any(|logged| logged == line), "{line} is not in:\n{log}");
     }
     assert!(log.ends_with("/var\n1000\n65534\nprogram one two words\n"), "{log}");
 }
@@ -62,7 +62,7 @@ fn published_port_accepts_connections() {
     agent.deploy(&[Manifest::shell("web", line).bridged().with("ports", ports)]);
     let web = agent.until_state("web", "Running(Ok)");
     assert!(web.ports.contains(&format!("127.0.0.1:{port}->8080/tcp")), "{:?}", web.ports);
-    assert!(web.ports.iter().any(|one| one.ends_with("->9000/udp")), "{:?}", web.ports);
+    assert!(web.ports.iter().any(|mapping| mapping.ends_with("->9000/udp")), "{:?}", web.ports);
     assert!(agent.ok(&["ps"]).contains(&format!("127.0.0.1:{port}->8080/tcp")));
     until("the published port to respond", || {
         let mut text = String::new();

@@ -45,8 +45,8 @@ fn names_sorted_by(agent: &Agent, time: impl Fn(&Container) -> &str) -> Vec<Stri
     all.retain(|container| current.iter().any(|workload| workload.container_id == container.id));
     // The engine's timestamps have a variable number of fractional digits, so strip the trailing
     // `Z` to make them sort correctly as strings.
-    all.sort_by_key(|one| time(one).trim_end_matches('Z').to_owned());
-    all.into_iter().map(|one| one.workload).collect()
+    all.sort_by_key(|container| time(container).trim_end_matches('Z').to_owned());
+    all.into_iter().map(|container| container.workload).collect()
 }
 
 fn start_order(agent: &Agent) -> Vec<String> {
@@ -165,8 +165,8 @@ fn dependencies_are_stopped_and_removed_after_their_dependents() {
     agent.deploy(&chain());
     agent.until_running(&["web"]);
     agent.ok(&["stop", "--cascade", "db"]);
-    assert_eq!(names_sorted_by(&agent, |one| &one.finished_at), ["web", "api", "db"]);
-    assert!(agent.containers().iter().all(|one| !one.is_running()));
+    assert_eq!(names_sorted_by(&agent, |container| &container.finished_at), ["web", "api", "db"]);
+    assert!(agent.containers().iter().all(|container| !container.is_running()));
 
     // A workload that is started without its dependency waits until the dependency is running.
     agent.ok(&["start", "--no-wait", "web", "api"]);
@@ -404,7 +404,7 @@ fn long_dependency_chain_starts_in_order() {
     let order: Vec<String> = names.into_iter().rev().collect();
     until_started(&agent, &order);
     assert_eq!(start_order(&agent), order);
-    assert!(agent.workloads().iter().all(|one| one.restart_count == 0));
+    assert!(agent.workloads().iter().all(|workload| workload.restart_count == 0));
 }
 
 /// Set `BARGEE_DEPENDENTS` (for example to 1000) to run this test with more dependent workloads.
@@ -419,7 +419,7 @@ fn many_dependents_all_wait_for_shared_dependency() {
     let names: Vec<String> = (0..count).map(|n| format!("a{n:04}")).collect();
     agent.deploy(&names.iter().map(|name| service_after(name, &["db"])).collect::<Vec<_>>());
     let waiting = agent.workloads();
-    assert!(waiting.iter().all(|one| one.full_state() == "Pending(WaitingToStart)"));
+    assert!(waiting.iter().all(|workload| workload.full_state() == "Pending(WaitingToStart)"));
     assert_eq!((waiting.len(), agent.containers()), (count, vec![]));
     agent.deploy(&[Manifest::service("db")]);
     until_started(&agent, &names);

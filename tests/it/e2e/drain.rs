@@ -47,7 +47,7 @@ fn drain_stops_workloads_rejects_changes_and_next_start_resumes_them() {
     assert_eq!((rejected.code, agent.post("/v1/ms/off/start").0), (1, 503));
     assert!(agent.condition("Draining").is_some());
     agent.until_exited();
-    assert!(agent.containers().iter().all(|one| one.status == "exited"));
+    assert!(agent.containers().iter().all(|container| container.status == "exited"));
     assert_eq!(agent.container("deaf").inspect["State"]["ExitCode"], 137);
     let log = agent.log();
     assert!(log.contains("draining: stopping 3 workloads within 3m"), "{log}");

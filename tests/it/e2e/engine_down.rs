@@ -60,10 +60,10 @@ fn assert_recovered(
     for name in SERVICES {
         // The agent keeps showing a workload's state from before the engine outage until it has
         // inspected the container again.
-        let workload = agent.until(name, "running again", |one| {
-            let unchanged = one.state_info.is_empty() && one.started_at == starts[name];
-            one.state == wire::State::Running
-                && if interrupted { one.started_at != starts[name] } else { unchanged }
+        let workload = agent.until(name, "running again", |workload| {
+            let unchanged = workload.state_info.is_empty() && workload.started_at == starts[name];
+            workload.state == wire::State::Running
+                && if interrupted { workload.started_at != starts[name] } else { unchanged }
         });
         assert_eq!((workload.restart_count, workload.error_message.as_str()), (0, ""), "{name}");
     }

@@ -33,7 +33,7 @@ fn status(agent: &Agent) -> Option<Status> {
 
 fn condition(agent: &Agent, kind: &str) -> Option<String> {
     let mut all = status(agent)?.conditions.into_iter();
-    all.find(|one| one.kind == kind).map(|one| one.message)
+    all.find(|condition| condition.kind == kind).map(|condition| condition.message)
 }
 
 /// Restarts the agent with another engine in its configuration. It uses SIGKILL, because on a
@@ -239,7 +239,7 @@ fn migration_completes_despite_agent_crashes() {
     }
     wait_until_on_engine(&agent, Kind::Podman);
     let all = agent.until_running(&["slow", "web"]);
-    assert!(all.iter().all(|one| one.restart_count == 0), "{all:?}");
+    assert!(all.iter().all(|workload| workload.restart_count == 0), "{all:?}");
     assert_eq!(containers(&agent, podman), ["slow", "web"]);
     wait_until_engine_empty(&agent, docker);
 }

@@ -79,7 +79,7 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     agent.until_running(&["new"]);
     let containers = agent.containers();
     assert!(
-        containers.iter().all(|one| one.workload == "new") && containers.len() == 1,
+        containers.iter().all(|container| container.workload == "new") && containers.len() == 1,
         "{containers:?}"
     );
 
@@ -95,7 +95,11 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
         !engine.kind().recreates_on_restart() || container.workload == "job"
     };
     for before in original.iter().filter(is_kept) {
-        assert!(again.iter().any(|one| one.id == before.id), "{} of {again:?}", before.workload);
+        assert!(
+            again.iter().any(|container| container.id == before.id),
+            "{} of {again:?}",
+            before.workload
+        );
     }
     assert_eq!(again.len(), 4);
     for name in ["web", "db", "new", "job"] {
@@ -121,7 +125,7 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     wait_until_condition_cleared(&agent);
     agent.until_running(&["web", "db"]);
     let fresh = agent.containers();
-    assert!(fresh.iter().all(|one| original.iter().all(|old| old.id != one.id)), "{fresh:?}");
+    assert!(fresh.iter().all(|new| original.iter().all(|old| old.id != new.id)), "{fresh:?}");
     assert_eq!(fresh.len(), 2);
     let output = agent.ok(&["confirm"]);
     assert!(output.contains("nothing is waiting for confirmation"), "{output}");

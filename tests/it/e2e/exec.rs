@@ -108,7 +108,7 @@ fn sessions_can_be_listed_and_ended_and_restore_the_terminal() {
     let (mut ended, mut killed) = (start_session(), start_session());
     let listed = sessions(&agent);
     assert_eq!(
-        listed.iter().map(|one| (one.tty, &*one.client)).collect::<Vec<_>>(),
+        listed.iter().map(|session| (session.tty, &*session.client)).collect::<Vec<_>>(),
         [(true, "socket"); 2]
     );
     agent.ok(&["exec", "--end", &listed[0].id.to_string(), "web"]);

@@ -49,7 +49,8 @@ fn b131_recreates_container_reported_running_after_process_died() {
     kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
     assert!(agent.container("web").is_running(), "the engine must not have noticed the exit");
 
-    let workload = agent.until("web", "detected as dead", |one| !one.last_error.is_empty());
+    let workload =
+        agent.until("web", "detected as dead", |workload| !workload.last_error.is_empty());
     assert!(workload.last_error.contains("process is gone"), "{workload:?}");
     agent.until("web", "recreated", |workload| {
         workload.full_state() == "Running(Ok)" && workload.container_id != before.id

@@ -44,5 +44,8 @@ fn syncs_added_changed_and_removed_files_across_agent_crash() {
     });
     agent.until_running(&["other"]);
     let left = agent.containers();
-    assert!(left.iter().all(|one| one.workload == "other") && left.len() == 1, "{left:?}");
+    assert!(
+        left.iter().all(|container| container.workload == "other") && left.len() == 1,
+        "{left:?}"
+    );
 }

@@ -41,8 +41,8 @@ fn kill9(pid: i32) {
 /// Asserts that the agent detects that the process of container `before` is gone, and replaces the
 /// container with a new one.
 fn assert_recreated(agent: &Agent, name: &str, before: &str) {
-    let workload = agent.until(name, "recreated", |one| {
-        one.full_state() == "Running(Ok)" && one.container_id != before
+    let workload = agent.until(name, "recreated", |workload| {
+        workload.full_state() == "Running(Ok)" && workload.container_id != before
     });
     assert!(workload.last_error.contains("process is gone"), "{workload:?}");
     assert_eq!(workload.restart_count, 1);

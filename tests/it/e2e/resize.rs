@@ -159,7 +159,10 @@ fn externally_changed_limits_are_reported_and_fixed() {
     cgroup_write(pid, "memory.max", "memory", "memory.limit_in_bytes", "33554432");
     let text = "web: memory limit is 32Mi, expected 64Mi";
     let differences = node_resources(&agent).differences;
-    assert!(matches!(&differences[..], [one] if one.ends_with(text)), "{differences:?}");
+    assert!(
+        matches!(&differences[..], [difference] if difference.ends_with(text)),
+        "{differences:?}"
+    );
     let output = agent.run(&["node", "resources", "--fix"]);
     assert!(output.code == 0 && output.err.contains(text), "{output:?}");
     until("the limit to be restored", || (memory_limit_mib(&agent) == 64).then_some(()));

@@ -201,7 +201,7 @@ fn two_bound_workloads_share_one_cpu_apart_from_ten_others() {
     wait_for_cpusets(&["cam"], pool);
     agent.ok(&["rm", "cam"]);
     wait_for_cpusets(&[], &all);
-    assert!(agent.workloads().iter().all(|one| one.restart_count == 0));
+    assert!(agent.workloads().iter().all(|workload| workload.restart_count == 0));
 }
 
 #[test]

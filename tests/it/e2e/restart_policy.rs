@@ -79,7 +79,7 @@ fn restart_policy_decides_whether_exit_causes_restart() {
     agent.deploy(&all.collect::<Vec<_>>());
 
     for name in ["always-0", "always-7", "on-failure-7"] {
-        let workload = agent.until(name, "restarted twice", |one| one.restart_count >= 2);
+        let workload = agent.until(name, "restarted twice", |workload| workload.restart_count >= 2);
         let error = if name == "always-0" { "" } else { "exitCode=7 oomKilled=false" };
         assert_eq!(workload.error_message, error, "{name}");
     }

@@ -172,7 +172,11 @@ fn dry_run_reports_changes_without_applying_them() {
         "default/new would be created (generation 1)",
     ];
     assert_eq!(output.lines().collect::<Vec<_>>(), expected);
-    let now: Vec<_> = agent.workloads().into_iter().map(|w| (w.name, w.generation)).collect();
+    let now: Vec<_> = agent
+        .workloads()
+        .into_iter()
+        .map(|workload| (workload.name, workload.generation))
+        .collect();
     assert_eq!(now, [("same".to_owned(), 1), ("web".to_owned(), 1)]);
     assert_eq!(container_runs(&agent), before);
 }

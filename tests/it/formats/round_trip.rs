@@ -156,7 +156,7 @@ fn meta_values_missing_from_the_fixture_round_trip() {
     let registries = r#"[{"name":"r","host":"r:1","source":"local","insecure":true}]"#;
     for (key, value) in [
         ("pulled", "0123456789abcdef fedcba9876543210"),
-        ("changeover", "left docker a b\nleft podman c\nbrought 0123456789abcdef\n"),
+        include_str!("../../fixtures/migration-meta.txt").split_once('\n').unwrap(),
         ("engineName", "podman"),
         ("engineName", "containerd"),
         ("registries", registries),

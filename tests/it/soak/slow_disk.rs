@@ -76,8 +76,8 @@ fn b158_restarts_and_counts_crashes_while_each_sync_takes_20_s() {
         assert!((1..=max_syncs).contains(&syncs), "{syncs} syncs in {took:?}: {}", strace.log());
         drop(strace);
         for name in NAMES {
-            let workload =
-                agent.until(name, "showing all restarts", |one| one.restart_count == CRASHES);
+            let workload = agent
+                .until(name, "showing all restarts", |workload| workload.restart_count == CRASHES);
             assert_eq!(workload.last_error, "exitCode=137 oomKilled=false");
         }
         done.store(true, Ordering::SeqCst);

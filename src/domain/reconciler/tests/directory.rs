@@ -23,7 +23,7 @@ fn scan_result(mount: &str, files: &[(&str, FileState)]) -> ScanResult {
 }
 
 pub(super) fn valid_file(workloads: &[&Arc<WorkloadManifest>]) -> FileState {
-    FileState::Valid(workloads.iter().map(|one| (*one).clone()).collect())
+    FileState::Valid(workloads.iter().map(|workload| (*workload).clone()).collect())
 }
 
 pub(super) fn invalid_file() -> FileState {
@@ -337,7 +337,9 @@ fn prune_removes_only_local_workloads_of_same_application() {
         match world.send_request(Request::Apply(Apply { prune: true, dry_run, ..apply })) {
             Response::Applied(applied, _) => applied
                 .iter()
-                .map(|one| format!("{} {}", one.key, crate::api::wire::Change::from(one.change)))
+                .map(|workload| {
+                    format!("{} {}", workload.key, crate::api::wire::Change::from(workload.change))
+                })
                 .collect::<Vec<_>>(),
             other => panic!("{other:?}"),
         }
@@ -366,7 +368,7 @@ fn apply_with_start_flag_starts_stopped_workloads() {
     };
     let response = world.send_request(Request::Apply(Apply { start: true, ..apply }));
     let Response::Applied(applied, _) = response else { panic!("{response:?}") };
-    let changes: Vec<Change> = applied.iter().map(|one| one.change).collect();
+    let changes: Vec<Change> = applied.iter().map(|workload| workload.change).collect();
     assert_eq!(changes, [Change::Replaced, Change::Started]);
     for (name, generation) in [("web", 2), ("db", 1)] {
         assert_eq!(world.state(name), State::RunningOk);

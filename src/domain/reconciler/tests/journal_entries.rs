@@ -235,8 +235,13 @@ fn unconfirmed_creates_with_same_name_are_tracked_once() {
     world.fail_next("create", &[EngineErrorKind::Timeout; 300]);
     world.apply(&[&workload("web", |_| {})]);
     world.advance(600_000);
-    let unconfirmed =
-        world.reconciler.cx.workloads.iter().map(|w| w.unconfirmed_creates().len()).max();
+    let unconfirmed = world
+        .reconciler
+        .cx
+        .workloads
+        .iter()
+        .map(|workload| workload.unconfirmed_creates().len())
+        .max();
     assert!(world.call_count("create") > 5 && unconfirmed <= Some(1), "{unconfirmed:?}");
 }
 

@@ -121,7 +121,10 @@ fn event_causes_one_inspect_and_updates_one_status() {
             _ => None,
         })
         .collect();
-    assert!(!published.is_empty() && published.iter().all(|one| **one == uid), "{effects:?}");
+    assert!(
+        !published.is_empty() && published.iter().all(|published_uid| **published_uid == uid),
+        "{effects:?}"
+    );
     let runs = effects.iter().filter(|effect| matches!(effect, Effect::Run(_))).count();
     assert_eq!(runs, 1, "expected one operation to restart the container: {effects:?}");
 }

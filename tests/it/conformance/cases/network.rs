@@ -153,6 +153,6 @@ pub fn start_recreates_removed_network(engine: &EngineUnderTest) {
         assert!(inspect_existing(engine, id).ip.is_some());
         let inspect = engine.api().container(id.as_str()).unwrap().inspect;
         let aliases = &inspect["NetworkSettings"]["Networks"]["bargee-gone"]["Aliases"];
-        assert!(aliases.as_array().unwrap().iter().any(|one| one == alias), "{aliases}");
+        assert!(aliases.as_array().unwrap().iter().any(|name| name == alias), "{aliases}");
     }
 }

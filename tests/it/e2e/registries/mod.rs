@@ -27,8 +27,9 @@ fn from_registry(name: &str, registry: &Registry, tag: &str) -> Manifest {
 }
 
 fn wait_for_pull_error(agent: &Agent, name: &str, reason: &str) -> Workload {
-    let workload =
-        agent.until(name, reason, |one| one.pull_error == reason && one.failure_count > 0);
+    let workload = agent.until(name, reason, |workload| {
+        workload.pull_error == reason && workload.failure_count > 0
+    });
     assert_eq!(
         (workload.full_state().as_str(), workload.restart_count),
         ("Pending(Starting)", 0),
@@ -157,7 +158,7 @@ fn assert_passwords_not_leaked(agent: &Agent) {
         |secret: &str| [URL_SAFE, STANDARD].map(|encoding| encoding.encode(format!("me:{secret}")));
     for secret in ["s3cret", "wr0ng", "inl1ne"] {
         assert!(!output.contains(secret), "{secret}: {output}");
-        assert!(!encoded(secret).iter().any(|one| output.contains(one)), "{secret}: {output}");
+        assert!(!encoded(secret).iter().any(|text| output.contains(text)), "{secret}: {output}");
     }
     let mut files_with_password = Vec::new();
     for file in fs::read_dir(agent.data_dir()).unwrap().map(Result::unwrap) {

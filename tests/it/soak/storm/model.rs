@@ -240,8 +240,8 @@ impl Model {
     pub fn resolve(&mut self, state: &SystemState) {
         let found = |name: &str| {
             let key = format!("{}/{name}", self.application);
-            let one = state.workloads.iter().find(|one| one.key() == key)?;
-            Some((one.desired_state == wire::DesiredState::Running, one.generation))
+            let workload = state.workloads.iter().find(|workload| workload.key() == key)?;
+            Some((workload.desired_state == wire::DesiredState::Running, workload.generation))
         };
         let is_match = |workloads: &&ModelWorkloads| {
             NAMES.iter().all(|name| {

@@ -12,7 +12,8 @@ pub fn list_item(container: &Container) -> Value {
         "Id": container.id, "Names": [format!("/{}", container.name)], "Image": container.image,
         "ImageID": image_id(&container.image), "Command": container.details.command().join(" "),
         "Created": 1_767_225_600,
-        "Ports": [], "Labels": container.labels, "State": container.status, "Status": status(container),
+        "Ports": [], "Labels": container.labels, "State": container.status,
+        "Status": status(container),
         "HostConfig": {"NetworkMode": container.network},
         "NetworkSettings": {"Networks": {}}, "Mounts": mounts(container)
     })
@@ -50,7 +51,9 @@ fn status(container: &Container) -> String {
 }
 
 fn config(container: &Container) -> Value {
-    let mut config = json!({"Image": container.image, "Labels": container.labels, "Cmd": container.details.command()});
+    let mut config = json!({
+        "Image": container.image, "Labels": container.labels, "Cmd": container.details.command()
+    });
     config["Env"] = container.details.request["Env"].clone();
     if let Some(signal) = container.details.request["StopSignal"].as_str() {
         config["StopSignal"] = signal.into();
@@ -64,13 +67,15 @@ fn state(container: &Container) -> Value {
         "Status": container.status, "Running": running, "Paused": false, "Restarting": false,
         "OOMKilled": container.details.oom_killed, "Dead": false, "Pid": container.pid,
         "ExitCode": container.exit_code, "Error": container.details.error,
-        "StartedAt": logical_timestamp(container.started), "FinishedAt": exit_timestamp(container.finished_ms)
+        "StartedAt": logical_timestamp(container.started),
+        "FinishedAt": exit_timestamp(container.finished_ms)
     });
     if container.details.has_health_check() {
         // In the fake engine, the first health probe runs immediately and succeeds.
         let health = if running { "healthy" } else { "unhealthy" };
         let probe = json!({
-            "Start": logical_timestamp(container.started), "End": logical_timestamp(container.started), "ExitCode": 0, "Output": ""
+            "Start": logical_timestamp(container.started),
+            "End": logical_timestamp(container.started), "ExitCode": 0, "Output": ""
         });
         state["Health"] = json!({"Status": health, "FailingStreak": 0, "Log": [probe]});
     }

@@ -208,7 +208,8 @@ impl EngineState {
         let line = json!({
             "status": action, "id": id, "from": image, "Type": "container",
             "Action": action, "Actor": {"ID": id, "Attributes": attributes},
-            "scope": "local", "time": 1_767_225_600 + self.logical_time, "timeNano": self.logical_time
+            "scope": "local", "time": 1_767_225_600 + self.logical_time,
+            "timeNano": self.logical_time
         });
         self.events.push((labels.clone(), line.to_string()));
     }

@@ -133,7 +133,7 @@ impl Program {
         let text = match args[0] {
             "exit" => {
                 return Next::Terminate(Termination::Exit(
-                    args.get(1).map_or(last_exit_code, |w| w.parse().unwrap()),
+                    args.get(1).map_or(last_exit_code, |word| word.parse().unwrap()),
                 ));
             }
             "sleep" if number(1).is_some_and(|seconds| seconds < LONG_SLEEP_SECONDS) => {

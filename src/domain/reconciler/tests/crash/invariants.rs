@@ -51,13 +51,13 @@ fn container_mismatches(world: &World, workload: &ExpectedWorkload) -> Vec<Strin
     let running: Vec<&FakeContainer> =
         owned.filter(|container| container.state == ContainerState::Running).collect();
     match (&running[..], workload.desired) {
-        ([one], Desired::Running) => {
+        ([container], Desired::Running) => {
             let mut mismatches = Vec::new();
-            if &*one.image != workload.running_image {
-                mismatches.push(format!("runs {}", one.image));
+            if &*container.image != workload.running_image {
+                mismatches.push(format!("runs {}", container.image));
             }
             let same_boot = world.boot == world::BOOT;
-            if same_boot && one.started_at_ns / 1_000_000 < workload.started_after_ms {
+            if same_boot && container.started_at_ns / 1_000_000 < workload.started_after_ms {
                 mismatches.push("was not restarted".to_owned());
             }
             mismatches
@@ -104,7 +104,7 @@ fn inconsistencies(world: &World) -> Vec<String> {
                 "{uid} has next {next:?}, retired {discards:?}, rollback target {previous:?}"
             ));
         }
-        let in_memory = world.reconciler.cx.workloads.get(uid).map(|w| w.record());
+        let in_memory = world.reconciler.cx.workloads.get(uid).map(|workload| workload.record());
         if in_memory != Some(row) {
             violations
                 .push(format!("stored record {row:?} differs from in-memory record {in_memory:?}"));

@@ -197,8 +197,10 @@ impl ExpectedState {
         match step {
             Apply(image) => {
                 let works = image.starts_with('a');
-                let running_image =
-                    workload.as_ref().filter(|_| !works).map_or(*image, |w| w.running_image);
+                let running_image = workload
+                    .as_ref()
+                    .filter(|_| !works)
+                    .map_or(*image, |workload| workload.running_image);
                 let (uid, desired, after) = match &workload {
                     Some(w) => (w.uid.clone(), w.desired, w.started_after_ms),
                     None => (uid.clone(), Desired::Running, 0),
@@ -241,8 +243,9 @@ impl Scenario {
     /// agent.
     pub fn has_no_unrequested_exits(&self) -> bool {
         let mut all = self.setup.iter().chain(self.steps);
-        let exits_by_itself =
-            |image: &str| ["crashing", "brief", "proving"].iter().any(|w| image.starts_with(w));
+        let exits_by_itself = |image: &str| {
+            ["crashing", "brief", "proving"].iter().any(|prefix| image.starts_with(prefix))
+        };
         !all.any(|step| {
             matches!(step, Exit | Vanish) || matches!(step, Apply(image) if exits_by_itself(image))
         })

@@ -24,9 +24,9 @@ fn transition_log(world: &World) -> Vec<String> {
 
 /// Asserts that no workload waits for another and that no dependency bookkeeping is left over.
 pub(super) fn assert_no_dependency_waits(world: &World) {
-    for w in world.reconciler.cx.workloads.iter() {
-        let key = &w.record().manifest.key;
-        let state = w.dependencies();
+    for workload in world.reconciler.cx.workloads.iter() {
+        let key = &workload.record().manifest.key;
+        let state = workload.dependencies();
         assert!(state.stopped_for.is_empty(), "{key} is still stopped for a dependency update");
         assert!(state.affected_by.is_empty(), "{key} still follows a dependency update");
         assert!(state.affected_dependents.is_empty(), "{key} still has affected dependents");

@@ -280,7 +280,10 @@ fn rollback_stops_running_container_before_starting_old_one() {
     world.engine.calls.clear();
     let uid = world.status_of("web").uid.clone();
     let failure = crate::domain::workload::UpdateFailure::Retryable("check failed".into());
-    world.reconciler.cx.update(&uid, |w, context| w.fail_verification(failure, context));
+    world
+        .reconciler
+        .cx
+        .update(&uid, |workload, context| workload.fail_verification(failure, context));
     world.reconciler.cx.workloads.mark(&uid);
     world.feed(Event::Deadline);
     assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));

@@ -49,9 +49,9 @@ fn container_images(world: &World) -> Vec<&str> {
 
 fn running_image(world: &World) -> &str {
     let mut live = world.engine.model.all().filter(|container| container.state.is_live());
-    let one = live.next().expect("a container should be running");
+    let container = live.next().expect("a container should be running");
     assert!(live.next().is_none(), "more than one container is live");
-    &one.image
+    &container.image
 }
 
 /// Advances the clock by `within` milliseconds and returns the boot-clock times at which a

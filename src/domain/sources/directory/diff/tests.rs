@@ -152,14 +152,14 @@ fn registry(name: &str, host: &str) -> Registry {
 fn registry_summary(before: &[(&str, &str, Option<&str>)], files: &[(&str, FileState)]) -> String {
     let before = before.iter().map(|(name, host, file)| {
         let source = if file.is_some() { Source::Directory } else { Source::Local };
-        let one = Registry { source, origin: file.map(origin), ..registry(name, host) };
-        (one.name.clone(), one)
+        let entry = Registry { source, origin: file.map(origin), ..registry(name, host) };
+        (entry.name.clone(), entry)
     });
     let plan = plan_sync("/m", &listing(files), &[], &BTreeMap::new(), &before.collect());
-    let all = plan.registries.values().map(|one| {
-        let file = one.origin.as_ref().map_or("", |origin| &origin.file);
-        assert_eq!(one.source == Source::Directory, one.origin.is_some());
-        format!("{}@{}<{file}", one.name, one.host)
+    let all = plan.registries.values().map(|entry| {
+        let file = entry.origin.as_ref().map_or("", |origin| &origin.file);
+        assert_eq!(entry.source == Source::Directory, entry.origin.is_some());
+        format!("{}@{}<{file}", entry.name, entry.host)
     });
     let rejected = plan.rejected.keys().map(|file| format!("!{file}"));
     all.chain(rejected).collect::<Vec<_>>().join(" ")
