@@ -324,7 +324,7 @@ impl World {
             ExternalChange::DuplicateForeign => {
                 tags.container_name = ContainerName::new(name.as_str());
                 tags.store = StoreId::new("fedcba9876543210");
-                tags.uid = Uid::new("somebody-else's");
+                tags.uid = Uid::new("foreign-uid");
             }
             _ => {}
         }

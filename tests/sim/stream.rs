@@ -61,7 +61,7 @@ impl World {
     /// works.
     pub fn send_unrelated_event(&mut self) {
         let Some(agent_id) = self.agent.as_ref().map(|agent| agent.id) else { return };
-        let (id, uid) = (ContainerId::new("somebody's"), Uid::new("nobody"));
+        let (id, uid) = (ContainerId::new("foreign-container"), Uid::new("unknown-uid"));
         let event = ContainerEvent { id, uid, action: ContainerAction::Changed };
         self.schedule_after(0, SimEvent::StreamEvent(agent_id, event));
     }
