@@ -44,7 +44,7 @@ fn failed_rerun_after_boot_is_retried() {
     world.apply(&[&job("each", Rerun::Boot)]);
     world.exit("each", 0);
     world.cut_power();
-    world.fail_next("start", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
     world.crash_and_restart();
     assert_eq!(world.state("each"), State::PendingStarting);
     let boot = world.boot.clone();

@@ -74,7 +74,7 @@ fn clock_jump_does_not_affect_grace_stability_or_idling() {
         world.advance(10_000);
         assert_eq!(world.state("web"), State::RunningOk);
         // SIGKILL follows 10 s after the stop signal, regardless of the wall clock.
-        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+        world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
         world.request_action("slow", WorkloadAction::Stop);
         jump_clock(&mut world, jump_ms);
         world.advance(9_999);
@@ -160,7 +160,7 @@ fn b79_clock_jump_is_logged_once_and_slewing_is_not() {
 fn b76_pull_that_failed_in_1970_is_retried_when_clock_is_set() {
     let mut world = world_for_jump(1);
     world.engine.missing_images.push("image:1".to_owned());
-    world.fail_next("pull", &[EngineErrorKind::Transient; 6]);
+    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient; 6]);
     world.apply(&[&workload("web", |_| {})]);
     world.advance(200_000);
     let attempts = world.call_count("pull");

@@ -82,7 +82,7 @@ fn claims_entry_written_by_another_process() {
         &mut world,
         Intent::Remove { uid, container_name: instance, container: None },
     );
-    world.fail_next("remove", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Remove, &[EngineErrorKind::Transient]);
     world.crash_and_restart();
     let entry = &world.store.durable.entries[&seq];
     assert_eq!((&*entry.token, entry.attempts), ("token-1", 2), "{entry:?}");

@@ -166,7 +166,7 @@ fn crash_loop_restarts_wait_for_max_delay() {
     );
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 300_000)));
     // A failed start is also retried only after the maximum delay.
-    world.fail_next("start", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
     world.advance(300_000);
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 300_000)));
 }

@@ -44,7 +44,7 @@ fn backoff_depends_on_run_duration_not_on_event_delay() {
 #[test]
 fn immediate_exit_observed_late_still_backs_off() {
     let mut world = World::new();
-    world.fail_next("exit after start", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::ExitAfterStart, &[EngineErrorKind::Transient]);
     world.hanging_calls.push("inspect");
     world.apply(&[&workload("web", |_| {})]);
     let details = world.engine.model.all().next().map(FakeContainer::details).unwrap();

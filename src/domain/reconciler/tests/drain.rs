@@ -31,7 +31,7 @@ fn scheduled(name: &str, schedule: u32, grace: u64) -> Arc<WorkloadManifest> {
 }
 
 fn ignore_next_signals(world: &mut World, count: usize) {
-    world.fail_next("ignore signal", &vec![EngineErrorKind::Transient; count]);
+    world.fail_next(FaultPoint::IgnoreSignal, &vec![EngineErrorKind::Transient; count]);
 }
 
 #[test]

@@ -176,7 +176,7 @@ fn failed_list_call_removes_and_creates_nothing() {
     world.apply(&[&workload("web", |_| {})]);
     world.engine.calls.clear();
     world.fail_next(
-        "list",
+        FaultPoint::List,
         &[EngineErrorKind::Transient, EngineErrorKind::InvalidResponse, EngineErrorKind::Timeout],
     );
     world.advance(60_000);
@@ -191,7 +191,10 @@ fn failed_inspect_is_treated_as_unknown_not_absent() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
     world.advance(30_000);
-    world.fail_next("inspect", &[EngineErrorKind::Transient, EngineErrorKind::InvalidResponse]);
+    world.fail_next(
+        FaultPoint::Inspect,
+        &[EngineErrorKind::Transient, EngineErrorKind::InvalidResponse],
+    );
     world.exit("web", 1);
     assert_eq!(world.call_count("create"), 1);
     assert_eq!(world.state("web"), State::RunningOk, "the last observed state should be kept");
@@ -339,7 +342,7 @@ fn new_store_adopts_matching_containers_and_blocks_on_others() {
 fn workloads_with_timed_out_calls_share_one_slot() {
     let mut world = World::new();
     let many: Vec<_> = (0..5).map(|n| workload(&format!("w{n}"), |_| {})).collect();
-    world.fail_next("create", &[EngineErrorKind::Timeout; 5]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::Timeout; 5]);
     world.apply(&many.iter().collect::<Vec<_>>());
     world.hanging_calls.push("inspect");
     let before = world.reconciler.operations.ids().len();
@@ -350,7 +353,7 @@ fn workloads_with_timed_out_calls_share_one_slot() {
 #[test]
 fn exit_event_before_start_result_is_not_lost() {
     let mut world = World::new();
-    world.fail_next("exit after start", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::ExitAfterStart, &[EngineErrorKind::Transient]);
     world.apply(&[&workload_with_policy("job", RestartPolicy::Never)]);
     assert_eq!(world.state("job"), State::SucceededOk);
 }
@@ -358,7 +361,10 @@ fn exit_event_before_start_result_is_not_lost() {
 #[test]
 fn conflicting_name_without_container_is_abandoned() {
     let mut world = World::new();
-    world.fail_next("create", &[EngineErrorKind::NameConflict, EngineErrorKind::NameConflict]);
+    world.fail_next(
+        FaultPoint::Create,
+        &[EngineErrorKind::NameConflict, EngineErrorKind::NameConflict],
+    );
     world.apply(&[&workload("web", |_| {})]);
     assert_eq!(
         world.engine.calls,
@@ -375,7 +381,10 @@ fn conflicting_name_without_container_is_abandoned() {
 #[test]
 fn late_create_after_name_conflict_is_adopted() {
     let mut world = World::new();
-    world.fail_next("create", &[EngineErrorKind::NameConflict, EngineErrorKind::NameConflict]);
+    world.fail_next(
+        FaultPoint::Create,
+        &[EngineErrorKind::NameConflict, EngineErrorKind::NameConflict],
+    );
     let web = workload("web", |_| {});
     world.apply(&[&web]);
     let name = "bargee-web-00000001";
@@ -447,7 +456,7 @@ fn foreign_container_using_reserved_name_is_left_alone() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
     world.hanging_calls.push("create");
-    world.fail_next("create", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::Transient]);
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
     let name = world.stored_record("web").next.as_ref().unwrap().name.to_string();
     let labels = OwnerLabels {

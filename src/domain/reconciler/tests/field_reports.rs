@@ -109,7 +109,7 @@ fn b28_policy_always_starts_container_from_any_stopped_state() {
     // Case: the container was created but never started.
     let mut world = World::new();
     world.hanging_calls.push("start");
-    world.fail_next("start", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
     world.apply(&[&workload("web", |_| {})]);
     assert_eq!(world.engine.model.all().next().unwrap().state, ContainerState::Created);
     let world = world.restart_agent(BOOT);
@@ -170,7 +170,7 @@ fn b59_offline_boot_starts_all_workloads_from_local_images() {
     world.advance(10_000);
     world.cut_power();
     world.engine.calls.clear();
-    world.fail_next("pull", &[EngineErrorKind::Transient; 9]);
+    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient; 9]);
     world.crash_and_restart();
     for name in ["missing", "always", "never"] {
         assert_eq!(world.state(name), State::RunningOk, "{name}");

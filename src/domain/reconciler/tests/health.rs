@@ -41,7 +41,7 @@ fn healthy_world() -> World {
 /// Makes `web` unhealthy and has it ignore the resulting SIGTERM, so that its stop stays in
 /// progress.
 fn begin_unhealthy_stop(mut world: World) -> World {
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.set_health("web", Unhealthy);
     assert_eq!(world.state("web"), State::StoppingRequestedAtRuntime);
     world
@@ -169,7 +169,7 @@ fn unhealthy_restart_follows_policy_regardless_of_exit_code() {
         (RestartPolicy::Never, false),
     ] {
         let mut world = started_world(OnUnhealthy::Restart, |spec| spec.restart.policy = policy);
-        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+        world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
         world.set_health("web", Unhealthy);
         assert_eq!(world.call_count("SIGTERM"), usize::from(should_restart), "{policy:?}");
         if should_restart {
@@ -342,7 +342,7 @@ fn stale_unhealthy_inspect_after_exit_counts_one_restart() {
 fn ignores_unhealthy_result_during_requested_stop() {
     for action in [WorkloadAction::Stop, WorkloadAction::Restart, WorkloadAction::Remove] {
         let mut world = healthy_world();
-        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+        world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
         world.request_action("web", action.clone());
         world.set_health("web", Unhealthy);
         assert_eq!(world.status_of("web").error_message, "", "{action:?}");
@@ -389,7 +389,7 @@ fn container_being_replaced_is_not_restarted_for_health() {
     })]);
     world.set_health("web", Unhealthy);
     // The new container fails to start, so the update rolls back to the old one.
-    world.fail_next("start", &[EngineErrorKind::InvalidSpec]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::InvalidSpec]);
     world.release_responses();
     assert_running(&world, Starting);
     assert_eq!((world.status_of("web").observed_generation, restart_count(&world)), (1, 0));
@@ -606,7 +606,7 @@ fn rechecks_health_after_engine_outage_before_stopping() {
 #[test]
 fn unconfirmed_unhealthy_stop_is_resent_and_counted_once() {
     let mut world = healthy_world();
-    world.fail_next("signal", &[EngineErrorKind::Timeout, EngineErrorKind::Unreachable]);
+    world.fail_next(FaultPoint::Signal, &[EngineErrorKind::Timeout, EngineErrorKind::Unreachable]);
     world.set_health("web", Unhealthy);
     world.advance(MINUTE);
     assert_running(&world, Starting);

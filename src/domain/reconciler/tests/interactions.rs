@@ -87,7 +87,7 @@ fn rolls_back_before_running_overdue_update_retry() {
 fn update_is_retried_when_old_revision_cannot_start() {
     let mut world = World::new();
     start_failing_update(&mut world);
-    world.fail_next("start", &[EngineErrorKind::Transient; 100]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient; 100]);
     world.advance(10_000);
     assert_eq!((world.running_count(), world.status_of("web").failure_count), (0, 1));
     world.advance(4 * MINUTE);
@@ -155,7 +155,7 @@ fn exit_after_inspect_during_drain_counts_as_interruption() {
     };
     world.apply(&[&with_health_check("a", never), &scheduled_job("b", 2)]);
     world.advance(MINUTE);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.feed(Event::Drain(None));
     world.set_health("a", Health::Healthy);
     world.exit("a", 143);
@@ -178,7 +178,7 @@ fn exit_after_inspect_during_drain_does_not_fail_update() {
     world.set_health("a", Health::Healthy);
     world.advance(MINUTE);
     world.apply(&[&new]);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.feed(Event::Drain(None));
     world.set_health("a", Health::Healthy);
     world.exit("a", 143);
@@ -240,7 +240,7 @@ fn drain_stops_running_rollback_container() {
 fn status_message_attributes_stop_to_drain() {
     let mut world = World::new();
     world.apply(&[&scheduled_job("a", 1)]);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.feed(Event::Drain(None));
     assert_reason!(world.status_of("a"), StatusReason::Stopping { cause: StopCause::Shutdown, .. });
 }
@@ -297,7 +297,7 @@ fn container_that_recovers_before_stop_is_persisted_keeps_running() {
 fn exit_after_unpersistable_repeated_stop_is_not_a_crash() {
     let mut world = World::new();
     world.apply(&[&workload_with_policy("job", RestartPolicy::Never)]);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.request_action("job", WorkloadAction::Restart);
     world.store.fails = true;
     world.crash_and_restart();

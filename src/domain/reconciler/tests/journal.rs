@@ -93,7 +93,7 @@ fn running_unremovable_duplicate_blocks_start() {
             add_duplicate(&mut world, id, phase);
             world.engine.unremovable.push(ContainerId::new(id));
         }
-        world.fail_next("ignore signal", &[EngineErrorKind::Transient; 100]);
+        world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient; 100]);
         world.advance(limits::FULL_COMPARE_MS + wait_ms);
         world.request_action("web", WorkloadAction::Start);
         world.advance(limits::FULL_COMPARE_MS * 5);
@@ -115,7 +115,7 @@ fn running_unremovable_duplicate_blocks_start() {
 #[test]
 fn created_replacement_takes_over_from_container_that_never_ran() {
     let mut world = World::new();
-    world.fail_next("start", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
     world.apply(&[&web_manifest(1)]);
     let next = add_duplicate(&mut world, "next", ContainerState::Created);
     let row = world.store.durable.rows.values_mut().next().unwrap();
@@ -159,7 +159,7 @@ fn removal_blocked_by_store_failure_resumes_after_recovery() {
 fn container_name_is_never_reused() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.apply(&[&web_manifest(2)]);
     let first = world.stored_record("web").next.clone().unwrap();
     world.engine.take(first.name.as_str());
@@ -179,7 +179,7 @@ fn reserved_name_is_not_mistaken_for_existing_container() {
     world.apply(&[&web_manifest(1)]);
     let id = world.container_id("web");
     world.engine.unremovable.push(id.clone());
-    world.fail_next("create", &[EngineErrorKind::Panicked, EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::Panicked, EngineErrorKind::Transient]);
     let container = world.engine.find_mut(id.as_str());
     container.state = ContainerState::Dead;
     let uid = container.labels().uid.clone();

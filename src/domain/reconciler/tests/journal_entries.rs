@@ -129,7 +129,7 @@ fn replay_request_does_not_shorten_grace_period() {
     let uid = Uid::new("gone");
     add_container(&mut world, &uid, "web-deaf", ContainerState::Running);
     add_leftover_entries(&mut world, vec![remove(&uid, "web-deaf")]);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.crash_and_restart();
     assert_eq!((world.call_count("SIGTERM"), world.call_count("remove")), (1, 0));
     world.send_request(Request::Replay(None));
@@ -145,7 +145,7 @@ fn replay_request_retries_failed_entry_immediately() {
     let uid = Uid::new("gone");
     add_container(&mut world, &uid, "web-stuck", ContainerState::Exited);
     add_leftover_entries(&mut world, vec![remove(&uid, "web-stuck")]);
-    world.fail_next("remove", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Remove, &[EngineErrorKind::Transient]);
     world.crash_and_restart();
     assert_eq!(world.call_count("remove"), 1);
     assert!(!world.entries[&Seq(1)].error.is_empty());
@@ -165,7 +165,7 @@ fn entry_records_error_of_failed_inspect() {
         let uid = if has_row { world.status_of("web").uid.clone() } else { Uid::new("gone") };
         add_container(&mut world, &uid, "web-odd", ContainerState::Exited);
         add_leftover_entries(&mut world, vec![remove(&uid, "web-odd")]);
-        world.fail_next("inspect", &[EngineErrorKind::Transient; 2]);
+        world.fail_next(FaultPoint::Inspect, &[EngineErrorKind::Transient; 2]);
         world.crash_and_restart();
         let seq = Seq(world.store.durable.last_seq);
         assert!(world.entries[&seq].error.contains("Transient"), "{has_row}: {:?}", world.entries);
@@ -196,9 +196,9 @@ fn record_is_written_later_when_start_proceeds_without_commit() {
     world.store_hangs = true;
     // The start is sent without waiting for its hanging commit, and then fails without changing the
     // record again.
-    world.fail_next("start", &[EngineErrorKind::ContainerNotFound]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::ContainerNotFound]);
     world.exit("web", 7);
-    world.fail_next("inspect", &[EngineErrorKind::Timeout; 9]);
+    world.fail_next(FaultPoint::Inspect, &[EngineErrorKind::Timeout; 9]);
     let commit = world.hung_commit.expect("a commit should be pending");
     world.advance(limits::START_COMMIT_WAIT_MS);
     assert_eq!(world.call_count("start"), 2);
@@ -232,7 +232,7 @@ fn restarts_do_not_pile_up_commits_in_hanging_store() {
 #[test]
 fn unconfirmed_creates_with_same_name_are_tracked_once() {
     let mut world = World::new();
-    world.fail_next("create", &[EngineErrorKind::Timeout; 300]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::Timeout; 300]);
     world.apply(&[&workload("web", |_| {})]);
     world.advance(600_000);
     let unconfirmed = world
@@ -266,7 +266,7 @@ fn dropping_entry_during_claim_is_not_a_store_failure() {
     let uid = Uid::new("gone");
     add_container(&mut world, &uid, "web-stuck", ContainerState::Exited);
     add_leftover_entries(&mut world, vec![remove(&uid, "web-stuck")]);
-    world.fail_next("remove", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Remove, &[EngineErrorKind::Transient]);
     world.hanging_calls.push("remove");
     world.crash_and_restart();
     world.store.allows_contract_violations = true;
@@ -315,7 +315,7 @@ fn waiting_removal_detects_store_recovery() {
     world.apply(&[&workload("web", |_| {})]);
     let uid = world.status_of("web").uid.clone();
     add_container(&mut world, &uid, "web-twin", ContainerState::Running);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     while world.call_count("SIGTERM") == 0 {
         world.advance(1_000);
     }

@@ -68,7 +68,7 @@ mod update;
 mod world;
 
 use crate::testkit::FakeContainer;
-use world::{BOOT, Store, World, fake_container};
+use world::{BOOT, FaultPoint, Store, World, fake_container};
 
 /// Builds a manifest in the `default` application that uses `image:1`, with `change` applied to its
 /// spec.

@@ -148,30 +148,30 @@ fn run_timeout_survives_agent_crash() {
 #[test]
 fn permanent_start_failure_ends_run_with_exit_code() {
     let table = [
-        ("start", EngineErrorKind::InvalidSpec, 127),
-        ("create", EngineErrorKind::InvalidSpec, 125),
-        ("create", EngineErrorKind::HostPath, 125),
-        ("pull", EngineErrorKind::Pull(PullErrorReason::NotFound), 125),
+        (FaultPoint::Start, EngineErrorKind::InvalidSpec, 127),
+        (FaultPoint::Create, EngineErrorKind::InvalidSpec, 125),
+        (FaultPoint::Create, EngineErrorKind::HostPath, 125),
+        (FaultPoint::Pull, EngineErrorKind::Pull(PullErrorReason::NotFound), 125),
     ];
-    for (call_name, kind, code) in table {
+    for (call, kind, code) in table {
         let mut world = World::new();
-        if call_name == "pull" {
+        if call == FaultPoint::Pull {
             world.engine.missing_images.push("image:1".to_owned());
         }
-        world.fail_next(call_name, &[kind]);
+        world.fail_next(call, &[kind]);
         run(&mut world, "job", AUTO_REMOVE);
         let (state, status) = (world.state("job"), world.status_of("job"));
-        assert_eq!((state, status.exit_code), (State::FailedExecFailed, Some(code)), "{call_name}");
+        assert_eq!((state, status.exit_code), (State::FailedExecFailed, Some(code)), "{call:?}");
         assert!(!status.exit_error.is_empty());
         world.cut_power();
         world.crash_and_restart();
-        assert_eq!(world.status_of("job").exit_code, Some(code), "{call_name}");
+        assert_eq!(world.status_of("job").exit_code, Some(code), "{call:?}");
         world.advance(ONE_OFF_RETENTION_MS - 1);
-        assert_eq!(world.running_count(), 0, "{call_name}");
+        assert_eq!(world.running_count(), 0, "{call:?}");
         world.advance(1);
         assert!(
             world.workload_statuses.is_empty() && world.engine.model.containers.is_empty(),
-            "{call_name}"
+            "{call:?}"
         );
     }
 }
@@ -180,13 +180,13 @@ fn permanent_start_failure_ends_run_with_exit_code() {
 fn transient_start_failure_is_retried_a_limited_number_of_times() {
     let errors = [EngineErrorKind::Transient; MAX_ONE_OFF_ATTEMPTS as usize];
     let mut world = World::new();
-    world.fail_next("start", &errors[1..]);
+    world.fail_next(FaultPoint::Start, &errors[1..]);
     run(&mut world, "job", OneOffRun::default());
     world.advance(60_000);
     assert_eq!(world.state("job"), State::RunningOk);
 
     let mut world = World::new();
-    world.fail_next("start", &errors);
+    world.fail_next(FaultPoint::Start, &errors);
     run(&mut world, "job", OneOffRun::default());
     world.advance(600_000);
     assert_eq!(world.status_of("job").exit_code, Some(125));
@@ -210,7 +210,7 @@ fn run_waits_for_missing_mount_after_power_cut() {
     run(&mut world, "job", AUTO_REMOVE);
     world.advance(10_000);
     world.cut_power();
-    world.fail_next("start", &[EngineErrorKind::HostPath; 2]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::HostPath; 2]);
     world.crash_and_restart();
     assert_eq!(world.state("job"), State::PendingWaitingToStart);
     world.advance(60_000);

@@ -233,7 +233,7 @@ fn no_pull_starts_while_quiesced() {
 fn sigkill_escalation_waits_for_resume() {
     let mut world = World::new();
     world.apply(&[&workload("a", |_| {})]);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.request_action("a", WorkloadAction::Stop);
     world.quiesce(limits::QUIESCE_MS);
     world.advance(MINUTE);

@@ -39,8 +39,16 @@ impl Random {
 }
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
-const CALL_NAMES: [&str; 8] =
-    ["create", "start", "inspect", "signal", "remove", "list", "pull", "network"];
+const CALLS: [FaultPoint; 8] = [
+    FaultPoint::Create,
+    FaultPoint::Start,
+    FaultPoint::Inspect,
+    FaultPoint::Signal,
+    FaultPoint::Remove,
+    FaultPoint::List,
+    FaultPoint::Pull,
+    FaultPoint::RemoveNetwork,
+];
 const ERROR_KINDS: [EngineErrorKind; 11] = [
     EngineErrorKind::Unreachable,
     EngineErrorKind::Timeout,
@@ -299,15 +307,15 @@ fn random_step(world: &mut World, acknowledged: &mut Acknowledged, random: &mut 
         7..=9 => exit_random_container(world, random),
         10 => remove_random_container(world, random),
         11..=13 => {
-            let (call_name, kind) = (*random.pick(&CALL_NAMES), *random.pick(&ERROR_KINDS));
-            world.fail_next(call_name, &[kind]);
+            let (call, kind) = (*random.pick(&CALLS), *random.pick(&ERROR_KINDS));
+            world.fail_next(call, &[kind]);
         }
-        14 => world.fail_next("ignore signal", &[EngineErrorKind::Transient]),
+        14 => world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]),
         15 if random.below(2) == 0 => {
-            world.fail_next("exit after start", &[EngineErrorKind::Transient])
+            world.fail_next(FaultPoint::ExitAfterStart, &[EngineErrorKind::Transient])
         }
         15 => world.fail_next(
-            "lose response",
+            FaultPoint::LoseResponse,
             &[*random.pick(&[EngineErrorKind::Timeout, EngineErrorKind::Unreachable])],
         ),
         16 if random.below(2) == 0 => world.store.fails = !world.store.fails,
@@ -318,7 +326,7 @@ fn random_step(world: &mut World, acknowledged: &mut Acknowledged, random: &mut 
         19 => toggle_unremovable(world, random),
         20 => match random.below(3) {
             0 => world.release_responses(),
-            _ => world.hanging_calls.push(CALL_NAMES[usize::try_from(random.below(8)).unwrap()]),
+            _ => world.hanging_calls.push(CALLS[usize::try_from(random.below(8)).unwrap()].name()),
         },
         21 => pause_or_unpause_container(world, random),
         22..=23 => set_random_crash_point(world, random),

@@ -123,7 +123,7 @@ fn rebuild_starts_stopped_or_succeeded_workload() {
 #[test]
 fn rebuild_retries_permanently_failed_workload() {
     let mut world = World::new();
-    world.fail_next("create", &[EngineErrorKind::InvalidSpec; 5]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::InvalidSpec; 5]);
     world.apply(&[&web_manifest(1)]);
     world.advance(600_000);
     assert_eq!(world.status_of("web").runtime_state, RuntimeState::Failed);
@@ -134,7 +134,7 @@ fn rebuild_retries_permanently_failed_workload() {
 
     // A rebuild also recovers a workload whose container was created but could not be started.
     let mut world = World::new();
-    world.fail_next("start", &[EngineErrorKind::InvalidSpec; 5]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::InvalidSpec; 5]);
     world.apply(&[&web_manifest(1)]);
     world.advance(600_000);
     let (task, calls) = rebuild(&mut world);
@@ -193,7 +193,7 @@ fn old_container_is_supervised_during_rebuild_pull() {
 fn rebuild_retries_generation_of_failed_update() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
-    world.fail_next("create", &[EngineErrorKind::InvalidSpec; 2]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::InvalidSpec; 2]);
     world.apply(&[&web_manifest(2)]);
     assert_eq!(rebuild(&mut world).0, TaskState::Failed);
     assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
@@ -215,7 +215,7 @@ fn rebuild_uses_local_image_when_pull_fails() {
     world.apply(&[&web_manifest(1)]);
     world.advance(60_000);
     let old = world.container_id("web");
-    world.fail_next("pull", &[EngineErrorKind::Transient; 9]);
+    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient; 9]);
     world.engine.calls.clear();
     let task = world.request_action("web", WorkloadAction::Rebuild);
     assert_eq!(world.task_state(task), TaskState::Done);
@@ -231,29 +231,37 @@ fn rebuild_uses_local_image_when_pull_fails() {
 /// device. A failed create or start always does.
 #[test]
 fn failed_rebuild_keeps_old_container_running_and_reports_error() {
-    for call_name in ["pull", "no image", "create", "start"] {
+    for (call, has_image) in [
+        (FaultPoint::Pull, true),
+        (FaultPoint::Pull, false),
+        (FaultPoint::Create, true),
+        (FaultPoint::Start, true),
+    ] {
         let mut world = World::new();
-        let pull = if call_name == "pull" { PullPolicy::Always } else { PullPolicy::Missing };
+        let pull = if call == FaultPoint::Pull && has_image {
+            PullPolicy::Always
+        } else {
+            PullPolicy::Missing
+        };
         world.apply(&[&workload("web", |spec| {
             spec.image = "image:1".to_owned();
             spec.pull = pull;
         })]);
-        if call_name == "no image" {
+        if !has_image {
             world.engine.missing_images.push("image:1".to_owned());
-            world.fail_next("pull", &[EngineErrorKind::Transient]);
+            world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient]);
         }
-        let call_name = if call_name == "no image" { "pull" } else { call_name };
         world.advance(60_000);
         let old = world.container_id("web");
-        world.fail_next(call_name, &[EngineErrorKind::Transient]);
+        world.fail_next(call, &[EngineErrorKind::Transient]);
         world.engine.calls.clear();
         let task = world.request_action("web", WorkloadAction::Rebuild);
-        assert_eq!(world.task_state(task), TaskState::Failed, "{call_name}");
+        assert_eq!(world.task_state(task), TaskState::Failed, "{call:?}");
         assert!(world.tasks[&task].message.contains("Transient"), "{:?}", world.tasks[&task]);
         let status = world.status_of("web");
         assert_eq!((status.state, status.container.as_ref()), (State::RunningOk, Some(&old)));
         assert_eq!((status.failed_update.as_ref(), status.restart_count), (None, 0));
-        assert_eq!(world.call_count("SIG"), usize::from(call_name == "start"), "{call_name}");
+        assert_eq!(world.call_count("SIG"), usize::from(call == FaultPoint::Start), "{call:?}");
         assert_rebuild_complete(world);
     }
 }
@@ -263,10 +271,10 @@ fn failed_rebuild_keeps_old_container_running_and_reports_error() {
 #[test]
 fn rebuild_without_old_container_does_not_wait_for_registry() {
     let mut world = World::new();
-    world.fail_next("create", &[EngineErrorKind::InvalidSpec; 5]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::InvalidSpec; 5]);
     world.apply(&[&web_manifest(1)]);
     world.advance(600_000);
-    world.fail_next("pull", &[EngineErrorKind::Transient; 3]);
+    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient; 3]);
     assert_eq!(rebuild(&mut world).0, TaskState::Done);
     assert_eq!((world.state("web"), world.call_count("pull")), (State::RunningOk, 1));
 }

@@ -35,7 +35,7 @@ fn apply_does_not_start_stopped_workload() {
 fn stop_is_persisted_first_and_escalates_to_sigkill() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     let task = world.request_action("web", WorkloadAction::Stop);
     assert!(world.stored_record("web").requests.stop.is_some());
     assert_eq!(world.state("web"), State::StoppingRequestedAtRuntime);
@@ -113,7 +113,7 @@ fn apply_during_removal_creates_new_workload_that_waits() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
     let old = world.status_of("web").uid.clone();
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.request_action("web", WorkloadAction::Remove);
     assert_eq!(world.apply(&[&workload("web", |_| {})]), [(1, Change::Created)]);
     assert_eq!(world.running_count(), 1, "only the old container should be running");
@@ -185,7 +185,7 @@ fn stop_is_delayed_until_its_commit_succeeds() {
 fn next_agent_completes_interrupted_stop() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.request_action("web", WorkloadAction::Stop);
     let mut world = world.restart_agent(BOOT);
     world.advance(1_000);

@@ -65,7 +65,7 @@ fn rejected_set_restores_record_and_leaves_container_unchanged() {
         let mut world = World::new();
         world.apply(&[&with_memory_limit(64)]);
         let original_id = world.container_id("web");
-        world.fail_next("limit", &[kind]);
+        world.fail_next(FaultPoint::Resize, &[kind]);
         assert!(matches!(set_memory_limit(&mut world, 1), Response::Applied(..)));
         let status = world.status_of("web");
         assert_eq!((status.generation, status.observed_generation), (3, 3), "{kind:?}");
@@ -84,7 +84,7 @@ fn rejected_set_restores_record_and_leaves_container_unchanged() {
 fn manifest_with_rejected_limits_is_kept_and_retried() {
     let mut world = World::new();
     world.apply(&[&with_memory_limit(64)]);
-    world.fail_next("limit", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Resize, &[EngineErrorKind::Transient]);
     world.apply(&[&with_memory_limit(1)]);
     let status = world.status_of("web");
     assert_eq!((status.generation, status.observed_generation), (2, 1));
@@ -101,7 +101,7 @@ fn limits_are_reapplied_after_unconfirmed_resize() {
     for agent_crashes in [false, true] {
         let mut world = World::new();
         world.apply(&[&with_memory_limit(64)]);
-        world.fail_next("limit", &[EngineErrorKind::Timeout]);
+        world.fail_next(FaultPoint::Resize, &[EngineErrorKind::Timeout]);
         world.apply(&[&with_memory_limit(32)]);
         assert_eq!(world.status_of("web").observed_generation, 1);
         if agent_crashes {
@@ -156,7 +156,7 @@ fn recreated_container_gets_resized_limits() {
 fn backs_off_when_engine_rejects_all_limits() {
     let mut world = World::new();
     world.apply(&[&with_memory_limit(64)]);
-    world.fail_next("limit", &[EngineErrorKind::Transient; 100]);
+    world.fail_next(FaultPoint::Resize, &[EngineErrorKind::Transient; 100]);
     world.apply(&[&with_memory_limit(32)]);
     world.advance(120_000);
     assert_eq!((world.state("web"), world.call_count("limit")), (State::RunningOk, 2));
@@ -167,7 +167,7 @@ fn backs_off_when_engine_rejects_all_limits() {
     // give another workload exclusive CPUs.
     let mut world = World::new();
     world.apply(&[&with_memory_limit(64)]);
-    world.fail_next("limit", &[EngineErrorKind::InvalidSpec; 100]);
+    world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec; 100]);
     world.apply(&[&workload("plc", |spec| {
         (spec.resources.cpus_milli, spec.resources.cpu_bind) = (Some(1_000), true);
     })]);
@@ -180,11 +180,11 @@ fn backs_off_when_engine_rejects_all_limits() {
 fn set_skips_resize_backoff() {
     let mut world = World::new();
     world.apply(&[&with_memory_limit(64)]);
-    world.fail_next("limit", &[EngineErrorKind::InvalidSpec]);
+    world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec]);
     set_memory_limit(&mut world, 1);
     assert_eq!(world.status_of("web").rejected_resize.as_ref().unwrap().generation, 2);
     // This time the engine also rejects restoring the previous limits.
-    world.fail_next("limit", &[EngineErrorKind::InvalidSpec; 2]);
+    world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec; 2]);
     set_memory_limit(&mut world, 1);
     assert_eq!(world.stored_record("web").manifest, with_memory_limit(64));
     set_memory_limit(&mut world, 32);
@@ -198,7 +198,7 @@ fn rejected_limits_do_not_prevent_start() {
     world.request_action("web", WorkloadAction::Stop);
     world.advance(20_000);
     set_memory_limit(&mut world, 1);
-    world.fail_next("limit", &[EngineErrorKind::InvalidSpec; 2]);
+    world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec; 2]);
     world.request_action("web", WorkloadAction::Start);
     // The container starts with its old limits, and the previous manifest is restored.
     assert_eq!((world.state("web"), memory_limit_mib(&world)), (State::RunningOk, 64));
@@ -210,7 +210,7 @@ fn rejection_of_superseded_limits_does_not_affect_newer_ones() {
     let mut world = World::new();
     world.apply(&[&with_memory_limit(64)]);
     world.hanging_calls.push("limit");
-    world.fail_next("limit", &[EngineErrorKind::InvalidSpec]);
+    world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec]);
     set_memory_limit(&mut world, 1);
     set_memory_limit(&mut world, 2);
     world.release_responses();

@@ -116,7 +116,7 @@ fn externally_removed_container_is_recreated_per_policy() {
 #[test]
 fn rejected_start_gives_up_after_five_attempts() {
     let mut world = World::new();
-    world.fail_next("start", &[EngineErrorKind::InvalidSpec; 5]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::InvalidSpec; 5]);
     world.apply(&[&workload("web", |_| {})]);
     assert_eq!(world.state("web"), State::PendingStartingFailed);
     world.advance(3_600_000);
@@ -133,7 +133,7 @@ fn rejected_start_gives_up_after_five_attempts() {
 #[test]
 fn b29_transient_start_error_retries_forever_without_restart_count() {
     let mut world = World::new();
-    world.fail_next("start", &[EngineErrorKind::Transient; 12]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient; 12]);
     world.apply(&[&workload("web", |_| {})]);
     assert_eq!(world.state("web"), State::PendingStarting);
     world.advance(3_600_000);
@@ -250,7 +250,7 @@ fn start_without_effect_counts_as_failed_attempt() {
 #[test]
 fn missing_network_is_reported_and_retried_with_backoff() {
     let mut world = World::new();
-    world.fail_next("start", &[EngineErrorKind::NetworkNotFound; 4]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::NetworkNotFound; 4]);
     world.apply(&[&workload("web", |_| {})]);
     assert!(world.status_of("web").error_message.contains("NetworkNotFound"));
     world.advance(70_000);
@@ -274,7 +274,7 @@ fn failed_job_with_unrecorded_run_is_not_shown_as_retrying() {
     row.runs.boot = Some(crate::domain::ids::BootId::new("boot-0"));
     let next = row.next.as_mut().unwrap();
     (next.id, next.run) = (None, None);
-    world.fail_next("start", &[EngineErrorKind::Conflict]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Conflict]);
     world.crash_and_restart();
     world.advance(600_000);
     assert_eq!((world.state("job"), world.call_count("start")), (State::FailedExecFailed, 2));

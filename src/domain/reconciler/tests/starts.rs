@@ -124,7 +124,7 @@ fn old_containers_are_removed_after_all_starts() {
     let mut world = World::new();
     world.apply(&[&workload("a", |_| {}), &workload("b", |_| {})]);
     // Give `a` an old container whose first removal fails.
-    world.fail_next("remove", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Remove, &[EngineErrorKind::Transient]);
     world.apply(&[&workload("a", |spec| spec.image = "image:2".to_owned())]);
     world.advance(30_000);
     assert_eq!((world.call_count("remove"), world.container_count()), (1, 3));
@@ -189,7 +189,7 @@ fn hanging_starts_do_not_block_stops_removals_or_inspects() {
 fn failed_start_frees_its_slot() {
     let mut world = World::new();
     world.hanging_calls.push("start");
-    world.fail_next("start", &[EngineErrorKind::Timeout; MAX_CONCURRENT_STARTS]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Timeout; MAX_CONCURRENT_STARTS]);
     let manifests: Vec<_> = (0..5).map(|n| workload(&format!("w{n}"), |_| {})).collect();
     world.apply(&manifests.iter().collect::<Vec<_>>());
     for _ in 0..MAX_CONCURRENT_STARTS {

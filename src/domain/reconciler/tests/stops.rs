@@ -34,7 +34,7 @@ fn slow_containers_get_one_sigterm_then_sigkill_after_grace() {
     apply(&mut world, &many_workloads(200, grace));
     world.advance(60_000);
     take_call_counts(&mut world);
-    world.fail_next("ignore signal", &FAULTS);
+    world.fail_next(FaultPoint::IgnoreSignal, &FAULTS);
     apply(
         &mut world,
         &many_workloads(200, |spec| {
@@ -63,7 +63,7 @@ fn slow_containers_get_one_sigterm_then_sigkill_after_grace() {
 fn sigkill_is_repeated_every_10s_and_reported() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.fail_next("ignore signal", &FAULTS);
+    world.fail_next(FaultPoint::IgnoreSignal, &FAULTS);
     world.request_action("web", WorkloadAction::Stop);
     assert_reason!(
         world.status_of("web"),
@@ -88,7 +88,7 @@ fn sigkill_is_repeated_every_10s_and_reported() {
     // the earlier SIGKILL.
     world.engine.faults.clear();
     world.request_action("web", WorkloadAction::Start);
-    world.fail_next("ignore signal", &FAULTS);
+    world.fail_next(FaultPoint::IgnoreSignal, &FAULTS);
     world.request_action("web", WorkloadAction::Restart);
     assert_reason!(
         world.status_of("web"),
@@ -100,7 +100,7 @@ fn sigkill_is_repeated_every_10s_and_reported() {
 /// calls are in flight at once.
 fn in_flight_after_timeouts(world: &mut World) -> usize {
     apply(world, &many_workloads(5, |_| {}));
-    world.fail_next("signal", &[EngineErrorKind::Timeout; 5]);
+    world.fail_next(FaultPoint::Signal, &[EngineErrorKind::Timeout; 5]);
     for n in 0..5 {
         world.request_action(&format!("w{n:03}"), WorkloadAction::Stop);
     }

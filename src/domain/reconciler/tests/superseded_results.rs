@@ -14,7 +14,7 @@ fn failed_network_removal_does_not_block_new_workload() {
         let mut world = World::new();
         world.apply(&[&workload("a", |_| {})]);
         world.hanging_calls.push("remove network");
-        world.fail_next("network", &[kind]);
+        world.fail_next(FaultPoint::RemoveNetwork, &[kind]);
         world.request_action("a", WorkloadAction::Remove);
         world.apply(&[&workload("b", |_| {})]);
         assert_eq!(world.state("b"), State::PendingWaitingToStart);
@@ -27,7 +27,7 @@ fn failed_network_removal_does_not_block_new_workload() {
 /// Covers failures of create and start, both for a workload's first container and for an update.
 #[test]
 fn failure_of_superseded_call_does_not_fail_new_generation() {
-    for call in ["create", "start"] {
+    for call in [FaultPoint::Create, FaultPoint::Start] {
         for kind in
             [EngineErrorKind::InvalidSpec, EngineErrorKind::Transient, EngineErrorKind::HostPath]
         {
@@ -36,12 +36,12 @@ fn failure_of_superseded_call_does_not_fail_new_generation() {
                 if update {
                     world.apply(&[&web_manifest(1)]);
                 }
-                world.hanging_calls.push(call);
+                world.hanging_calls.push(call.name());
                 world.fail_next(call, &[kind]);
                 world.apply(&[&web_manifest(2)]);
                 world.apply(&[&web_manifest(3)]);
                 world.release_responses();
-                let context = format!("{call} {kind:?} {update}");
+                let context = format!("{call:?} {kind:?} {update}");
                 let status = world.status_of("web");
                 assert_eq!(status.failed_update, None, "{context}");
                 assert_eq!(status.state, State::RunningOk, "{context}: {}", status.reason);
@@ -133,7 +133,7 @@ fn old_container_is_supervised_while_update_is_pulling() {
     assert_eq!((world.running_count(), world.status_of("web").restart_count), (1, 1));
     // A second crash and a failed start of the old container back off as usual and do not fail the
     // update.
-    world.fail_next("start", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
     world.exit("web", 1);
     world.advance(10_000);
     assert_eq!(world.call_count("start"), 3, "the second attempt should wait for the backoff");
@@ -173,7 +173,7 @@ fn signal_is_sent_while_update_is_pulling() {
 fn earlier_stop_does_not_affect_externally_restarted_container() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.request_action("web", WorkloadAction::Stop);
     // The container exits and is restarted externally before the agent notices. Then the user
     // requests a start.
@@ -195,8 +195,8 @@ fn failed_restart_is_not_retried_after_policy_changes_to_never() {
         world.apply(&[&workload("web", |_| {})]);
         world.advance(60_000);
         world.hanging_calls = vec!["create", "start"];
-        world.fail_next("create", &[EngineErrorKind::Transient]);
-        world.fail_next("start", &[EngineErrorKind::Transient]);
+        world.fail_next(FaultPoint::Create, &[EngineErrorKind::Transient]);
+        world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
         world.exit("web", 0);
         world.advance(20_000);
         world.apply(&[&workload("web", |spec| spec.restart.policy = RestartPolicy::Never)]);

@@ -63,7 +63,7 @@ fn failed_pull_during_update_leaves_old_container_running() {
     world.apply(&[&web_manifest(1)]);
     let old = world.container_id("web");
     world.engine.missing_images.push("image:2".to_owned());
-    world.fail_next("pull", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient]);
     world.engine.calls.clear();
     world.apply(&[&web_manifest(2)]);
     assert_eq!(world.call_count("SIG"), 0, "the old container should never be stopped");
@@ -85,7 +85,7 @@ fn rolls_back_when_new_container_cannot_start() {
         let mut world = World::new();
         world.apply(&[&web_manifest(1)]);
         let old = world.container_id("web");
-        world.fail_next("start", &[kind]);
+        world.fail_next(FaultPoint::Start, &[kind]);
         world.apply(&[&web_manifest(2)]);
         assert_eq!(world.container_id("web"), old);
         assert_eq!(world.state("web"), State::RunningOk);
@@ -105,7 +105,7 @@ fn reapplying_old_manifest_keeps_old_container() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
     let old = world.container_id("web");
-    world.fail_next("create", &[EngineErrorKind::InvalidSpec]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::InvalidSpec]);
     world.apply(&[&web_manifest(2)]);
     world.apply(&[&web_manifest(1)]);
     assert_eq!(world.container_id("web"), old);
@@ -182,7 +182,7 @@ fn stopped_workload_is_updated_at_next_start() {
 #[test]
 fn timed_out_create_is_inspected_before_retry() {
     let mut world = World::new();
-    world.fail_next("create", &[EngineErrorKind::Timeout]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::Timeout]);
     world.apply(&[&web_manifest(1)]);
     world.advance(5_000);
     assert_eq!(
@@ -221,7 +221,7 @@ fn rolls_back_when_network_is_missing() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
     let old = world.container_id("web");
-    world.fail_next("start", &[EngineErrorKind::NetworkNotFound]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::NetworkNotFound]);
     world.apply(&[&web_manifest(2)]);
     assert_eq!((world.container_id("web"), world.state("web")), (old, State::RunningOk));
     assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
@@ -235,7 +235,7 @@ fn b58_recreating_container_of_same_generation_does_not_pull() {
     world.apply(&[&always]);
     world.advance(10_000);
     let mut world = world.restart_agent(BOOT);
-    world.fail_next("pull", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient]);
     world.engine.model.containers.clear();
     world.advance(120_000);
     assert_eq!((world.call_count("pull"), world.state("web")), (0, State::RunningOk));
@@ -246,7 +246,7 @@ fn rolls_back_when_new_container_start_conflicts() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
     let old = world.container_id("web");
-    world.fail_next("start", &[EngineErrorKind::Conflict]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Conflict]);
     world.apply(&[&web_manifest(2)]);
     world.advance(30_000);
     assert_eq!(world.container_id("web"), old);
@@ -261,7 +261,7 @@ fn late_create_of_failed_update_does_not_replace_running_container() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
     let old = world.container_id("web");
-    world.fail_next("create", &[EngineErrorKind::InvalidSpec]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::InvalidSpec]);
     world.apply(&[&web_manifest(2)]);
     let mut late = world.engine.find(old.as_str()).unwrap().clone();
     late.id = ContainerId::new("late");

@@ -395,7 +395,7 @@ fn failed_dependency_pull_does_not_block_dependent_update() {
     let (db, web) = (standalone("db"), dependent("web", &[("db", Running)]));
     let mut world = running_world(&[db.clone(), web.clone()]);
     world.engine.missing_images.push("image:9".to_owned());
-    world.fail_next("pull", &[EngineErrorKind::Transient; 200]);
+    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient; 200]);
     world.apply(&[&with_image(&db, 9), &with_image(&web, 2)]);
     world.advance(30 * MINUTE);
     let status = world.status_of("web");

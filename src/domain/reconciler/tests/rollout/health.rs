@@ -117,7 +117,7 @@ fn unhealthy_update_rolls_back_regardless_of_policy() {
     ] {
         // The process handles SIGTERM and exits with code 0, which must not count as a successful
         // job.
-        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+        world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
         world.set_health("web", Unhealthy);
         let status = world.status_of("web");
         assert_eq!(status.state, State::StoppingRequestedAtRuntime, "{context}");
@@ -155,7 +155,7 @@ fn image_health_check_does_not_affect_verification() {
 fn user_request_overrides_unhealthy_rollback_in_progress() {
     let stopping_world = || {
         let mut world = updated_world(|_| {});
-        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+        world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
         world.set_health("web", Unhealthy);
         world
     };

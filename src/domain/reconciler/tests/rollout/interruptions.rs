@@ -26,7 +26,7 @@ fn newer_generation_replaces_unverified_and_keeps_stable_container() {
 fn failed_create_of_newer_generation_keeps_unverified_one_running() {
     let mut world = stable_world(600_000, 1);
     world.apply(&[&web_manifest(2)]);
-    world.fail_next("create", &[EngineErrorKind::InvalidSpec]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::InvalidSpec]);
     world.apply(&[&web_manifest(3)]);
     assert_eq!((running_image(&world), world.status_of("web").observed_generation), ("image:2", 2));
     world.advance(30_000);
@@ -39,7 +39,7 @@ fn failed_create_of_newer_generation_keeps_unverified_one_running() {
 
     let mut world = stable_world(3_000, 1);
     world.apply(&[&web_manifest(2)]);
-    world.fail_next("create", &[EngineErrorKind::InvalidSpec]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::InvalidSpec]);
     world.apply(&[&web_manifest(3)]);
     world.advance(3_000);
     assert_eq!(container_images(&world), ["image:1"]);
@@ -52,7 +52,7 @@ fn failed_start_of_newer_generation_rolls_back_to_stable_revision() {
     let old = world.container_id("web");
     world.apply(&[&web_manifest(2)]);
     world.advance(10_000);
-    world.fail_next("start", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
     world.apply(&[&web_manifest(3)]);
     assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));
 }
@@ -257,7 +257,7 @@ fn failed_start_during_verification_rolls_back() {
         let mut world = stable_world(600_000, 1);
         world.apply(&[&web_manifest(2)]);
         world.advance(20_000);
-        world.fail_next("start", &[kind]);
+        world.fail_next(FaultPoint::Start, &[kind]);
         kill_engine(&mut world);
         revive_engine(&mut world);
         assert_eq!(

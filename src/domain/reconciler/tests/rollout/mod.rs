@@ -92,7 +92,7 @@ fn status_shows_image_of_running_container() {
         ("image:1", Some("image:1"))
     );
     world.engine.missing_images.push("image:3".to_owned());
-    world.fail_next("pull", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient]);
     world.apply(&[&web_manifest(3)]);
     let mut world = world.restart_agent(BOOT);
     assert_eq!(

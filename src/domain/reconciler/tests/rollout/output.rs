@@ -49,7 +49,7 @@ fn saves_last_output_before_removing_failed_container() {
 fn failed_or_hanging_output_read_does_not_block_rollback() {
     for new_world in [World::new, World::with_recreate_on_restart] {
         let mut world = make_stable(new_world(), 3_000, 1);
-        world.fail_next("output", &[EngineErrorKind::Transient]);
+        world.fail_next(FaultPoint::ReadOutput, &[EngineErrorKind::Transient]);
         world.apply(&[&web_manifest(2)]);
         world.advance(3_000);
         assert_eq!(
@@ -111,7 +111,7 @@ fn pending_output_is_not_read_after_workload_is_removed() {
 fn output_of_failed_rebuild_is_not_read() {
     let mut world = stable_world(3_000, 1);
     let old = world.container_id("web");
-    world.fail_next("exit after start", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::ExitAfterStart, &[EngineErrorKind::Transient]);
     world.request_action("web", WorkloadAction::Rebuild);
     world.advance(10 * MINUTE);
     assert_eq!((world.call_count("create"), world.container_id("web")), (1, old));

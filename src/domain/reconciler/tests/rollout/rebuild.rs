@@ -69,7 +69,7 @@ fn rebuild_retries_failed_update_immediately_and_resets_attempts() {
 #[test]
 fn rebuild_retries_rejected_update_once() {
     let mut world = stable_world(600_000, 1);
-    world.fail_next("create", &[EngineErrorKind::InvalidSpec; 2]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::InvalidSpec; 2]);
     world.apply(&[&web_manifest(2)]);
     let task = world.request_action("web", WorkloadAction::Rebuild);
     assert_eq!((world.task_state(task), running_image(&world)), (TaskState::Failed, "image:1"));
@@ -124,7 +124,7 @@ fn rebuild_keeps_failed_container_when_pull_fails() {
         spec.pull = PullPolicy::Always;
     })]);
     world.exit("web", 1);
-    world.fail_next("pull", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient]);
     let task = world.request_action("web", WorkloadAction::Rebuild);
     assert_eq!(world.task_state(task), TaskState::Failed);
     assert_eq!(world.state("web"), State::FailedExecFailed);

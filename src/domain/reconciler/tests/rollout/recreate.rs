@@ -55,7 +55,7 @@ fn exited_container_is_kept_until_backoff_ends_then_recreated() {
 #[test]
 fn failed_start_recreates_container_and_counts_as_failure() {
     let mut world = World::with_recreate_on_restart();
-    world.fail_next("start", &[EngineErrorKind::InvalidSpec; 5]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::InvalidSpec; 5]);
     world.apply(&[&web_manifest(1)]);
     assert_eq!(world.state("web"), State::PendingStartingFailed);
     assert_eq!(take_calls(&mut world), ["create image:1", "start"]);
@@ -164,11 +164,11 @@ fn rollback_recreates_container_of_old_revision() {
 
 #[test]
 fn rolls_back_when_create_or_start_is_rejected() {
-    for call_name in ["create", "start"] {
+    for call in [FaultPoint::Create, FaultPoint::Start] {
         let mut world = stable_recreating_world(600_000, 1);
-        world.fail_next(call_name, &[EngineErrorKind::InvalidSpec]);
+        world.fail_next(call, &[EngineErrorKind::InvalidSpec]);
         world.apply(&[&web_manifest(2)]);
-        assert_eq!(running_image(&world), "image:1", "{call_name}");
+        assert_eq!(running_image(&world), "image:1", "{call:?}");
         assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
         assert!(!world.status_of("web").update_will_retry);
         assert_eq!(world.container_count(), 1);
@@ -178,8 +178,8 @@ fn rolls_back_when_create_or_start_is_rejected() {
 #[test]
 fn update_is_retried_after_old_revision_fails_permanently() {
     let mut world = stable_recreating_world(600_000, 1);
-    world.fail_next("create", &[EngineErrorKind::Transient]);
-    world.fail_next("start", &[EngineErrorKind::InvalidSpec; 5]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::InvalidSpec; 5]);
     world.apply(&[&web_manifest(2)]);
     world.advance(4 * MINUTE);
     assert_eq!(world.status_of("web").runtime_state, RuntimeState::Failed);
@@ -194,7 +194,7 @@ fn failed_preflight_leaves_old_container_running() {
     let mut world = stable_recreating_world(600_000, 1);
     let old = world.container_id("web");
     world.engine.missing_images.push("image:2".to_owned());
-    world.fail_next("pull", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient]);
     world.apply(&[&web_manifest(2)]);
     assert_eq!(take_calls(&mut world), ["check image:2", "pull image:2"]);
     assert_eq!((world.container_id("web"), world.state("web")), (old, State::RunningOk));
@@ -257,7 +257,7 @@ fn crashing_rebuild_rolls_back_and_is_not_retried() {
     assert_eq!(world.call_count("pull"), 0);
 
     let mut world = stable_recreating_world(600_000, 1);
-    world.fail_next("start", &[EngineErrorKind::InvalidSpec]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::InvalidSpec]);
     let task = world.request_action("web", WorkloadAction::Rebuild);
     assert_eq!((world.task_state(task), running_image(&world)), (TaskState::Failed, "image:1"));
 }
@@ -269,7 +269,7 @@ fn rolls_back_to_stable_revision_that_had_no_container() {
     let mut world = stable_recreating_world(3_000, 1);
     world.exit("web", 1);
     world.exit("web", 1);
-    world.fail_next("create", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::Transient]);
     world.advance(20_000);
     assert_eq!(world.container_count(), 0);
     world.apply(&[&web_manifest(2)]);

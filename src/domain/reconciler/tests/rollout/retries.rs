@@ -42,11 +42,11 @@ fn stable_retry_clears_failed_update() {
 
 #[test]
 fn rejected_update_is_not_retried_until_new_generation() {
-    for call in ["create", "start"] {
+    for call in [FaultPoint::Create, FaultPoint::Start] {
         let mut world = stable_world(600_000, 1);
         world.fail_next(call, &[EngineErrorKind::InvalidSpec]);
         world.apply(&[&web_manifest(2)]);
-        assert_eq!(running_image(&world), "image:1", "{call}");
+        assert_eq!(running_image(&world), "image:1", "{call:?}");
         assert_eq!(world.status_of("web").next_attempt, None);
         assert_reason!(world.status_of("web"), StatusReason::RolledBack { next_attempt: None, .. });
         assert_eq!(update_attempt_times(&mut world, 24 * 60 * MINUTE), [0; 0]);
@@ -110,9 +110,11 @@ fn service_stays_up_through_repeated_update_failures() {
         ("exits immediately", |world| world.engine.crashing_images.push("image:2".to_owned())),
         ("cannot be pulled", |world| {
             world.engine.missing_images.push("image:2".to_owned());
-            world.fail_next("pull", &[EngineErrorKind::Transient; 9]);
+            world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient; 9]);
         }),
-        ("cannot be created", |world| world.fail_next("create", &[EngineErrorKind::Transient; 9])),
+        ("cannot be created", |world| {
+            world.fail_next(FaultPoint::Create, &[EngineErrorKind::Transient; 9])
+        }),
         ("is rejected", |world| world.engine.rejected_images.push("image:2".to_owned())),
     ];
     for (case, inject_failure) in cases {
@@ -178,7 +180,7 @@ fn port_conflict_fails_update_without_stopping_old_container() {
 #[test]
 fn rolls_back_when_port_conflict_appears_only_at_start() {
     let mut world = stable_world(600_000, 1);
-    world.fail_next("start", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
     let old = world.container_id("web");
     world.apply(&[&web_manifest(2)]);
     assert_eq!((world.container_id("web"), running_image(&world)), (old, "image:1"));

@@ -51,7 +51,7 @@ pub(super) fn not_yet_inspected(policy: RestartPolicy) -> World {
 
 pub(super) fn mount_missing(policy: RestartPolicy) -> World {
     let mut world = World::new();
-    world.fail_next("create", &[EngineErrorKind::HostPath]);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::HostPath]);
     world.apply(&[&base_manifest(policy, |_| {})]);
     world
 }
@@ -215,7 +215,7 @@ pub(super) fn apply_with_hanging_call(
 pub(super) fn pull_failed(policy: RestartPolicy) -> World {
     let mut world = World::new();
     world.engine.missing_images.push("image:1".to_owned());
-    world.fail_next("pull", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient]);
     world.apply(&[&base_manifest(policy, |_| {})]);
     world
 }
@@ -224,7 +224,7 @@ pub(super) fn pull_failed(policy: RestartPolicy) -> World {
 /// any, is still pending.
 pub(super) fn start_failed(policy: RestartPolicy, kind: EngineErrorKind, attempts: usize) -> World {
     let mut world = World::new();
-    world.fail_next("start", &vec![kind; attempts]);
+    world.fail_next(FaultPoint::Start, &vec![kind; attempts]);
     world.apply(&[&base_manifest(policy, |_| {})]);
     while world.call_count("start") < attempts {
         world.advance(10_000);
@@ -238,7 +238,7 @@ pub(super) fn updating(policy: RestartPolicy, call: &'static str) -> World {
     let mut world = running(policy);
     match call {
         "" => {}
-        "SIGTERM" => world.fail_next("ignore signal", &[EngineErrorKind::Transient]),
+        "SIGTERM" => world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]),
         call => world.hanging_calls.push(call),
     }
     world.apply(&[&updated_manifest(policy)]);
@@ -260,7 +260,7 @@ pub(super) fn rebuilt(policy: RestartPolicy) -> World {
 
 pub(super) fn update_failed(policy: RestartPolicy, kind: EngineErrorKind) -> World {
     let mut world = running(policy);
-    world.fail_next("create", &[kind]);
+    world.fail_next(FaultPoint::Create, &[kind]);
     world.apply(&[&updated_manifest(policy)]);
     world
 }
@@ -287,7 +287,7 @@ pub(super) fn unhealthy(policy: RestartPolicy, case: UnhealthyCase) -> World {
     world.apply(&[&base_manifest(policy, |spec| spec.health_check = check)]);
     world.advance(5_000);
     if matches!(case, UnhealthyCase::Stopping | UnhealthyCase::RollingBack) {
-        world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+        world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     }
     world.set_health("w", Health::Unhealthy);
     world
@@ -386,7 +386,7 @@ pub(super) fn stop_without_engine(policy: RestartPolicy) -> World {
 /// Returns a test world in which `action` has sent SIGTERM to `w`, whose process ignores it.
 pub(super) fn ignoring_sigterm(policy: RestartPolicy, action: WorkloadAction) -> World {
     let mut world = running(policy);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.request_action("w", action);
     world
 }
@@ -395,7 +395,7 @@ pub(super) fn ignoring_sigterm(policy: RestartPolicy, action: WorkloadAction) ->
 /// survives both.
 pub(super) fn surviving_sigkill(policy: RestartPolicy, action: WorkloadAction) -> World {
     let mut world = running(policy);
-    world.fail_next("ignore signal", &[EngineErrorKind::Transient; 2]);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient; 2]);
     world.request_action("w", action);
     world.advance(10_000);
     world
@@ -406,7 +406,7 @@ pub(super) fn removal(policy: RestartPolicy, hangs: bool) -> World {
     if hangs {
         world.hanging_calls.push("remove");
     } else {
-        world.fail_next("remove", &[EngineErrorKind::Transient]);
+        world.fail_next(FaultPoint::Remove, &[EngineErrorKind::Transient]);
     }
     world.request_action("w", WorkloadAction::Remove);
     world

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::World;
+use super::{FaultPoint, World};
 use crate::domain::ids::{ContainerId, RequestId, Source, TaskId, Uid};
 use crate::domain::protocol::event::{ContainerAction, ContainerEvent, Event};
 use crate::domain::protocol::request::{Apply, Request, WorkloadAction};
@@ -149,8 +149,8 @@ impl World {
         self.feed(Event::Container(event));
     }
 
-    pub fn fail_next(&mut self, call_name: &'static str, kinds: &[EngineErrorKind]) {
-        self.engine.fail_next(call_name, kinds);
+    pub fn fail_next(&mut self, point: FaultPoint, kinds: &[EngineErrorKind]) {
+        self.engine.fail_next(point, kinds);
     }
 
     /// Returns the number of logged engine calls that start with `prefix`.

@@ -4,7 +4,7 @@
 use std::collections::btree_map::ValuesMut;
 use std::collections::{BTreeMap, VecDeque};
 
-use super::faults::{DeferredOperation, ScheduledCompletion};
+use super::faults::{DeferredOperation, FaultPoint, ScheduledCompletion};
 use crate::domain::ids::{ContainerId, EngineId};
 use crate::domain::protocol::event::{ContainerEvent, Event};
 use crate::domain::protocol::operation::{NewContainer, OperationKind, OperationResult};
@@ -31,12 +31,8 @@ pub struct Engine {
     pub other_data_root: DataRoot,
     /// A log of every call that reached the engine, such as `"create image:1"` or `"SIGTERM"`.
     pub calls: Vec<String>,
-    /// Queued errors by call name, such as `"create"`. Each call consumes one.
-    ///
-    /// Three special keys change behavior instead of failing a call: `"ignore signal"` makes a
-    /// process survive one signal, `"exit after start"` makes it exit right after it starts, and
-    /// `"lose response"` executes a call but returns the error.
-    pub faults: BTreeMap<&'static str, VecDeque<EngineErrorKind>>,
+    /// Queued errors. Each time the engine passes a fault point, it consumes one.
+    pub faults: BTreeMap<FaultPoint, VecDeque<EngineErrorKind>>,
     /// Images that are not present on the device and must be pulled first.
     pub missing_images: Vec<String>,
     /// Images for which creating a container fails with `InvalidSpec`.
@@ -88,22 +84,22 @@ impl Engine {
             model,
             clock_ahead,
             identity,
-            other_data_root: other,
+            other_data_root,
             unremovable,
-            is_unreachable: gone,
+            is_unreachable,
             deferred,
-            scheduled_exits: ends,
+            scheduled_exits,
             ..
         } = self;
         Self {
             model,
             clock_ahead,
             identity,
-            other_data_root: other,
+            other_data_root,
             unremovable,
-            is_unreachable: gone,
+            is_unreachable,
             deferred,
-            scheduled_exits: ends,
+            scheduled_exits,
             ..Self::default()
         }
     }
@@ -124,31 +120,34 @@ impl Engine {
         self.wall_ms(now) * 1_000_000
     }
 
-    /// Takes the next error queued for the named engine call, if there is one.
-    pub fn take_fault(&mut self, call_name: &'static str) -> Option<EngineError> {
-        let kind = self.faults.get_mut(call_name)?.pop_front()?;
+    /// Takes the next error queued for `point`, if there is one.
+    pub fn take_fault(&mut self, point: FaultPoint) -> Option<EngineError> {
+        let kind = self.faults.get_mut(&point)?.pop_front()?;
         // A rejected start carries exit code 127 ("command not found"), because the engine learns
         // that the command is missing when it tries to run it.
-        let exit_code =
-            if (call_name, kind) == ("start", EngineErrorKind::InvalidSpec) { 127 } else { 0 };
+        let exit_code = if (point, kind) == (FaultPoint::Start, EngineErrorKind::InvalidSpec) {
+            127
+        } else {
+            0
+        };
         Some(EngineError {
             exit_code,
-            ..EngineError::new(kind, call_name, "x", format!("{kind:?}"))
+            ..EngineError::new(kind, point.name(), "x", format!("{kind:?}"))
         })
     }
 
-    /// Fails with the next error queued for the named engine call, if there is one.
-    fn fail_if_injected(&mut self, call_name: &'static str) -> Result<(), EngineError> {
-        self.take_fault(call_name).map_or(Ok(()), Err)
+    /// Fails with the next error queued for `point`, if there is one.
+    fn fail_if_injected(&mut self, point: FaultPoint) -> Result<(), EngineError> {
+        self.take_fault(point).map_or(Ok(()), Err)
     }
 
-    pub fn fail_next(&mut self, call_name: &'static str, kinds: &[EngineErrorKind]) {
-        self.faults.entry(call_name).or_default().extend(kinds);
+    pub fn fail_next(&mut self, point: FaultPoint, kinds: &[EngineErrorKind]) {
+        self.faults.entry(point).or_default().extend(kinds);
     }
 
     pub fn list(&mut self, now: u64) -> Result<Vec<ContainerSummary>, EngineError> {
         self.calls.push("list".to_owned());
-        let mut result = match self.take_fault("list") {
+        let mut result = match self.take_fault(FaultPoint::List) {
             Some(error) => Err(error),
             None if self.returns_empty_list => Ok(Vec::new()),
             None => Ok(self.model.list()),
@@ -162,7 +161,7 @@ impl Engine {
 
     pub fn pull(&mut self, image: &str) -> Result<(), EngineError> {
         self.calls.push(format!("pull {image}"));
-        let result = self.fail_if_injected("pull");
+        let result = self.fail_if_injected(FaultPoint::Pull);
         if result.is_ok() {
             self.missing_images.retain(|missing| missing != image);
         }
@@ -201,14 +200,14 @@ impl Engine {
             OperationKind::Resize(id, limits) => self.resize(id, limits),
             OperationKind::Signal(id, signal) => {
                 self.calls.push(signal.as_str().to_owned());
-                self.fail_if_injected("signal")?;
+                self.fail_if_injected(FaultPoint::Signal)?;
                 self.signal(id, signal.as_str(), now)
             }
             OperationKind::ReadOutput(id, _) => self.read_output(id),
             OperationKind::Remove(name) => self.remove(name.as_str()),
             OperationKind::RemoveNetwork(name) => {
                 self.calls.push("remove network".to_owned());
-                self.fail_if_injected("network")?;
+                self.fail_if_injected(FaultPoint::RemoveNetwork)?;
                 // The real engine client treats removing a missing network, or one that is in use,
                 // as success.
                 let _ = self.model.remove_network(name);
@@ -223,7 +222,7 @@ impl Engine {
         limits: &ResourceUpdate,
     ) -> Result<OperationResult, EngineError> {
         self.calls.push("limit".to_owned());
-        let injected = self.fail_if_injected("limit");
+        let injected = self.fail_if_injected(FaultPoint::Resize);
         // A call with an unknown outcome takes effect, as if the engine died before answering.
         let result = match &injected {
             Err(error) if !error.kind.is_result_unknown() => Ok(()),
@@ -235,7 +234,7 @@ impl Engine {
 
     fn inspect(&mut self, name: &str, now: u64) -> Result<OperationResult, EngineError> {
         self.calls.push("inspect".to_owned());
-        self.fail_if_injected("inspect")?;
+        self.fail_if_injected(FaultPoint::Inspect)?;
         if let Some(container) = self.find(name) {
             let mut details = container.details();
             if details.state.is_live() {
@@ -252,7 +251,7 @@ impl Engine {
         self.calls.push(format!("create {image}"));
         self.check_paths(&new.manifest)?;
         self.check_ports(&new.ports_to_check)?;
-        self.fail_if_injected("create")?;
+        self.fail_if_injected(FaultPoint::Create)?;
         self.check_image(image)?;
         if self.rejected_images.contains(image) {
             return Err(EngineError::new(
@@ -299,7 +298,7 @@ impl Engine {
         self.calls.push(format!("check {image}"));
         self.check_paths(manifest)?;
         self.check_ports(ports)?;
-        self.fail_if_injected("check")?;
+        self.fail_if_injected(FaultPoint::Check)?;
         self.check_image(image).map(|()| OperationResult::PreflightOk)
     }
 
@@ -341,7 +340,7 @@ impl Engine {
     ) -> Result<OperationResult, EngineError> {
         self.calls.push("start".to_owned());
         manifest.map_or(Ok(()), |manifest| self.check_paths(manifest))?;
-        self.fail_if_injected("start")?;
+        self.fail_if_injected(FaultPoint::Start)?;
         let (name, wall_ns) = (id.as_str(), self.wall_ns(now));
         if self.ignores_starts {
             self.model.check_start(name)?;
@@ -362,7 +361,7 @@ impl Engine {
         self.scheduled_exits.extend(lifetime.map(|(ms, _)| (now + ms, id.clone(), started_at_ns)));
         let running = self.details(id);
         let crashes = self.crashing_images.contains(&image);
-        if crashes || self.take_fault("exit after start").is_some() {
+        if crashes || self.take_fault(FaultPoint::ExitAfterStart).is_some() {
             // Some engines record the start when the call returns, which is after a quick exit.
             self.model.exit(name, i32::from(crashes), started_at_ns - 1_000_000);
         }
@@ -383,7 +382,7 @@ impl Engine {
         self.model.check_signal(id.as_str())?;
         let workload = self.find_mut(id.as_str()).labels().key.name.to_string();
         let exits = !self.ignores_sigterm.contains(&workload.as_str()) || signal == "SIGKILL";
-        if exits && self.take_fault("ignore signal").is_none() {
+        if exits && self.take_fault(FaultPoint::IgnoreSignal).is_none() {
             self.model.exit(id.as_str(), 143, self.wall_ns(now));
             self.publish_events();
         }
@@ -392,7 +391,7 @@ impl Engine {
 
     fn read_output(&mut self, id: &ContainerId) -> Result<OperationResult, EngineError> {
         self.calls.push("read output".to_owned());
-        self.fail_if_injected("output")?;
+        self.fail_if_injected(FaultPoint::ReadOutput)?;
         match self.find(id.as_str()) {
             Some(container) => {
                 Ok(OperationResult::Output(format!("output of {}", container.image)))
@@ -408,7 +407,7 @@ impl Engine {
 
     fn remove(&mut self, name: &str) -> Result<OperationResult, EngineError> {
         self.calls.push("remove".to_owned());
-        self.fail_if_injected("remove")?;
+        self.fail_if_injected(FaultPoint::Remove)?;
         let id = self.find(name).map(|container| container.id.clone());
         if id.is_some_and(|id| self.unremovable.contains(&id)) {
             return Err(EngineError::new(

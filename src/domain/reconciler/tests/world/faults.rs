@@ -6,6 +6,50 @@ use crate::domain::protocol::event::Event;
 use crate::domain::protocol::operation::OperationKind;
 use crate::domain::runtime::error::EngineErrorKind;
 
+/// Where the fake engine consumes a queued error. Most variants fail the call of that name.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum FaultPoint {
+    List,
+    Pull,
+    Signal,
+    RemoveNetwork,
+    Resize,
+    Inspect,
+    Create,
+    Check,
+    Start,
+    ReadOutput,
+    Remove,
+    /// Makes a process exit right after it starts. The error kind is ignored.
+    ExitAfterStart,
+    /// Makes a process survive one signal. The error kind is ignored.
+    IgnoreSignal,
+    /// Executes the next call of any kind, but returns the error.
+    LoseResponse,
+}
+
+impl FaultPoint {
+    /// Returns the call name that appears in the injected error.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::List => "list",
+            Self::Pull => "pull",
+            Self::Signal => "signal",
+            Self::RemoveNetwork => "network",
+            Self::Resize => "limit",
+            Self::Inspect => "inspect",
+            Self::Create => "create",
+            Self::Check => "check",
+            Self::Start => "start",
+            Self::ReadOutput => "output",
+            Self::Remove => "remove",
+            Self::ExitAfterStart => "exit after start",
+            Self::IgnoreSignal => "ignore signal",
+            Self::LoseResponse => "lose response",
+        }
+    }
+}
+
 /// Crashes the agent at its `at`-th I/O operation (a store commit or an engine call), counted from
 /// 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -37,7 +37,8 @@ mod suspension;
 pub use engine::{DataRoot, Engine, fake_container};
 use faults::DeferredOperation;
 pub use faults::{
-    Completion, ConcurrentEvent, CrashPoint, CrashTiming, FaultMode, InjectedFault, Interleaving,
+    Completion, ConcurrentEvent, CrashPoint, CrashTiming, FaultMode, FaultPoint, InjectedFault,
+    Interleaving,
 };
 pub use store::Store;
 
@@ -575,10 +576,8 @@ impl World {
             !matches!(mode, FaultMode::CommitFails | FaultMode::CommitStalls(_))
         }) {
             None | Some(FaultMode::CommitFails | FaultMode::CommitStalls(_)) => {
-                let lost_response = self.engine.take_fault("lose response");
+                let lost_response = self.engine.take_fault(FaultPoint::LoseResponse);
                 let result = self.call(&operation.kind);
-                // With the `"lose response"` fault, the call takes effect but the agent receives an
-                // error.
                 lost_response.map_or(result, Err)
             }
             Some(FaultMode::FailWithoutEffect(kind)) => fail(kind),
