@@ -83,11 +83,10 @@ fn final_state_is_independent_of_apply_order() {
                 shuffled.swap(n, other);
             }
             let wait = random.pick(&[0, 10, 2_000]);
-            let apply_one =
-                |workload: &TestWorkload| (wait, Action::Apply(vec![*workload], false, false));
+            let apply_one = |workload: &TestWorkload| (wait, Action::apply(vec![*workload]));
             scripts[0].extend(all.iter().map(apply_one));
             scripts[1].extend(shuffled.iter().map(apply_one));
-            scripts[2].push((wait, Action::Apply(all, false, false)));
+            scripts[2].push((wait, Action::apply(all)));
         }
         let results = scripts
             .map(|actions| final_states(&Script { seed, engine, max_latency_ms: 20, actions }));

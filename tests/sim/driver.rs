@@ -21,7 +21,7 @@ use crate::workloads;
 impl World {
     pub fn execute_action(&mut self, action: &Action) {
         match action {
-            Action::Apply(specs, prune, start) => {
+            Action::Apply { workloads: specs, prune, start } => {
                 let manifests = specs.iter().map(workloads::build_manifest).collect::<Vec<_>>();
                 for (workload, manifest) in specs.iter().zip(&manifests) {
                     self.last_applied.insert(workload.key, manifest.clone());
@@ -127,7 +127,7 @@ impl World {
             Action::FailCommit(after, commit_fault) => {
                 self.store.commit_fault = Some((*after, *commit_fault))
             }
-            Action::KillAgent(durable, restart_delay_ms) => {
+            Action::KillAgent { commit_durable: durable, restart_delay_ms } => {
                 self.kill_agent(*durable);
                 self.schedule_after(*restart_delay_ms, SimEvent::StartAgent);
             }
@@ -142,7 +142,9 @@ impl World {
                 self.drain_agent();
                 self.schedule_after(*restart_delay_ms, SimEvent::StartAgent);
             }
-            Action::PowerCut(durable, agent, engine) => self.cut_power(*durable, *agent, *engine),
+            Action::PowerCut { commit_durable, agent_delay_ms, engine_delay_ms } => {
+                self.cut_power(*commit_durable, *agent_delay_ms, *engine_delay_ms)
+            }
             Action::WallClockJump(seconds) => self.wall_offset += seconds * 1_000,
             _ => {}
         }

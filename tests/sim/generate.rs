@@ -305,16 +305,20 @@ impl Generator {
                 random.below_u8(4),
                 random.pick(&[CommitFault::NotWritten, CommitFault::WrittenButFailed]),
             ),
-            ActionKind::KillAgent => Action::KillAgent(durable, restart_delay_ms),
+            ActionKind::KillAgent => {
+                Action::KillAgent { commit_durable: durable, restart_delay_ms }
+            }
             ActionKind::CrashPoint => {
                 let side = random.pick(&[Side::Before, Side::After]);
                 Action::CrashPoint(1 + random.below_u8(8), side, restart_delay_ms)
             }
             ActionKind::StopAgent => Action::StopAgent(restart_delay_ms),
             ActionKind::Drain => Action::Drain(restart_delay_ms),
-            ActionKind::PowerCut => {
-                Action::PowerCut(durable, restart_delay_ms, random.pick(&[0, 20, 5_000]))
-            }
+            ActionKind::PowerCut => Action::PowerCut {
+                commit_durable: durable,
+                agent_delay_ms: restart_delay_ms,
+                engine_delay_ms: random.pick(&[0, 20, 5_000]),
+            },
             _ => Action::WallClockJump(random.pick(&[
                 -1_000_000_000,
                 -7_200,
@@ -358,7 +362,7 @@ impl Generator {
                 workloads.push(workload);
             }
         }
-        Action::Apply(workloads, self.random.one_in(12), self.random.one_in(4))
+        Action::Apply { workloads, prune: self.random.one_in(12), start: self.random.one_in(4) }
     }
 
     /// Generates a random workload whose key is one of the `count` keys starting at `first`.

@@ -43,7 +43,7 @@ pub fn add_dependencies(seed: u64, actions: &mut Vec<(u64, Action)>) {
     generator.usual = (0..KEYS).map(|key| generator.generate_for(key)).collect();
     for (_, action) in &mut *actions {
         match action {
-            Action::Apply(workloads, ..) => generator.assign_dependencies(workloads),
+            Action::Apply { workloads, .. } => generator.assign_dependencies(workloads),
             Action::Files(files) => {
                 for (_, file) in files {
                     if let ManifestFile::Valid(workloads) = file {
@@ -102,7 +102,7 @@ impl DependencyGenerator {
         let mut workloads: Vec<TestWorkload> =
             (0..API_KEYS).map(|key| TestWorkload { key, version, ..DEFAULTS }).collect();
         self.assign_dependencies(&mut workloads);
-        Action::Apply(workloads, false, false)
+        Action::apply(workloads)
     }
 
     fn next_action(&mut self) -> Action {

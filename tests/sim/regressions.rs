@@ -38,9 +38,9 @@ fn counts_exits_after_a_reboot_that_was_not_recorded() {
         1,
         Docker,
         vec![
-            (0, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![TestWorkload { key: 1, ..DEFAULTS }])),
             (1_000, StoreFails(FailingWrites::Everything)),
-            (0, PowerCut(true, 10, 0)),
+            (0, PowerCut { commit_durable: true, agent_delay_ms: 10, engine_delay_ms: 0 }),
             (5_861, StopAgent(3_000)),
         ],
     );
@@ -54,8 +54,11 @@ fn counts_exits_of_container_started_externally_after_reboot() {
         1,
         Docker,
         vec![
-            (0, Apply(vec![TestWorkload { key: 3, fast_restart: true, ..DEFAULTS }], false, false)),
-            (442_649, PowerCut(false, 60_000, 20)),
+            (0, Action::apply(vec![TestWorkload { key: 3, fast_restart: true, ..DEFAULTS }])),
+            (
+                442_649,
+                PowerCut { commit_durable: false, agent_delay_ms: 60_000, engine_delay_ms: 20 },
+            ),
             (20, External(Duplicate, 7)),
         ],
     );
@@ -69,8 +72,8 @@ fn recreates_container_that_was_removed_after_a_reboot() {
         1,
         Docker,
         vec![
-            (0, Apply(vec![TestWorkload { key: 0, policy: Never, ..DEFAULTS }], false, false)),
-            (1_000, PowerCut(true, 3_000, 0)),
+            (0, Action::apply(vec![TestWorkload { key: 0, policy: Never, ..DEFAULTS }])),
+            (1_000, PowerCut { commit_durable: true, agent_delay_ms: 3_000, engine_delay_ms: 0 }),
             (0, External(RemoveContainer, 4)),
         ],
     );
@@ -85,14 +88,7 @@ fn resolves_journal_entry_of_abandoned_create() {
         Docker,
         vec![
             (0, InjectFault(CallKind::Create, 0, Hangs)),
-            (
-                10,
-                Apply(
-                    vec![TestWorkload { key: 1, image: CreateRejected, ..DEFAULTS }],
-                    false,
-                    false,
-                ),
-            ),
+            (10, Action::apply(vec![TestWorkload { key: 1, image: CreateRejected, ..DEFAULTS }])),
             (22, BlockRemoval(5)),
         ],
     );
@@ -106,14 +102,7 @@ fn restart_without_a_container_completes() {
         1,
         Docker,
         vec![
-            (
-                0,
-                Apply(
-                    vec![TestWorkload { key: 1, image: CreateRejected, ..DEFAULTS }],
-                    false,
-                    false,
-                ),
-            ),
+            (0, Action::apply(vec![TestWorkload { key: 1, image: CreateRejected, ..DEFAULTS }])),
             (10, Request(1, Restart)),
         ],
     );
@@ -126,9 +115,16 @@ fn apply_with_start_supersedes_a_stop_task() {
         1,
         Docker,
         vec![
-            (0, Apply(vec![TestWorkload { key: 2, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![TestWorkload { key: 2, ..DEFAULTS }])),
             (1_000, Request(2, Stop)),
-            (0, Apply(vec![TestWorkload { key: 2, label: 1, ..DEFAULTS }], false, true)),
+            (
+                0,
+                Apply {
+                    workloads: vec![TestWorkload { key: 2, label: 1, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
+            ),
         ],
     );
 }
@@ -142,15 +138,15 @@ fn adopts_running_container_despite_a_reserved_name() {
         Docker,
         vec![
             (0, StoreFails(FailingWrites::ExceptDesiredState)),
+            (0, Action::apply(vec![TestWorkload { key: 0, image: CreateRejected, ..DEFAULTS }])),
             (
-                0,
-                Apply(
-                    vec![TestWorkload { key: 0, image: CreateRejected, ..DEFAULTS }],
-                    false,
-                    false,
-                ),
+                1_000,
+                Apply {
+                    workloads: vec![TestWorkload { key: 0, pull: EachTime, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
             ),
-            (1_000, Apply(vec![TestWorkload { key: 0, pull: EachTime, ..DEFAULTS }], false, true)),
             (11_532, StopAgent(60_000)),
             (36_860, IncompleteLists(1)),
         ],
@@ -166,10 +162,24 @@ fn clears_recorded_stop_that_was_never_sent() {
         Docker,
         vec![
             (0, StoreFails(FailingWrites::ExceptDesiredState)),
-            (0, Apply(vec![TestWorkload { key: 2, version: 1, ..DEFAULTS }], false, true)),
+            (
+                0,
+                Apply {
+                    workloads: vec![TestWorkload { key: 2, version: 1, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
+            ),
             (16_290, Confirm),
-            (0, Apply(vec![TestWorkload { key: 2, image: SlowToStop, ..DEFAULTS }], false, true)),
-            (13_672, Apply(vec![TestWorkload { key: 2, version: 1, ..DEFAULTS }], false, false)),
+            (
+                0,
+                Apply {
+                    workloads: vec![TestWorkload { key: 2, image: SlowToStop, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
+            ),
+            (13_672, Action::apply(vec![TestWorkload { key: 2, version: 1, ..DEFAULTS }])),
         ],
     );
 }
@@ -184,21 +194,17 @@ fn inspects_before_removing_a_name_taken_by_a_foreign_container() {
         vec![
             (
                 10,
-                Apply(
-                    vec![TestWorkload {
-                        key: 1,
-                        image: Unpullable,
-                        fast_restart: true,
-                        ..DEFAULTS
-                    }],
-                    false,
-                    false,
-                ),
+                Action::apply(vec![TestWorkload {
+                    key: 1,
+                    image: Unpullable,
+                    fast_restart: true,
+                    ..DEFAULTS
+                }]),
             ),
             (0, InjectFault(CallKind::Create, 1, NotExecuted(EngineErrorKind::Timeout))),
             (10, External(TakeNextName, 3)),
             (6_628, StallStore(22_213)),
-            (0, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![TestWorkload { key: 1, ..DEFAULTS }])),
         ],
     );
 }
@@ -212,7 +218,7 @@ fn rejected_workload_does_not_wait_for_a_host_path() {
         Docker,
         vec![
             (0, InjectFault(CallKind::Start, 0, NotExecuted(EngineErrorKind::HostPath))),
-            (0, Apply(vec![TestWorkload { key: 0, image: Unstartable, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![TestWorkload { key: 0, image: Unstartable, ..DEFAULTS }])),
             (10_000, Confirm),
         ],
     );
@@ -224,7 +230,7 @@ fn rejected_workload_does_not_wait_for_a_host_path() {
 fn reconciles_workload_applied_while_event_stream_is_down() {
     let actions = vec![
         (1_000, CloseStream),
-        (10, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, false)),
+        (10, Action::apply(vec![TestWorkload { key: 0, ..DEFAULTS }])),
         (0, CloseStream),
     ];
     check_script(&Script { seed: 595, engine: Docker, max_latency_ms: 1_000, actions });
@@ -240,16 +246,16 @@ fn repeated_removal_completes_while_record_is_being_deleted() {
         vec![
             (
                 0,
-                Apply(
-                    vec![TestWorkload { key: 3, image: CreateRejected, ..DEFAULTS }],
-                    false,
-                    true,
-                ),
+                Apply {
+                    workloads: vec![TestWorkload { key: 3, image: CreateRejected, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
             ),
             (0, StallStore(5_126)),
-            (17, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, false)),
+            (17, Action::apply(vec![TestWorkload { key: 1, ..DEFAULTS }])),
             (0, Request(3, Remove)),
-            (0, Apply(vec![TestWorkload { key: 1, needs_disk: true, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![TestWorkload { key: 1, needs_disk: true, ..DEFAULTS }])),
             (0, Request(3, Remove)),
         ],
     );
@@ -270,7 +276,14 @@ fn longer_quiesce_survives_expiry_of_a_shorter_one() {
             (7_535, NoDirectory),
             (0, Drain(10)),
             (10, InjectFault(CallKind::Signal, 0, ExecutedLate(EngineErrorKind::Timeout, 28))),
-            (0, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, true)),
+            (
+                0,
+                Apply {
+                    workloads: vec![TestWorkload { key: 1, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
+            ),
         ],
     );
 }
@@ -285,8 +298,11 @@ fn retries_failed_start_of_crash_looping_workload_after_reboot() {
         1,
         Docker,
         vec![
-            (10, Apply(vec![crash_looping], false, false)),
-            (60_000, PowerCut(false, 3_000, 5_000)),
+            (10, Action::apply(vec![crash_looping])),
+            (
+                60_000,
+                PowerCut { commit_durable: false, agent_delay_ms: 3_000, engine_delay_ms: 5_000 },
+            ),
             (0, InjectFault(CallKind::Start, 0, NotExecuted(EngineErrorKind::Transient))),
             (8_838, ReplayJournal),
         ],
@@ -302,10 +318,10 @@ fn earlier_success_does_not_finish_a_run_interrupted_by_reboot() {
         9_000_118,
         Docker,
         vec![
-            (0, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![TestWorkload { key: 0, ..DEFAULTS }])),
             (28_720, Exit(5, 0)),
-            (23_863, Apply(vec![TestWorkload { key: 0, policy: Never, ..DEFAULTS }], false, false)),
-            (0, PowerCut(true, 60_000, 5_000)),
+            (23_863, Action::apply(vec![TestWorkload { key: 0, policy: Never, ..DEFAULTS }])),
+            (0, PowerCut { commit_durable: true, agent_delay_ms: 60_000, engine_delay_ms: 5_000 }),
         ],
     );
 }
@@ -326,14 +342,21 @@ fn relists_when_an_event_races_with_listing_unrecorded_containers() {
     let stubborn = TestWorkload { key: 1, image: IgnoresSigterm, version: 1, ..DEFAULTS };
     let slow = TestWorkload { key: 3, image: SlowToStop, pull: EachTime, ..DEFAULTS };
     let actions = vec![
-        (10, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, true)),
-        (0, Apply(vec![stubborn], false, false)),
+        (
+            10,
+            Apply {
+                workloads: vec![TestWorkload { key: 1, ..DEFAULTS }],
+                prune: false,
+                start: true,
+            },
+        ),
+        (0, Action::apply(vec![stubborn])),
         (0, IncompleteLists(1)),
         (1_000, Files(vec![])),
         (0, StoreFails(FailingWrites::ExceptDesiredState)),
         (1_000, StopAgent(10)),
         (711, Files(vec![(0, ManifestFile::Valid(vec![brief])), (1, ManifestFile::Changing)])),
-        (1_000, Apply(vec![slow], false, true)),
+        (1_000, Apply { workloads: vec![slow], prune: false, start: true }),
         (708_533, BlockRemoval(1)),
         (15_107, FailCommit(0, WrittenButFailed)),
         (0, StopAgent(10)),
@@ -352,9 +375,16 @@ fn does_not_roll_back_to_a_container_that_never_ran() {
         Podman,
         vec![
             (0, StoreFails(FailingWrites::ExceptDesiredState)),
-            (0, Apply(vec![TestWorkload { key: 1, image: Unstartable, ..DEFAULTS }], false, false)),
-            (6_811, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, true)),
-            (11_839, KillAgent(false, 0)),
+            (0, Action::apply(vec![TestWorkload { key: 1, image: Unstartable, ..DEFAULTS }])),
+            (
+                6_811,
+                Apply {
+                    workloads: vec![TestWorkload { key: 1, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
+            ),
+            (11_839, KillAgent { commit_durable: false, restart_delay_ms: 0 }),
             (10, Exit(5, 1)),
         ],
     );
@@ -368,11 +398,25 @@ fn checker_allows_for_a_run_that_could_not_be_stored() {
         4_000_714,
         Docker,
         vec![
-            (10, Apply(vec![TestWorkload { key: 0, version: 2, ..DEFAULTS }], false, false)),
-            (28_793, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, true)),
+            (10, Action::apply(vec![TestWorkload { key: 0, version: 2, ..DEFAULTS }])),
+            (
+                28_793,
+                Apply {
+                    workloads: vec![TestWorkload { key: 0, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
+            ),
             (10, StoreFails(FailingWrites::ExceptDesiredState)),
-            (1_083_330, KillAgent(false, 0)),
-            (0, Apply(vec![TestWorkload { key: 0, version: 2, ..DEFAULTS }], false, true)),
+            (1_083_330, KillAgent { commit_durable: false, restart_delay_ms: 0 }),
+            (
+                0,
+                Apply {
+                    workloads: vec![TestWorkload { key: 0, version: 2, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
+            ),
         ],
     );
 }
@@ -385,11 +429,11 @@ fn checker_allows_for_a_run_not_yet_stored_at_a_crash() {
         1,
         Docker,
         vec![
-            (0, Apply(vec![DEFAULTS], false, false)),
-            (40_000, Apply(vec![TestWorkload { version: 1, ..DEFAULTS }], false, false)),
-            (4_500, KillAgent(false, 0)),
+            (0, Action::apply(vec![DEFAULTS])),
+            (40_000, Action::apply(vec![TestWorkload { version: 1, ..DEFAULTS }])),
+            (4_500, KillAgent { commit_durable: false, restart_delay_ms: 0 }),
             (0, StallStore(40_000)),
-            (0, Apply(vec![TestWorkload { version: 2, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![TestWorkload { version: 2, ..DEFAULTS }])),
         ],
     );
 }
@@ -405,15 +449,19 @@ fn checker_allows_for_a_run_without_a_stored_boot_id() {
             (0, StoreFails(FailingWrites::ExceptDesiredState)),
             (
                 0,
-                Apply(
-                    vec![TestWorkload { key: 0, image: IgnoresSigterm, policy: Never, ..DEFAULTS }],
-                    false,
-                    false,
-                ),
+                Action::apply(vec![TestWorkload {
+                    key: 0,
+                    image: IgnoresSigterm,
+                    policy: Never,
+                    ..DEFAULTS
+                }]),
             ),
-            (29_526, PowerCut(false, 10, 0)),
+            (29_526, PowerCut { commit_durable: false, agent_delay_ms: 10, engine_delay_ms: 0 }),
             (24, Request(0, Restart)),
-            (17_164, PowerCut(false, 60_000, 5_000)),
+            (
+                17_164,
+                PowerCut { commit_durable: false, agent_delay_ms: 60_000, engine_delay_ms: 5_000 },
+            ),
         ],
     );
 }
@@ -427,12 +475,12 @@ fn pull_failure_during_a_start_waits_for_the_start_result() {
         1,
         Docker,
         vec![
-            (0, Apply(vec![DEFAULTS], false, false)),
-            (40_000, Apply(vec![TestWorkload { version: 1, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![DEFAULTS])),
+            (40_000, Action::apply(vec![TestWorkload { version: 1, ..DEFAULTS }])),
             (10_000, InjectFault(CallKind::Start, 0, Delayed(20_000))),
             (0, InjectFault(CallKind::Pull, 0, NotExecuted(EngineErrorKind::Transient))),
-            (0, PowerCut(true, 10, 20)),
-            (15, Apply(vec![TestWorkload { version: 2, ..DEFAULTS }], false, false)),
+            (0, PowerCut { commit_durable: true, agent_delay_ms: 10, engine_delay_ms: 20 }),
+            (15, Action::apply(vec![TestWorkload { version: 2, ..DEFAULTS }])),
             (60_000, Confirm),
         ],
     );
@@ -447,24 +495,32 @@ fn classifies_exit_with_the_policy_of_its_own_generation() {
         6_401_973,
         Podman,
         vec![
-            (10, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, true)),
+            (
+                10,
+                Apply {
+                    workloads: vec![TestWorkload { key: 1, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
+            ),
             (
                 44_964,
-                Apply(
-                    vec![TestWorkload { key: 1, image: OtherRegistry, ..DEFAULTS }],
-                    false,
-                    false,
-                ),
+                Action::apply(vec![TestWorkload { key: 1, image: OtherRegistry, ..DEFAULTS }]),
             ),
             (667, KillEngine),
             (0, Exit(0, 0)),
             (
                 0,
-                Apply(
-                    vec![TestWorkload { key: 1, image: AlmostStable, policy: Never, ..DEFAULTS }],
-                    false,
-                    true,
-                ),
+                Apply {
+                    workloads: vec![TestWorkload {
+                        key: 1,
+                        image: AlmostStable,
+                        policy: Never,
+                        ..DEFAULTS
+                    }],
+                    prune: false,
+                    start: true,
+                },
             ),
         ],
     );
@@ -479,16 +535,24 @@ fn health_check_applies_until_its_container_is_replaced() {
         6_501_043,
         Docker,
         vec![
-            (0, Apply(vec![DEFAULTS], false, false)),
+            (0, Action::apply(vec![DEFAULTS])),
             (
                 904_107,
-                Apply(vec![TestWorkload { check: CheckMode::Reports, ..DEFAULTS }], false, true),
+                Apply {
+                    workloads: vec![TestWorkload { check: CheckMode::Reports, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
             ),
             (
                 1_000,
-                Apply(vec![TestWorkload { version: 1, pull: NeverPull, ..DEFAULTS }], false, true),
+                Apply {
+                    workloads: vec![TestWorkload { version: 1, pull: NeverPull, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
             ),
-            (10, KillAgent(true, 3_000)),
+            (10, KillAgent { commit_durable: true, restart_delay_ms: 3_000 }),
         ],
     );
 }
@@ -504,17 +568,17 @@ fn unrecorded_rollback_container_keeps_its_manifest() {
         100_256,
         Cri,
         vec![
-            (0, Apply(vec![stubborn], false, false)),
-            (10, KillAgent(true, 10)),
-            (1_000, Apply(vec![inert], false, false)),
+            (0, Action::apply(vec![stubborn])),
+            (10, KillAgent { commit_durable: true, restart_delay_ms: 10 }),
+            (1_000, Action::apply(vec![inert])),
             (10, Exit(3, 1)),
-            (1_000, Apply(vec![other], false, false)),
+            (1_000, Action::apply(vec![other])),
             (0, StoreFails(FailingWrites::Everything)),
             (0, Request(2, Kill)),
-            (5_453, Apply(vec![other], true, false)),
+            (5_453, Apply { workloads: vec![other], prune: true, start: false }),
             (0, BlockRemoval(1)),
             (5_893, Request(2, Restart)),
-            (0, KillAgent(true, 60_000)),
+            (0, KillAgent { commit_durable: true, restart_delay_ms: 60_000 }),
         ],
     );
 }
@@ -535,8 +599,8 @@ fn crash_looping_workload_waits_for_its_disk_after_reboot() {
         7_304_358,
         Podman,
         vec![
-            (0, Apply(vec![crash_looping], true, false)),
-            (23_363, PowerCut(false, 0, 5_000)),
+            (0, Apply { workloads: vec![crash_looping], prune: true, start: false }),
+            (23_363, PowerCut { commit_durable: false, agent_delay_ms: 0, engine_delay_ms: 5_000 }),
             (0, MountDisk(false)),
             (5_554, Confirm),
         ],
@@ -555,15 +619,16 @@ fn ignores_conflict_on_a_name_that_is_no_longer_needed() {
             (0, FailCommit(1, WrittenButFailed)),
             (
                 0,
-                Apply(
-                    vec![TestWorkload { key: 3, image: Crash, policy: Never, ..DEFAULTS }],
-                    false,
-                    false,
-                ),
+                Action::apply(vec![TestWorkload {
+                    key: 3,
+                    image: Crash,
+                    policy: Never,
+                    ..DEFAULTS
+                }]),
             ),
             (0, External(TakeNextName, 1)),
             (1_000, StoreFails(FailingWrites::Everything)),
-            (26_353, KillAgent(false, 10)),
+            (26_353, KillAgent { commit_durable: false, restart_delay_ms: 10 }),
         ],
     );
 }
@@ -576,7 +641,7 @@ fn checker_allows_leftover_network_used_by_external_container() {
         7_504_189,
         LiveRestore,
         vec![
-            (10, Apply(vec![TestWorkload { key: 2, ..DEFAULTS }], false, false)),
+            (10, Action::apply(vec![TestWorkload { key: 2, ..DEFAULTS }])),
             (1_000, InjectFault(CallKind::Network, 1, Delayed(7_545))),
             (0, Request(2, Remove)),
             (0, External(Duplicate, 7)),
@@ -620,7 +685,7 @@ fn relists_before_restarting_next_to_an_unrecorded_container() {
                     ),
                 ]),
             ),
-            (19_844, Apply(vec![TestWorkload { key: 2, ..far }], false, false)),
+            (19_844, Action::apply(vec![TestWorkload { key: 2, ..far }])),
             (0, External(Duplicate, 1)),
             (0, External(TakeNextName, 0)),
             (21_741, Request(3, Stop)),
@@ -629,12 +694,12 @@ fn relists_before_restarting_next_to_an_unrecorded_container() {
             (18_097, StoreFails(FailingWrites::ExceptDesiredState)),
             (0, External(StartContainer, 5)),
             (19_920, Exit(3, 0)),
-            (28_212, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, false)),
+            (28_212, Action::apply(vec![TestWorkload { key: 0, ..DEFAULTS }])),
             (20_632, InjectFault(CallKind::List, 2, Delayed(3_579))),
             (27_424, Request(3, Rebuild)),
             (18_012, InjectFault(CallKind::Network, 1, NotExecuted(EngineErrorKind::Transient))),
             (26_431, Request(2, Restart)),
-            (0, KillAgent(true, 3_000)),
+            (0, KillAgent { commit_durable: true, restart_delay_ms: 3_000 }),
             (5_146, External(DuplicateMisnamed, 3)),
         ],
     );

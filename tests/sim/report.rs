@@ -11,7 +11,9 @@ use crate::script::Script;
 /// Formats a script as Rust code that can be pasted into a regression test.
 pub fn script(script: &Script) -> String {
     let actions = script.actions.iter().map(|(wait, action)| {
-        let action = format!("{action:?}").replace("([", "(vec![");
+        let action = format!("{action:?}")
+            .replace("([", "(vec![")
+            .replace("workloads: [", "workloads: vec![");
         format!("    ({wait}, {action}),\n")
     });
     let actions: String = actions.collect();

@@ -31,8 +31,12 @@ pub enum EngineProfile {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Action {
     // --- user requests ---
-    /// Applies these workloads. The two flags are `--prune` and `--start`.
-    Apply(Vec<TestWorkload>, bool, bool),
+    /// Applies these workloads. `prune` and `start` are the flags of `bargee deploy`.
+    Apply {
+        workloads: Vec<TestWorkload>,
+        prune: bool,
+        start: bool,
+    },
     /// Applies the last manifest of the workload with this key again.
     Reapply(u8),
     /// Requests an action on the workload with this key.
@@ -100,9 +104,12 @@ pub enum Action {
     FailCommit(u8, CommitFault),
 
     // --- the agent and the device ---
-    /// Kills the agent and starts a new one this many milliseconds later. The flag says whether a
-    /// commit in progress becomes durable.
-    KillAgent(bool, u64),
+    /// Kills the agent and starts a new one. `commit_durable` says whether a commit in progress
+    /// becomes durable.
+    KillAgent {
+        commit_durable: bool,
+        restart_delay_ms: u64,
+    },
     /// Kills the agent just before or after its n-th outgoing engine call or commit from now, and
     /// starts a new one this many milliseconds later.
     CrashPoint(u8, Side, u64),
@@ -111,21 +118,30 @@ pub enum Action {
     /// Drains the agent, so that it stops its workloads and exits, and starts a new one this many
     /// milliseconds later.
     Drain(u64),
-    /// Cuts the power. The flag says whether a commit in progress becomes durable. The numbers are
-    /// the start delays of the agent and the engine after the reboot, in milliseconds.
-    PowerCut(bool, u64, u64),
+    /// Cuts the power. `commit_durable` says whether a commit in progress becomes durable. The
+    /// delays say when the agent and the engine start after the reboot.
+    PowerCut {
+        commit_durable: bool,
+        agent_delay_ms: u64,
+        engine_delay_ms: u64,
+    },
     /// The wall clock jumps by this many seconds.
     WallClockJump(i64),
 }
 
 impl Action {
+    /// Returns an apply without flags.
+    pub fn apply(workloads: Vec<TestWorkload>) -> Self {
+        Self::Apply { workloads, prune: false, start: false }
+    }
+
     /// Returns true if the action applies a workload that has dependencies.
     pub fn has_dependencies(&self) -> bool {
         let any_dependency = |workloads: &Vec<TestWorkload>| {
             workloads.iter().any(|workload| workload.depends_on != DEFAULTS.depends_on)
         };
         match self {
-            Self::Apply(workloads, ..) => any_dependency(workloads),
+            Self::Apply { workloads, .. } => any_dependency(workloads),
             Self::Files(files) => files.iter().any(|(_, file)| match file {
                 ManifestFile::Valid(workloads) => any_dependency(workloads),
                 _ => false,

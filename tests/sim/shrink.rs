@@ -81,7 +81,7 @@ impl Shrinker<'_> {
         ];
         for change in resets {
             let mut smaller = script.clone();
-            let Action::Apply(workloads, ..) = &mut smaller.actions[n].1 else { return };
+            let Action::Apply { workloads, .. } = &mut smaller.actions[n].1 else { return };
             let before = workloads.clone();
             // Skip jobs: with the default restart policy `Always`, a job would never converge.
             workloads.iter_mut().filter(|workload| workload.image != Image::Job).for_each(change);
@@ -95,7 +95,7 @@ impl Shrinker<'_> {
         let mut at = 0;
         loop {
             let mut smaller = script.clone();
-            let Action::Apply(workloads, ..) = &mut smaller.actions[n].1 else { return };
+            let Action::Apply { workloads, .. } = &mut smaller.actions[n].1 else { return };
             if workloads.len() < 2 || at >= workloads.len() {
                 return;
             }

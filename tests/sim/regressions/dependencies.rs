@@ -20,8 +20,8 @@ fn dependency_update_does_not_start_a_dependent_that_never_ran() {
         124,
         Docker,
         vec![
-            (0, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }], false, false)),
-            (769, Apply(vec![dependent, new], false, false)),
+            (0, Action::apply(vec![TestWorkload { key: 1, ..DEFAULTS }])),
+            (769, Action::apply(vec![dependent, new])),
         ],
     );
 }
@@ -42,8 +42,8 @@ fn retried_update_still_waits_for_dependencies() {
             engine,
             vec![
                 (0, MountDisk(false)),
-                (0, Apply(vec![DEFAULTS], false, true)),
-                (1_000, Apply(vec![new], false, false)),
+                (0, Apply { workloads: vec![DEFAULTS], prune: false, start: true }),
+                (1_000, Action::apply(vec![new])),
             ],
         );
     }
@@ -84,8 +84,8 @@ fn waiting_revision_leaves_no_journal_entry() {
         1_640,
         Podman,
         vec![
-            (0, Apply(vec![TestWorkload { key: 2, ..DEFAULTS }], false, false)),
-            (1_000, Apply(vec![new], true, true)),
+            (0, Action::apply(vec![TestWorkload { key: 2, ..DEFAULTS }])),
+            (1_000, Apply { workloads: vec![new], prune: true, start: true }),
             (0, Exit(3, 1)),
             (10, Request(3, Restart)),
         ],
@@ -102,8 +102,8 @@ fn new_revision_does_not_inherit_permission_to_start() {
         143,
         Podman,
         vec![
-            (0, Apply(vec![TestWorkload { image: AlmostStable, ..DEFAULTS }], false, false)),
-            (16, Apply(vec![new], false, true)),
+            (0, Action::apply(vec![TestWorkload { image: AlmostStable, ..DEFAULTS }])),
+            (16, Apply { workloads: vec![new], prune: false, start: true }),
         ],
     );
 }
@@ -122,8 +122,8 @@ fn wait_timeout_does_not_start_a_new_revision() {
         1,
         Docker,
         vec![
-            (0, Apply(vec![workload(0, Condition::Running), other(0)], false, false)),
-            (1_000, Apply(vec![workload(2, Condition::Healthy), other(2)], false, false)),
+            (0, Action::apply(vec![workload(0, Condition::Running), other(0)])),
+            (1_000, Action::apply(vec![workload(2, Condition::Healthy), other(2)])),
         ],
     );
 }
@@ -138,11 +138,11 @@ fn dependents_do_not_stay_stopped_for_a_blocked_update() {
         50_007_033,
         Podman,
         vec![
-            (0, Apply(vec![TestWorkload { key: 3, version: 2, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![TestWorkload { key: 3, version: 2, ..DEFAULTS }])),
             (0, StoreFails(FailingWrites::ExceptDesiredState)),
             (29_642, IgnoreSignals(2, 13_023)),
-            (0, Apply(vec![new, TestWorkload { key: 3, ..DEFAULTS }], false, false)),
-            (14_368, Apply(vec![dependent], false, false)),
+            (0, Action::apply(vec![new, TestWorkload { key: 3, ..DEFAULTS }])),
+            (14_368, Action::apply(vec![dependent])),
         ],
     );
 }

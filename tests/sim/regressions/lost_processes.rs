@@ -10,11 +10,7 @@ use crate::script::Side;
 fn does_not_keep_inspecting_a_lost_process() {
     for engine in [Docker, LiveRestore, Podman, Cri] {
         let once = TestWorkload { key: 0, policy: Never, ..DEFAULTS };
-        check_actions(
-            171,
-            engine,
-            vec![(0, Apply(vec![once], false, false)), (1_000, LoseProcess(5))],
-        );
+        check_actions(171, engine, vec![(0, Action::apply(vec![once])), (1_000, LoseProcess(5))]);
     }
 }
 
@@ -26,7 +22,7 @@ fn checker_counts_lost_process_as_running_until_pid_check() {
         1,
         Docker,
         vec![
-            (0, Apply(vec![DEFAULTS], false, false)),
+            (0, Action::apply(vec![DEFAULTS])),
             (40_000, Request(0, Rebuild)),
             (1_000, LoseProcess(0)),
         ],
@@ -44,13 +40,13 @@ fn resolves_reserved_name_when_workload_will_not_restart() {
         1,
         Cri,
         vec![
-            (0, Apply(vec![loaded], false, true)),
+            (0, Apply { workloads: vec![loaded], prune: false, start: true }),
             (0, MountDisk(false)),
             (33_000, Exit(7, 1)),
             (0, InjectFault(CallKind::Create, 0, ResponseLost(EngineErrorKind::Unreachable))),
             (0, RemoveImage(0)),
-            (0, Apply(vec![unpullable], false, true)),
-            (25_000, Apply(vec![plain], false, false)),
+            (0, Apply { workloads: vec![unpullable], prune: false, start: true }),
+            (25_000, Action::apply(vec![plain])),
         ],
     );
 }
@@ -63,7 +59,7 @@ fn removes_network_with_its_last_orphan_container() {
         1,
         Docker,
         vec![
-            (0, Apply(vec![TestWorkload { key: 2, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![TestWorkload { key: 2, ..DEFAULTS }])),
             (1_000, SwapDataRoot),
             (1_000, StartEngine),
             (3_000, Request(2, Remove)),
@@ -82,10 +78,10 @@ fn recreated_old_revision_is_not_mistaken_for_the_update() {
         1_797_836_722_987_472,
         Cri,
         vec![
-            (0, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![TestWorkload { key: 0, ..DEFAULTS }])),
             (10, BlockRemoval(1)),
             (0, Request(0, Kill)),
-            (10, Apply(vec![unstartable], true, false)),
+            (10, Apply { workloads: vec![unstartable], prune: true, start: false }),
             (0, Request(0, Restart)),
             (0, Quiesce(738_199)),
             (0, StoreFails(FailingWrites::ExceptDesiredState)),
@@ -106,10 +102,17 @@ fn detects_lost_process_of_old_container_during_update() {
         1_797_838_769_061_363,
         LiveRestore,
         vec![
-            (0, Apply(vec![TestWorkload { key: 0, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![TestWorkload { key: 0, ..DEFAULTS }])),
             (488, LoseProcess(3)),
             (44_656, CrashPoint(8, Side::After, 3_000)),
-            (0, Apply(vec![TestWorkload { key: 0, version: 1, ..DEFAULTS }], false, true)),
+            (
+                0,
+                Apply {
+                    workloads: vec![TestWorkload { key: 0, version: 1, ..DEFAULTS }],
+                    prune: false,
+                    start: true,
+                },
+            ),
             (39_935, CrashPoint(4, Side::After, 10)),
             (0, Request(0, Stop)),
             (10, Exit(4, 137)),
@@ -128,11 +131,11 @@ fn checker_allows_keeping_external_duplicate_until_pid_check() {
         1_797_839_728_278_021,
         LiveRestore,
         vec![
-            (0, Apply(vec![DEFAULTS], false, false)),
+            (0, Action::apply(vec![DEFAULTS])),
             (0, InjectFault(CallKind::Inspect, 2, ExecutedLate(EngineErrorKind::Timeout, 85_880))),
-            (10, Apply(vec![other], false, false)),
+            (10, Action::apply(vec![other])),
             (0, External(Duplicate, 4)),
-            (34_483, Apply(vec![unhealthy], false, false)),
+            (34_483, Action::apply(vec![unhealthy])),
             (0, Drain(3_000)),
             (0, LoseProcess(6)),
         ],
@@ -150,16 +153,17 @@ fn removes_partially_created_container_of_stopped_workload() {
             (0, InjectFault(CallKind::Create, 1, NotExecuted(EngineErrorKind::InvalidResponse))),
             (
                 0,
-                Apply(
-                    vec![TestWorkload { key: 1, pull: EachTime, schedule: 1, ..DEFAULTS }],
-                    false,
-                    false,
-                ),
+                Action::apply(vec![TestWorkload {
+                    key: 1,
+                    pull: EachTime,
+                    schedule: 1,
+                    ..DEFAULTS
+                }]),
             ),
             (0, KillEngine),
             (0, StallStore(10_435)),
-            (0, Apply(vec![TestWorkload { key: 1, ..DEFAULTS }, DEFAULTS], false, false)),
-            (0, Apply(vec![TestWorkload { key: 2, ..DEFAULTS }], false, false)),
+            (0, Action::apply(vec![TestWorkload { key: 1, ..DEFAULTS }, DEFAULTS])),
+            (0, Action::apply(vec![TestWorkload { key: 2, ..DEFAULTS }])),
             (0, StallStore(27_587)),
             (0, StartEngine),
             (10, Request(1, Stop)),
@@ -178,7 +182,7 @@ fn does_not_roll_back_to_a_revision_that_never_ran() {
         1_797_849_738_609_055,
         Cri,
         vec![
-            (0, Apply(vec![unstartable], false, false)),
+            (0, Action::apply(vec![unstartable])),
             (
                 38_239,
                 InjectFault(
@@ -188,17 +192,10 @@ fn does_not_roll_back_to_a_revision_that_never_ran() {
                 ),
             ),
             (0, StoreFails(FailingWrites::ExceptDesiredState)),
-            (
-                0,
-                Apply(
-                    vec![TestWorkload { key: 1, image: OtherRegistry, ..DEFAULTS }],
-                    false,
-                    false,
-                ),
-            ),
+            (0, Action::apply(vec![TestWorkload { key: 1, image: OtherRegistry, ..DEFAULTS }])),
             (33_844, DropEvents(3)),
             (0, External(RemoveContainer, 2)),
-            (0, PowerCut(false, 10, 0)),
+            (0, PowerCut { commit_durable: false, agent_delay_ms: 10, engine_delay_ms: 0 }),
             (1_000, External(StopContainer, 1)),
         ],
     );
