@@ -41,20 +41,8 @@ pub struct Agent {
     /// Identifies this agent process, so that events addressed to an earlier one are discarded.
     pub id: u64,
     pub reconciler: Reconciler,
-    /// Commits that are queued until the store writer is free.
-    queued_commits: Vec<Commit>,
-    /// Commits that the store writer is about to write.
-    writing: Vec<Commit>,
-    /// Commits sent to the store writer whose result the reconciler has not received yet.
-    commits_in_flight: BTreeSet<CommitId>,
-    /// Engine operations that must wait until their commit is durable.
-    awaiting_commit: BTreeMap<CommitId, Vec<Operation>>,
-    jobs: VecDeque<Job>,
-    jobs_in_flight: usize,
-    starts: VecDeque<Operation>,
-    starts_in_flight: BTreeSet<OperationId>,
-    pulls: VecDeque<(PullId, Arc<str>)>,
-    pulls_in_flight: BTreeSet<PullId>,
+    commits: CommitQueue,
+    workers: WorkerQueues,
     last_request_id: u64,
     /// True if the engine must be asked for its ID before the next container list.
     pub identity_requested: bool,
@@ -75,6 +63,30 @@ pub struct Agent {
     pub tasks: BTreeMap<TaskId, Arc<Task>>,
     pub journal_entries: BTreeMap<Seq, Arc<Entry>>,
     pub status: Arc<NodeStatus>,
+}
+
+/// The commits on their way through the agent's store writer.
+#[derive(Default)]
+struct CommitQueue {
+    /// Commits that are queued until the store writer is free.
+    queued: Vec<Commit>,
+    /// Commits that the store writer is about to write.
+    writing: Vec<Commit>,
+    /// Commits sent to the store writer whose result the reconciler has not received yet.
+    in_flight: BTreeSet<CommitId>,
+    /// Engine operations that must wait until their commit is durable.
+    waiting_operations: BTreeMap<CommitId, Vec<Operation>>,
+}
+
+/// The engine calls that wait for, or occupy, the agent's worker threads.
+#[derive(Default)]
+struct WorkerQueues {
+    jobs: VecDeque<Job>,
+    jobs_in_flight: usize,
+    starts: VecDeque<Operation>,
+    starts_in_flight: BTreeSet<OperationId>,
+    pulls: VecDeque<(PullId, Arc<str>)>,
+    pulls_in_flight: BTreeSet<PullId>,
 }
 
 enum Job {
@@ -137,8 +149,8 @@ impl World {
         let Some(agent) = self.agent.take() else { return };
         let agent_id = agent.id;
         self.trace_line(|| format!("agent {agent_id} dies"));
-        if durable && !agent.writing.is_empty() {
-            self.commit(&agent.writing);
+        if durable && !agent.commits.writing.is_empty() {
+            self.commit(&agent.commits.writing);
         }
         self.faults.crash_point = None;
         self.cancel_events(|event| match event {
@@ -179,8 +191,8 @@ impl World {
         let last = agent.reconciler.flush_all();
         self.apply_effects(last);
         let Some(agent) = &mut self.agent else { return };
-        let last = agent.queued_commits.drain(..);
-        let last: Vec<Commit> = agent.writing.drain(..).chain(last).collect();
+        let last = agent.commits.queued.drain(..);
+        let last: Vec<Commit> = agent.commits.writing.drain(..).chain(last).collect();
         if !last.is_empty() {
             self.commit(&last);
         }
@@ -282,7 +294,7 @@ impl World {
             self.check_effect(&effect);
             let Some(agent) = &mut self.agent else { return };
             match effect {
-                Effect::Persist(commit) => agent.queued_commits.push(commit),
+                Effect::Persist(commit) => agent.commits.queued.push(commit),
                 Effect::Run(operation) => {
                     if store_starts_failing || is_failing(&agent.status) {
                         agent.unjournaled.insert(operation.id);
@@ -290,9 +302,9 @@ impl World {
                     agent.accept_operation(operation);
                 }
                 Effect::Release(id) => agent.release(id),
-                Effect::Pull(pull, image) => agent.pulls.push_back((pull, image.name)),
+                Effect::Pull(pull, image) => agent.workers.pulls.push_back((pull, image.name)),
                 Effect::CancelPull(pull) => self.cancel_pull(pull),
-                Effect::List(id) => agent.jobs.push_front(Job::List(id)),
+                Effect::List(id) => agent.workers.jobs.push_front(Job::List(id)),
                 Effect::Identify => agent.identity_requested = true,
                 Effect::ReopenStream => self.reopen_stream(),
                 Effect::Probe(uid, target) => self.set_probe_target(uid, target),
@@ -329,11 +341,11 @@ impl World {
 
     fn dispatch_commits(&mut self) {
         let Some(agent) = &mut self.agent else { return };
-        if !agent.commits_in_flight.is_empty() || agent.queued_commits.is_empty() {
+        if !agent.commits.in_flight.is_empty() || agent.commits.queued.is_empty() {
             return;
         }
-        agent.commits_in_flight.extend(agent.queued_commits.iter().map(|commit| commit.id));
-        agent.writing = mem::take(&mut agent.queued_commits);
+        agent.commits.in_flight.extend(agent.commits.queued.iter().map(|commit| commit.id));
+        agent.commits.writing = mem::take(&mut agent.commits.queued);
         let agent_id = agent.id;
         self.send_or_crash(|sim| {
             let earliest = sim.now + sim.random_latency();
@@ -393,7 +405,7 @@ impl World {
     /// Writes the agent's pending commits to the store, and delivers their results to the agent.
     pub fn complete_commits(&mut self, agent_id: u64) {
         let Some(agent) = self.agent.as_mut().filter(|agent| agent.id == agent_id) else { return };
-        let group = mem::take(&mut agent.writing);
+        let group = mem::take(&mut agent.commits.writing);
         let lost = self.mutation.as_ref().is_some_and(|mutation| mutation.loses_commits(&group));
         let results = match lost {
             true => group.iter().map(|_| Ok(())).collect(),
@@ -418,20 +430,12 @@ impl Agent {
         Self {
             id: agent_id,
             reconciler,
-            queued_commits: Vec::new(),
-            writing: Vec::new(),
-            commits_in_flight: BTreeSet::new(),
+            commits: CommitQueue::default(),
             identity_requested: false,
             draining: false,
             drained: false,
             stopping: false,
-            awaiting_commit: BTreeMap::new(),
-            jobs: VecDeque::new(),
-            jobs_in_flight: 0,
-            starts: VecDeque::new(),
-            starts_in_flight: BTreeSet::new(),
-            pulls: VecDeque::new(),
-            pulls_in_flight: BTreeSet::new(),
+            workers: WorkerQueues::default(),
             last_request_id: 0,
             unjournaled: BTreeSet::new(),
             probe_targets: BTreeMap::new(),
@@ -445,12 +449,13 @@ impl Agent {
     /// Updates the in-flight bookkeeping when an event completes an engine call, pull or commit.
     fn track_completion(&mut self, event: &Event) {
         match event {
-            Event::OperationDone(operation, _) if self.starts_in_flight.remove(operation) => {}
-            Event::OperationDone(..) | Event::ListDone(..) => self.jobs_in_flight -= 1,
-            Event::PullDone(pull, _) => drop(self.pulls_in_flight.remove(pull)),
+            Event::OperationDone(operation, _)
+                if self.workers.starts_in_flight.remove(operation) => {}
+            Event::OperationDone(..) | Event::ListDone(..) => self.workers.jobs_in_flight -= 1,
+            Event::PullDone(pull, _) => drop(self.workers.pulls_in_flight.remove(pull)),
             Event::Committed(commit, result) => {
-                self.commits_in_flight.remove(commit);
-                let operations = self.awaiting_commit.remove(commit).unwrap_or_default();
+                self.commits.in_flight.remove(commit);
+                let operations = self.commits.waiting_operations.remove(commit).unwrap_or_default();
                 if result.is_ok() {
                     operations.into_iter().for_each(|operation| self.queue(operation));
                 }
@@ -461,20 +466,22 @@ impl Agent {
 
     fn accept_operation(&mut self, operation: Operation) {
         match operation.after {
-            Some(commit) => self.awaiting_commit.entry(commit).or_default().push(operation),
+            Some(commit) => {
+                self.commits.waiting_operations.entry(commit).or_default().push(operation)
+            }
             None => self.queue(operation),
         }
     }
 
     fn queue(&mut self, operation: Operation) {
         match operation.kind {
-            OperationKind::Start(..) => self.starts.push_back(operation),
-            _ => self.jobs.push_back(Job::Operation(operation)),
+            OperationKind::Start(..) => self.workers.starts.push_back(operation),
+            _ => self.workers.jobs.push_back(Job::Operation(operation)),
         }
     }
 
     fn release(&mut self, id: OperationId) {
-        let waiting = self.awaiting_commit.values_mut();
+        let waiting = self.commits.waiting_operations.values_mut();
         let released = waiting
             .flat_map(|operations| operations.extract_if(.., |operation| operation.id == id));
         let released: Vec<Operation> = released.collect();
@@ -482,37 +489,41 @@ impl Agent {
     }
 
     fn drop_queues(&mut self) {
-        self.jobs.clear();
-        self.starts.clear();
-        self.pulls.clear();
-        self.awaiting_commit.clear();
+        self.workers.jobs.clear();
+        self.workers.starts.clear();
+        self.workers.pulls.clear();
+        self.commits.waiting_operations.clear();
     }
 
     fn next_job(&mut self) -> Option<Job> {
-        let job = if self.jobs_in_flight < limits::WORKERS { self.jobs.pop_front() } else { None };
-        self.jobs_in_flight += usize::from(job.is_some());
+        let job = if self.workers.jobs_in_flight < limits::WORKERS {
+            self.workers.jobs.pop_front()
+        } else {
+            None
+        };
+        self.workers.jobs_in_flight += usize::from(job.is_some());
         job
     }
 
     fn next_start(&mut self) -> Option<Operation> {
-        let has_capacity = self.starts_in_flight.len() < limits::MAX_CONCURRENT_STARTS;
-        let operation = if has_capacity { self.starts.pop_front() } else { None };
-        self.starts_in_flight.extend(operation.as_ref().map(|operation| operation.id));
+        let has_capacity = self.workers.starts_in_flight.len() < limits::MAX_CONCURRENT_STARTS;
+        let operation = if has_capacity { self.workers.starts.pop_front() } else { None };
+        self.workers.starts_in_flight.extend(operation.as_ref().map(|operation| operation.id));
         operation
     }
 
     fn next_pull(&mut self) -> Option<(PullId, Arc<str>)> {
-        let has_capacity = self.pulls_in_flight.len() < limits::PULLERS;
-        let pull = if has_capacity { self.pulls.pop_front() } else { None };
-        self.pulls_in_flight.extend(pull.as_ref().map(|(id, _)| *id));
+        let has_capacity = self.workers.pulls_in_flight.len() < limits::PULLERS;
+        let pull = if has_capacity { self.workers.pulls.pop_front() } else { None };
+        self.workers.pulls_in_flight.extend(pull.as_ref().map(|(id, _)| *id));
         pull
     }
 
     /// Removes a pull that is still waiting for a free slot. Returns true if it was queued.
     pub fn remove_queued_pull(&mut self, pull: PullId) -> bool {
-        let before = self.pulls.len();
-        self.pulls.retain(|(waiting, _)| *waiting != pull);
-        self.pulls.len() < before
+        let before = self.workers.pulls.len();
+        self.workers.pulls.retain(|(waiting, _)| *waiting != pull);
+        self.workers.pulls.len() < before
     }
 
     fn publish(&mut self, effect: Effect) {
@@ -533,15 +544,18 @@ impl Agent {
 
     /// Returns true if a container start is queued or in flight.
     pub fn has_pending_start(&self) -> bool {
-        !self.starts.is_empty() || !self.starts_in_flight.is_empty()
+        !self.workers.starts.is_empty() || !self.workers.starts_in_flight.is_empty()
     }
 
     /// Describes how many calls, pulls and commits are in flight, for violation messages.
     pub fn describe_in_flight(&self) -> String {
-        let (jobs, starts, pulls) =
-            (self.jobs_in_flight, self.starts_in_flight.len(), self.pulls_in_flight.len());
-        let (commits, queued) = (self.commits_in_flight.len(), self.queued_commits.len());
-        let waiting = self.awaiting_commit.values().map(Vec::len).sum::<usize>();
+        let (jobs, starts, pulls) = (
+            self.workers.jobs_in_flight,
+            self.workers.starts_in_flight.len(),
+            self.workers.pulls_in_flight.len(),
+        );
+        let (commits, queued) = (self.commits.in_flight.len(), self.commits.queued.len());
+        let waiting = self.commits.waiting_operations.values().map(Vec::len).sum::<usize>();
         format!(
             "{jobs} calls, {starts} starts, {pulls} pulls, {commits} commits, {queued} queued \
              commits, {waiting} operations waiting for a commit"
@@ -550,10 +564,12 @@ impl Agent {
 
     /// Returns true if no engine call, pull or commit is in flight.
     pub fn is_idle(&self) -> bool {
-        let active = self.jobs_in_flight + self.starts_in_flight.len() + self.pulls_in_flight.len();
+        let active = self.workers.jobs_in_flight
+            + self.workers.starts_in_flight.len()
+            + self.workers.pulls_in_flight.len();
         active == 0
-            && self.commits_in_flight.is_empty()
-            && self.queued_commits.is_empty()
-            && self.awaiting_commit.is_empty()
+            && self.commits.in_flight.is_empty()
+            && self.commits.queued.is_empty()
+            && self.commits.waiting_operations.is_empty()
     }
 }

@@ -145,7 +145,7 @@ impl World {
             Action::PowerCut { commit_durable, agent_delay_ms, engine_delay_ms } => {
                 self.cut_power(*commit_durable, *agent_delay_ms, *engine_delay_ms)
             }
-            Action::WallClockJump(seconds) => self.wall_offset += seconds * 1_000,
+            Action::WallClockJump(seconds) => self.clock.wall_offset += seconds * 1_000,
             _ => {}
         }
     }
@@ -348,9 +348,9 @@ impl World {
         self.engine.stream = None;
         self.end_all_runs(255, ExitCause::Reboot);
         self.store.stalled_until = 0;
-        self.boots += 1;
+        self.clock.boots += 1;
         self.checkers.quiesce.on_reboot();
-        self.booted_at = i64::try_from(self.now).expect("the simulated time fits in i64");
+        self.clock.booted_at = i64::try_from(self.now).expect("the simulated time fits in i64");
         self.now += 1;
         self.schedule_after(agent_delay_ms, SimEvent::StartAgent);
         self.schedule_after(engine_delay_ms, SimEvent::StartEngine);

@@ -94,13 +94,10 @@ pub enum ExitCause {
 pub struct World {
     /// The simulated time, in milliseconds since the simulation started.
     pub now: u64,
-    pub booted_at: i64,
-    pub boots: u32,
-    pub wall_offset: i64,
+    pub clock: DeviceClock,
     pub random: Random,
     pub max_latency_ms: u64,
-    queue: BTreeMap<(u64, u64), SimEvent>,
-    last_event_id: u64,
+    scheduled: EventQueue,
 
     pub engine: Engine,
     pub store: Store,
@@ -126,18 +123,33 @@ pub struct World {
     pub operation_log: Option<String>,
 }
 
+/// How the device's boot clock and wall clock relate to the simulated time.
+pub struct DeviceClock {
+    pub booted_at: i64,
+    pub boots: u32,
+    pub wall_offset: i64,
+}
+
+/// Future events, ordered by time and then by the order in which they were scheduled.
+#[derive(Default)]
+struct EventQueue {
+    events: BTreeMap<(u64, u64), SimEvent>,
+    last_id: u64,
+}
+
 impl World {
     /// Creates the simulated world for a script and starts its first agent.
     pub fn new(script: &Script, mutation: Option<Mutation>, traced: bool) -> Self {
         let mut world = Self {
             now: 0,
-            booted_at: -i64::try_from(INITIAL_UPTIME_MS).expect("the uptime fits in i64"),
-            boots: 1,
-            wall_offset: 0,
+            clock: DeviceClock {
+                booted_at: -i64::try_from(INITIAL_UPTIME_MS).expect("the uptime fits in i64"),
+                boots: 1,
+                wall_offset: 0,
+            },
             random: Random::new(script.seed ^ 0x5eed),
             max_latency_ms: script.max_latency_ms.max(1),
-            queue: BTreeMap::new(),
-            last_event_id: 0,
+            scheduled: EventQueue::default(),
             engine: Engine::new(match script.engine {
                 EngineProfile::Docker => EngineBehavior::DOCKER,
                 EngineProfile::LiveRestore => EngineBehavior::DOCKER_LIVE_RESTORE,
@@ -168,18 +180,19 @@ impl World {
     /// Returns the simulated boot-clock and wall-clock time.
     pub fn clocks(&self) -> Now {
         let now = i64::try_from(self.now).expect("the simulated time fits in i64");
-        let tick = u64::try_from(now - self.booted_at).expect("the current time is after the boot");
+        let tick =
+            u64::try_from(now - self.clock.booted_at).expect("the current time is after the boot");
         Now { instant: BootInstant(tick), wall_ms: self.wall_ms() }
     }
 
     pub fn wall_ms(&self) -> u64 {
         let wall =
             i64::try_from(INITIAL_WALL_MS + self.now).expect("the simulated time fits in i64");
-        u64::try_from((wall + self.wall_offset).max(1)).expect("the wall time is positive")
+        u64::try_from((wall + self.clock.wall_offset).max(1)).expect("the wall time is positive")
     }
 
     pub fn boot_id(&self) -> BootId {
-        BootId::new(format!("boot-{}", self.boots))
+        BootId::new(format!("boot-{}", self.clock.boots))
     }
 
     /// Returns a random latency in milliseconds: usually 1 or 2, and sometimes up to the script's
@@ -194,20 +207,20 @@ impl World {
     }
 
     pub fn schedule_at(&mut self, at: u64, event: SimEvent) {
-        self.last_event_id += 1;
-        self.queue.insert((at.max(self.now), self.last_event_id), event);
+        self.scheduled.last_id += 1;
+        self.scheduled.events.insert((at.max(self.now), self.scheduled.last_id), event);
     }
 
     /// Removes the queued events that satisfy `predicate`, and returns them.
     pub fn cancel_events(&mut self, predicate: impl Fn(&SimEvent) -> bool) -> Vec<SimEvent> {
-        let matching = self.queue.iter().filter(|(_, event)| predicate(event));
+        let matching = self.scheduled.events.iter().filter(|(_, event)| predicate(event));
         let keys: Vec<(u64, u64)> = matching.map(|(at, _)| *at).collect();
-        keys.iter().filter_map(|at| self.queue.remove(at)).collect()
+        keys.iter().filter_map(|at| self.scheduled.events.remove(at)).collect()
     }
 
     /// Returns all queued events.
     pub fn queued_events(&mut self) -> impl Iterator<Item = &mut SimEvent> {
-        self.queue.values_mut()
+        self.scheduled.events.values_mut()
     }
 
     /// Advances the simulated time by `ms`, processing all queued events and reconciler deadlines
@@ -215,13 +228,13 @@ impl World {
     pub fn advance(&mut self, ms: u64) {
         let end = self.now + ms;
         while self.violation.is_none() {
-            let next_queued = self.queue.first_key_value().map(|((at, _), _)| *at);
+            let next_queued = self.scheduled.events.first_key_value().map(|((at, _), _)| *at);
             let deadline = self.next_deadline();
             let next = next_queued.into_iter().chain(deadline).min().filter(|at| *at <= end);
             let Some(next) = next else { break };
             self.now = self.now.max(next);
             if next_queued == Some(next) {
-                let Some((_, queued)) = self.queue.pop_first() else { break };
+                let Some((_, queued)) = self.scheduled.events.pop_first() else { break };
                 self.process_event(queued);
             } else {
                 self.step_reconciler(Event::Deadline);
@@ -233,7 +246,7 @@ impl World {
     fn next_deadline(&self) -> Option<u64> {
         let agent = self.agent.as_ref().filter(|agent| !agent.stopping)?;
         let tick = agent.reconciler.next_deadline()?;
-        let at = i64::try_from(tick.0).unwrap_or(i64::MAX).saturating_add(self.booted_at);
+        let at = i64::try_from(tick.0).unwrap_or(i64::MAX).saturating_add(self.clock.booted_at);
         Some(u64::try_from(at).unwrap_or(0))
     }
 

@@ -21,7 +21,7 @@ fn open(test_server: &TestServer, path: &str) -> (Connection, HttpResponse) {
 fn with_log() -> (TestServer, crossbeam_channel::Sender<Vec<u8>>) {
     let test_server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
     let (log, pieces) = crossbeam_channel::unbounded();
-    test_server.fake.set(|state| state.log = Some(pieces));
+    test_server.fake.set(|state| state.streams.log = Some(pieces));
     (test_server, log)
 }
 
@@ -35,10 +35,12 @@ fn followed_log_is_streamed_as_it_is_written() {
         log.send(piece.into()).unwrap();
         assert_eq!(stream.chunk(), piece);
     }
-    test_server.fake.set(|state| (state.views, state.stored_logs, state.log) = Default::default());
+    test_server.fake.set(|state| {
+        (state.views, state.streams.stored_logs, state.streams.log) = Default::default()
+    });
     drop(log);
     assert_eq!(stream.chunk(), "");
-    let recorded = test_server.fake.set(|state| state.logs.clone());
+    let recorded = test_server.fake.set(|state| state.streams.logs.clone());
     assert_eq!(recorded[0], ("c-web".to_owned(), true, Some(5)));
     assert_eq!(stream.read_to_end(), "", "the connection should close after a stream");
 }

@@ -16,7 +16,7 @@ fn agent() -> (TestServer, Sender<Result<Output, EngineError>>) {
     let server =
         serve(FakeBackend::new().with([view("shop", "web", WEB), stopped("shop", "db", DB)]));
     let (process, receiver) = crossbeam_channel::unbounded();
-    server.fake.set(|state| state.command = Some(receiver));
+    server.fake.set(|state| state.streams.command = Some(receiver));
     (server, process)
 }
 
@@ -28,7 +28,7 @@ fn forwards_output_and_exit_code() {
     }
     let output = Terminal::of(&server).run("exec web -- ls -l --color -o x /");
     assert_eq!(output, CommandOutput::new(3, "a\nc", "b\n"));
-    let received = server.fake.set(|state| state.commands.clone());
+    let received = server.fake.set(|state| state.streams.commands.clone());
     let argv = ["ls", "-l", "--color", "-o", "x", "/"].map(str::to_owned);
     assert_eq!(received, [("c-web".to_owned(), argv.to_vec())]);
 }
@@ -38,7 +38,7 @@ fn double_dash_is_optional() {
     let (server, process) = agent();
     process.send(Ok(Exited(0))).unwrap();
     assert_eq!(Terminal::of(&server).run("exec web ls -- -l").exit, 0);
-    let received = server.fake.set(|state| state.commands.remove(0).1);
+    let received = server.fake.set(|state| state.streams.commands.remove(0).1);
     assert_eq!(received, ["ls", "--", "-l"]);
 }
 
@@ -64,7 +64,7 @@ fn session_ends_when_the_client_disconnects() {
     let head = client.head();
     let kind = "application/vnd.docker.multiplexed-stream";
     assert_eq!((head.status, head.header("Content-Type")), (200, Some(kind)));
-    server.fake.set(|state| state.command = None);
+    server.fake.set(|state| state.streams.command = None);
     drop(client);
     // Sending fails once the server has dropped the session.
     while process.send(Ok(Out(b"still here".to_vec()))).is_ok() {
@@ -107,7 +107,7 @@ fn invalid_requests_are_rejected() {
     let not_running = "failed to run command: shop/db is not running";
     assert_eq!(reject("/v1/ms/db/exec/sessions", ls), (409, not_running.to_owned()));
     assert_eq!(reject("/v1/ms/none/exec/sessions", ls).0, 404);
-    server.fake.set(|state| state.command = None);
+    server.fake.set(|state| state.streams.command = None);
     assert_eq!(reject(PATH, ls).0, 409, "the container has just exited");
     let output = Terminal::of(&server).run("exec db -- ls");
     assert_eq!((output.exit, output.err), (5, format!("error: {not_running}\n")));

@@ -43,9 +43,9 @@ fn agent() -> TestServer {
     };
     let server = serve(FakeBackend::new());
     server.fake.set(|state| {
-        state.images =
+        state.inventory.images =
             vec![image("0a", &[], 1 << 20, &[]), image("0b", &["a:1", "b:2"], 3 << 20, &["s/w"])];
-        state.volumes = vec![
+        state.inventory.volumes = vec![
             volume("bargee-shop.many", None, &[]),
             volume("bargee-shop.data", Some(2048), &["container pg", "shop/web"]),
         ];
@@ -75,10 +75,10 @@ fn rm_reports_results_and_rejections() {
     let output = run("image rm team/app:1 0b0b");
     assert_eq!((output.exit, output.out.lines().count()), (0, 2), "{}", output.err);
     assert_eq!(run("volume rm shop/data").out, "volume shop/data was removed\n");
-    let removed = server.fake.set(|state| state.removed.clone());
+    let removed = server.fake.set(|state| state.inventory.removed.clone());
     assert_eq!(removed, ["image team/app:1", "image 0b0b", "volume shop/data"]);
 
-    let reject = |error| server.fake.set(|state| state.removal_error = Some(error));
+    let reject = |error| server.fake.set(|state| state.inventory.removal_error = Some(error));
     reject(BackendError::Rejected(Rejection::Conflict("image a is in use by shop/web".into())));
     let output = run("image rm a");
     assert_eq!((output.exit, output.err.as_str()), (5, "error: image a is in use by shop/web\n"));
@@ -113,13 +113,13 @@ fn pull_prints_progress_every_few_seconds() {
     let mut polls: VecDeque<Task> = [pull_task(TaskState::Pending, "")].into();
     polls.extend((0..40).map(|n| in_progress(n << 17)));
     polls.push_back(pull_task(TaskState::Done, "team/app:1 was pulled"));
-    server.fake.set(|state| state.pull_polls = polls);
+    server.fake.set(|state| state.inventory.pull_polls = polls);
     let output = Terminal::of(&server).run("image pull team/app:1");
     assert_eq!((output.exit, output.out.as_str()), (0, "team/app:1 was pulled\n"));
     let lines: Vec<&str> = output.err.lines().collect();
     assert!(matches!(lines.len(), 2 | 3), "{lines:?}");
     assert!(lines[0].starts_with("team/app:1: ") && lines[0].ends_with(" of 8.0 MiB pulled"));
-    assert_eq!(server.fake.set(|state| state.pulled.clone()), ["team/app:1"]);
+    assert_eq!(server.fake.set(|state| state.inventory.pulled.clone()), ["team/app:1"]);
     let output = Terminal::of(&server).run("image pull --no-wait team/app:1");
     assert_eq!(output.out, "team/app:1: pull accepted (task 1000)\n");
 }
@@ -129,7 +129,7 @@ fn failed_pull_shows_its_reason_and_cancel_reaches_the_agent() {
     let server = agent();
     let failed = pull_task(TaskState::Failed, "pull team/app:1: the registry refuses access");
     let failed = Task { pull_error_reason: Some(PullErrorReason::Auth), ..failed };
-    server.fake.set(|state| state.pull_polls = [failed].into());
+    server.fake.set(|state| state.inventory.pull_polls = [failed].into());
     let output = Terminal::of(&server).run("image pull team/app:1");
     let error = "error: auth: pull team/app:1: the registry refuses access\n";
     assert_eq!((output.exit, output.err.as_str()), (1, error));
@@ -143,7 +143,7 @@ fn failed_pull_shows_its_reason_and_cancel_reaches_the_agent() {
 fn pull_fails_if_the_task_id_was_reused_after_a_restart() {
     let server = agent();
     let other = Task { key: "team/other:1".into(), ..pull_task(TaskState::Done, "") };
-    server.fake.set(|state| state.pull_polls = [other].into());
+    server.fake.set(|state| state.inventory.pull_polls = [other].into());
     let output = Terminal::of(&server).run("image pull team/app:1");
     assert_eq!(output.exit, 1);
     assert!(output.err.contains("interrupted by an agent restart"), "{}", output.err);
@@ -167,7 +167,7 @@ fn load_streams_the_archive_and_reports_errors() {
     let junk = format!("junk{archive}");
     let output = Terminal { stdin: &junk, ..Terminal::of(&server) }.run("image load -");
     assert_eq!((output.exit, output.err.contains("it is no archive")), (1, true), "{}", output.err);
-    assert_eq!(server.fake.set(|state| state.loaded.clone()), [3 << 20]);
+    assert_eq!(server.fake.set(|state| state.inventory.loaded.clone()), [3 << 20]);
     let output = Terminal::of(&server).run("image load /nonexistent/images.tar");
     assert!(
         output.exit == 1 && output.err.contains("failed to read /nonexistent"),
@@ -194,19 +194,19 @@ fn load_route_accepts_content_length_and_can_reject_early() {
 fn prune_reports_removed_images_and_failures() {
     let server = agent();
     server.fake.set(|state| {
-        let removed = state.images.iter().map(|image| image.item.clone()).collect();
-        state.pruned = PruneResult { removed, failed: vec![] };
+        let removed = state.inventory.images.iter().map(|image| image.item.clone()).collect();
+        state.inventory.pruned = PruneResult { removed, failed: vec![] };
     });
     assert_snapshot!(Terminal::of(&server).transcript(&["image prune --dry-run"]));
-    server
-        .fake
-        .set(|state| state.pruned = PruneResult { removed: vec![], failed: vec!["no".into()] });
+    server.fake.set(|state| {
+        state.inventory.pruned = PruneResult { removed: vec![], failed: vec!["no".into()] }
+    });
     let failed = Terminal::of(&server).run("image prune");
     assert_eq!((failed.exit, failed.err.as_str()), (1, "error: no\n"));
-    server.fake.set(|state| state.pruned = PruneResult::default());
+    server.fake.set(|state| state.inventory.pruned = PruneResult::default());
     let none = Terminal::of(&server).run("image prune -o json");
     assert_eq!((none.exit, none.out.contains("\"items\": []")), (0, true), "{}", none.out);
-    assert_eq!(server.fake.set(|state| state.prunes.clone()), [true, false, false]);
+    assert_eq!(server.fake.set(|state| state.inventory.prunes.clone()), [true, false, false]);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::support::fake_backend::{
 };
 
 fn append_log(state: &mut FakeState, container: &str, lines: &[(u64, &str)]) {
-    let log = state.stored_logs.entry(container.to_owned()).or_default();
+    let log = state.streams.stored_logs.entry(container.to_owned()).or_default();
     log.extend(lines.iter().map(|(at, text)| (*at, format!("{text}\n"))));
 }
 
@@ -49,12 +49,12 @@ fn follow_resumes_by_position_not_by_timestamp() {
     let (server, mut client) = follow("", &[(9, "a"), (5, "x"), (5, "b"), (5, "x")]);
     expect(&mut client, &["a", "x", "b", "x"]);
     server.fake.set(|state| {
-        state.logs_break = true;
+        state.streams.logs_break = true;
         append_log(state, "c-web", &[(5, "x"), (1, "the clock was set")]);
     });
     expect(&mut client, &["x", "the clock was set"]);
     server.fake.set(|state| {
-        state.logs_break = false;
+        state.streams.logs_break = false;
         append_log(state, "c-web", &[(2, "last")]);
         state.views[0] = Arc::new(WorkloadStatus {
             state: State::StoppedOk,
@@ -73,7 +73,7 @@ fn follow_does_not_replay_lines_excluded_by_tail() {
         let (server, mut client) =
             follow(&format!("&tail={tail}"), &[(1, "a"), (1, "b"), (1, "c")]);
         expect(&mut client, first);
-        while server.fake.set(|state| state.logs.iter().all(|(_, follows, _)| !follows)) {
+        while server.fake.set(|state| state.streams.logs.iter().all(|(_, follows, _)| !follows)) {
             std::thread::yield_now();
         }
         server.fake.set(|state| append_log(state, "c-web", &[(2, "d")]));
@@ -86,7 +86,7 @@ fn follow_marks_lines_lost_to_rotation() {
     let (server, mut client) = follow("", &[(1, "a")]);
     expect(&mut client, &["a"]);
     server.fake.set(|state| {
-        state.stored_logs.clear();
+        state.streams.stored_logs.clear();
         append_log(state, "c-web", &[(7, "g")]);
     });
     let marker = "[bargee: lines may be missing here: the log was rotated before they were read]";
@@ -134,7 +134,7 @@ fn since_filters_and_timestamps_prefix_lines() {
     let ago = |seconds: u64| (NOW.wall_ms - seconds * 1_000) * 1_000_000 + 7;
     let lines = [(ago(90), "old\n"), (ago(4), "in two "), (ago(3), "parts\n")];
     server.fake.set(|state| {
-        state.stored_logs.insert("c-web".into(), lines.map(|(at, t)| (at, t.into())).into())
+        state.streams.stored_logs.insert("c-web".into(), lines.map(|(at, t)| (at, t.into())).into())
     });
     for since in ["1m", "2026-11-30T13:03:00+01:00"] {
         let output = Terminal::of(&server).run(&format!("logs web -t --since {since}"));
@@ -146,12 +146,12 @@ fn since_filters_and_timestamps_prefix_lines() {
 fn output_is_passed_through_unchanged() {
     let server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
     let (log, chunks) = crossbeam_channel::unbounded();
-    server.fake.set(|state| state.log = Some(chunks));
+    server.fake.set(|state| state.streams.log = Some(chunks));
     log.send(b"one\n\x1b[31mtwo".to_vec()).unwrap();
     drop(log);
     let output = Terminal::of(&server).run("logs web --tail 3");
     assert_eq!(output, CommandOutput::new(0, "one\n\x1b[31mtwo", ""));
-    let requests = server.fake.set(|state| state.logs.clone());
+    let requests = server.fake.set(|state| state.streams.logs.clone());
     assert_eq!(requests, [("c-web".to_owned(), false, Some(3))]);
 }
 
@@ -159,7 +159,7 @@ fn output_is_passed_through_unchanged() {
 fn truncated_log_is_a_failure() {
     let server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
     let (log, chunks) = crossbeam_channel::unbounded();
-    server.fake.set(|state| state.log = Some(chunks));
+    server.fake.set(|state| state.streams.log = Some(chunks));
     log.send(b"one\n".to_vec()).unwrap();
     log.send(Vec::new()).unwrap();
     let output = Terminal::of(&server).run("logs web");

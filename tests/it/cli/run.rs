@@ -48,7 +48,7 @@ fn agent(job: WorkloadStatus, outputs: &[Vec<u8>]) -> TestServer {
     let applied = Applied { key, uid: Uid::new(JOB), generation: 1, change: Change::Created };
     server.fake.set(|state| {
         state.apply_results.push_back(Ok(vec![applied]));
-        state.outputs.extend(outputs.iter().cloned());
+        state.streams.outputs.extend(outputs.iter().cloned());
     });
     server
 }
@@ -167,7 +167,7 @@ fn unreadable_log_does_not_hide_the_exit_code() {
 fn failed_log_request_is_retried_a_bounded_number_of_times() {
     for (failures, out, err) in [(2, "a\n", ""), (99, "", "read the log of c-job: not now\n")] {
         let server = agent(job(3, ""), &[frame(OUT, "a\n")]);
-        server.fake.set(|state| state.output_failures = failures);
+        server.fake.set(|state| state.streams.output_failures = failures);
         let output = Terminal::of(&server).run("run busybox:1 ls");
         assert_eq!(output, CommandOutput::new(3, out, err));
     }

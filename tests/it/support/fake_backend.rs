@@ -64,10 +64,7 @@ pub struct FakeState {
     /// The arguments of every one-off run request. These requests take their results from
     /// `apply_results`.
     pub runs: Vec<(Vec<ManifestFile>, OneOffRun, Option<u128>)>,
-    /// The framed container output returned by successive `framed_logs` calls.
-    pub outputs: VecDeque<Vec<u8>>,
-    /// Number of `framed_logs` calls that fail before one succeeds.
-    pub output_failures: u32,
+    pub streams: FakeStreams,
     /// If set, every workload action fails with this error.
     pub action_error: Option<BackendError>,
     /// The accepted workload actions, each with the workload's UID.
@@ -86,6 +83,17 @@ pub struct FakeState {
     pub request_error: Option<BackendError>,
     /// The requests accepted by `submit`.
     pub requests: Vec<Request>,
+    pub inventory: FakeInventory,
+    /// Number of `transitions` calls that return nothing at once, as if their wait had timed out.
+    pub empty_polls: usize,
+    pub stopping: bool,
+    /// Whether listing the workloads panics.
+    pub panics: bool,
+}
+
+/// Responses and recorded requests for images and volumes.
+#[derive(Default)]
+pub struct FakeInventory {
     pub images: Vec<WithUsers<StoredImage>>,
     pub volumes: Vec<WithUsers<StoredVolume>>,
     /// If set, every removal of an image or volume fails with this error.
@@ -102,6 +110,15 @@ pub struct FakeState {
     pub pulled: Vec<String>,
     /// Size in bytes of each loaded image archive. An empty archive is rejected and not recorded.
     pub loaded: Vec<usize>,
+}
+
+/// Responses and recorded requests for logs and exec.
+#[derive(Default)]
+pub struct FakeStreams {
+    /// The framed container output returned by successive `framed_logs` calls.
+    pub outputs: VecDeque<Vec<u8>>,
+    /// Number of `framed_logs` calls that fail before one succeeds.
+    pub output_failures: u32,
     /// A channel that supplies container log data until its sender is dropped. An empty message
     /// simulates a broken log stream.
     pub log: Option<Receiver<Vec<u8>>>,
@@ -116,11 +133,6 @@ pub struct FakeState {
     pub command: Option<Receiver<Result<Output, EngineError>>>,
     /// The arguments of every `exec` call.
     pub commands: Vec<(String, Vec<String>)>,
-    /// Number of `transitions` calls that return nothing at once, as if their wait had timed out.
-    pub empty_polls: usize,
-    pub stopping: bool,
-    /// Whether listing the workloads panics.
-    pub panics: bool,
 }
 
 impl FakeState {
@@ -155,7 +167,8 @@ impl FakeBackend {
             ..NodeStatus::default()
         };
         let stored_logs = [("c-web".to_owned(), Vec::new())].into();
-        let state = Mutex::new(FakeState { status, stored_logs, ..FakeState::default() });
+        let streams = FakeStreams { stored_logs, ..FakeStreams::default() };
+        let state = Mutex::new(FakeState { status, streams, ..FakeState::default() });
         Arc::new(Self { identity, state, changed: Condvar::new() })
     }
 
@@ -175,10 +188,10 @@ impl FakeBackend {
 
     fn remove(&self, kind: &str, name: &str) -> BackendResult<()> {
         let mut state = self.state.lock();
-        if let Some(error) = &state.removal_error {
+        if let Some(error) = &state.inventory.removal_error {
             return Err(error.clone());
         }
-        state.removed.push(format!("{kind} {name}"));
+        state.inventory.removed.push(format!("{kind} {name}"));
         Ok(())
     }
 }
@@ -219,8 +232,8 @@ impl StatusReader for FakeBackend {
     fn task(&self, id: TaskId) -> Option<Arc<Task>> {
         let mut inner = self.state.lock();
         if id == PULL {
-            let is_last = inner.pull_polls.len() == 1;
-            let polls = &mut inner.pull_polls;
+            let is_last = inner.inventory.pull_polls.len() == 1;
+            let polls = &mut inner.inventory.pull_polls;
             let look = if is_last { polls.front().cloned() } else { polls.pop_front() };
             return look.map(Arc::new);
         }
@@ -305,7 +318,7 @@ impl Commands for FakeBackend {
     fn start_task(&self, request: Request) -> BackendResult<Accepted> {
         let mut state = self.state.lock();
         if let Request::Pull(image) = &request {
-            state.pulled.push(image.name.to_string());
+            state.inventory.pulled.push(image.name.to_string());
             return Ok(Accepted { task: PULL.0, revision: 45 });
         }
         if let Some(error) = &state.action_error {
@@ -343,11 +356,11 @@ impl Commands for FakeBackend {
 
 impl Inventory for FakeBackend {
     fn images(&self) -> Result<Vec<WithUsers<StoredImage>>, BackendError> {
-        Ok(self.state.lock().images.clone())
+        Ok(self.state.lock().inventory.images.clone())
     }
 
     fn volumes(&self) -> Result<Vec<WithUsers<StoredVolume>>, BackendError> {
-        Ok(self.state.lock().volumes.clone())
+        Ok(self.state.lock().inventory.volumes.clone())
     }
 
     fn remove_image(&self, name: &str) -> Result<(), BackendError> {
@@ -356,8 +369,8 @@ impl Inventory for FakeBackend {
 
     fn prune_images(&self, dry_run: bool) -> Result<PruneResult, BackendError> {
         let mut state = self.state.lock();
-        state.prunes.push(dry_run);
-        Ok(state.pruned.clone())
+        state.inventory.prunes.push(dry_run);
+        Ok(state.inventory.pruned.clone())
     }
 
     fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<StoredImage>, BackendError> {
@@ -373,8 +386,8 @@ impl Inventory for FakeBackend {
         assert_eq!(archive.read(&mut []).unwrap(), 0);
         let rest = io::copy(archive, &mut io::sink()).map_err(|error| reject(error.to_string()))?;
         let mut state = self.state.lock();
-        state.loaded.push(usize::try_from(rest).unwrap() + first.len());
-        Ok(state.images.iter().map(|held| held.item.clone()).collect())
+        state.inventory.loaded.push(usize::try_from(rest).unwrap() + first.len());
+        Ok(state.inventory.images.iter().map(|held| held.item.clone()).collect())
     }
 
     fn remove_volume(&self, name: &str) -> Result<(), BackendError> {
@@ -386,8 +399,8 @@ impl Streams for FakeBackend {
     fn logs(&self, request: LogRequest) -> Result<LogEntries, EngineError> {
         let LogRequest { container, follow, tail, cancel } = request;
         let mut state = self.state.lock();
-        state.logs.push((container.to_string(), follow, tail));
-        if let Some(pieces) = state.log.clone() {
+        state.streams.logs.push((container.to_string(), follow, tail));
+        if let Some(pieces) = state.streams.log.clone() {
             let (end, ended) = crossbeam_channel::bounded::<()>(0);
             cancel.begin(move || drop(end));
             let next = move || {
@@ -410,18 +423,18 @@ impl Streams for FakeBackend {
                 "it is gone",
             )
         };
-        let lines = state.stored_logs.get(container.as_str()).ok_or_else(gone)?.clone();
+        let lines = state.streams.stored_logs.get(container.as_str()).ok_or_else(gone)?.clone();
         let skip = tail.map_or(0, |tail| lines.len().saturating_sub(tail as usize));
         let lines =
             lines.into_iter().skip(skip).map(|(at, text)| Ok(LogItem::Text(at, text.into())));
-        let breaks = state.logs_break && follow;
+        let breaks = state.streams.logs_break && follow;
         Ok(Box::new(lines.chain(breaks.then(|| Err(io::Error::other("the engine went away"))))))
     }
 
     fn framed_logs(&self, _: LogRequest) -> Result<Box<dyn Read + Send>, EngineError> {
         let mut state = self.state.lock();
-        if let Some(left) = state.output_failures.checked_sub(1) {
-            state.output_failures = left;
+        if let Some(left) = state.streams.output_failures.checked_sub(1) {
+            state.streams.output_failures = left;
             return Err(EngineError::new(
                 EngineErrorKind::Transient,
                 "read the log of",
@@ -429,7 +442,7 @@ impl Streams for FakeBackend {
                 "not now",
             ));
         }
-        let frames = state.outputs.pop_front().unwrap_or_default();
+        let frames = state.streams.outputs.pop_front().unwrap_or_default();
         Ok(Box::new(io::Cursor::new(frames)))
     }
 
@@ -440,11 +453,11 @@ impl Streams for FakeBackend {
         _: Attach,
     ) -> Result<Exec, EngineError> {
         let mut state = self.state.lock();
-        state.commands.push((container.to_string(), command.to_vec()));
+        state.streams.commands.push((container.to_string(), command.to_vec()));
         let not_running = || {
             EngineError::new(EngineErrorKind::Conflict, "run a command in", "c-web", "it has ended")
         };
-        let output = state.command.clone().ok_or_else(not_running)?;
+        let output = state.streams.command.clone().ok_or_else(not_running)?;
         // A receive timeout means that the command produced no output in that time.
         let output = Box::new(move |wait| output.recv_timeout(wait).ok().transpose());
         Ok(Exec { output, input: None })

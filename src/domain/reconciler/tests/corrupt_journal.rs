@@ -284,7 +284,7 @@ fn hanging_replay_blocks_changes_for_limited_time() {
     }
     let intent = add_orphan(&mut world, "gone", ContainerState::Exited);
     add_leftover_entry(&mut world, intent);
-    world.hanging_calls.push("inspect");
+    world.faults.hanging_calls.push("inspect");
     world.crash_and_restart();
     assert_eq!(world.status.recovering, Some(ReplayProgress { done: 0, total: 3 }));
     assert!(!accepts_changes(&mut world));
@@ -336,7 +336,7 @@ fn replay_reports_progress_and_resolves_10000_entries() {
         }
         add_leftover_entry(&mut world, intent);
     }
-    world.hanging_calls.push("inspect");
+    world.faults.hanging_calls.push("inspect");
     world.crash_and_restart();
     assert_eq!(world.status.recovering, Some(ReplayProgress { done: 0, total: 10_000 }));
     assert_eq!(world.status.journal, JournalCounts { entries: 10_000, failing: 0 });
@@ -366,7 +366,7 @@ fn replay_of_10000_hanging_entries_blocks_changes_at_most_60s() {
             Intent::Remove { uid, container_name: instance, container: None },
         );
     }
-    world.hanging_calls.push("inspect");
+    world.faults.hanging_calls.push("inspect");
     world.crash_and_restart();
     assert_eq!(world.status.recovering, Some(ReplayProgress { done: 0, total: 10_000 }));
     world.advance(limits::REPLAY_MS - 1);

@@ -45,7 +45,7 @@ fn backoff_depends_on_run_duration_not_on_event_delay() {
 fn immediate_exit_observed_late_still_backs_off() {
     let mut world = World::new();
     world.fail_next(FaultPoint::ExitAfterStart, &[EngineErrorKind::Transient]);
-    world.hanging_calls.push("inspect");
+    world.faults.hanging_calls.push("inspect");
     world.apply(&[&workload("web", |_| {})]);
     let details = world.engine.model.all().next().map(FakeContainer::details).unwrap();
     assert!(details.ended_at_ns < details.started_at_ns);
@@ -60,7 +60,7 @@ fn immediate_exit_observed_late_still_backs_off() {
 fn late_exit_event_restores_crash_loop_backoff() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.withhold_lists = true;
+    world.faults.withhold_lists = true;
     for delay in [10_000, 20_000, 40_000, 80_000, 160_000, 300_000, 300_000] {
         world.advance(1_000);
         let event = world.exit_silently("web", 1);

@@ -73,7 +73,7 @@ fn drain_stops_all_workloads_and_next_agent_restarts_them() {
 fn drain_persists_stop_before_sending_signal() {
     let mut world = World::new();
     world.apply(&[&workload("a", |_| {})]);
-    world.store_hangs = true;
+    world.faults.store_hangs = true;
     world.drain();
     assert_eq!(world.signals().len(), 0, "{:?}", world.engine.calls);
     assert_eq!(world.running_count(), 1);
@@ -204,7 +204,7 @@ fn drain_blocks_starts_pulls_and_changes() {
     let long_grace = |spec: &mut Spec| spec.stop.grace = Millis::seconds(100);
     world.apply(&[&workload("a", long_grace), &workload("b", long_grace)]);
     world.exit("b", 1);
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     world.apply(&[&workload("c", |spec| spec.image = "image:2".to_owned())]);
     ignore_next_signals(&mut world, 1);
     world.drain();
@@ -249,7 +249,7 @@ impl World {
 #[test]
 fn drain_stops_container_once_in_flight_start_completes() {
     let mut world = World::new();
-    world.hanging_calls.push("start");
+    world.faults.hanging_calls.push("start");
     world.apply(&[&workload("a", |_| {})]);
     world.drain();
     assert_eq!((world.running_count(), world.finished_drains), (1, 0));
@@ -396,7 +396,7 @@ fn drain_stop_does_not_wait_for_start_slot() {
     let update = |name: &str| workload(name, |spec| spec.image = "image:2".to_owned());
     world.apply(&[&workload("a", |_| {})]);
     world.advance(60_000);
-    world.hanging_calls.push("start");
+    world.faults.hanging_calls.push("start");
     let names = ["s1", "s2", "s3", "s4"];
     world.apply(&names.map(|name| workload(name, |_| {})).each_ref());
     world.apply(&[&update("a")]);

@@ -127,10 +127,10 @@ fn exit_inspected_across_engine_restart_is_an_interruption() {
         container.state = ContainerState::Exited;
         let (id, uid, details) =
             (container.id.clone(), container.labels().uid.clone(), container.details());
-        world.hanging_calls.push("inspect");
+        world.faults.hanging_calls.push("inspect");
         let action = ContainerAction::Died;
         world.feed(Event::Container(ContainerEvent { id, uid: uid.clone(), action }));
-        world.hanging_calls.clear();
+        world.faults.hanging_calls.clear();
         world.engine.is_unreachable = true;
         world.feed(Event::StreamDown(unreachable_error()));
         let step = world.reconciler.cx.workloads.get(&uid).unwrap().in_flight().unwrap().id;
@@ -237,7 +237,7 @@ fn b11_duplicate_container_is_stopped_and_removed() {
 #[test]
 fn missing_start_event_reopens_stream_and_enables_polling() {
     let mut world = World::new();
-    world.engine.drops_start_events = true;
+    world.engine.quirks.drops_start_events = true;
     world.apply(&[&workload("web", |_| {})]);
     world.engine.calls.clear();
     world.advance(limits::START_EVENT_MS);
@@ -252,7 +252,7 @@ fn missing_start_event_reopens_stream_and_enables_polling() {
         12,
         "polling should continue until the new stream delivers an event"
     );
-    world.engine.drops_start_events = false;
+    world.engine.quirks.drops_start_events = false;
     world.exit("web", 1);
     world.advance(limits::RESTART_DELAY_MS);
     world.engine.calls.clear();
@@ -272,7 +272,7 @@ fn container_missing_from_list_is_verified_by_inspect() {
     world.advance(30_000);
     let before = world.engine.model.containers.clone();
     world.engine.calls.clear();
-    world.engine.returns_empty_list = true;
+    world.engine.quirks.returns_empty_list = true;
     world.advance(limits::FULL_COMPARE_MS);
     assert_eq!(world.engine.calls, ["list", "inspect", "inspect"]);
     assert_eq!(world.state("web"), State::RunningOk);
@@ -286,7 +286,7 @@ fn container_missing_from_list_is_verified_by_inspect() {
         "ended",
     )));
     world.feed(world.stream_up_event());
-    world.engine.returns_empty_list = false;
+    world.engine.quirks.returns_empty_list = false;
     world.exit("web", 1);
     assert_eq!(world.status_of("web").last_error, "exitCode=1 oomKilled=false");
 }
@@ -344,7 +344,7 @@ fn workloads_with_timed_out_calls_share_one_slot() {
     let many: Vec<_> = (0..5).map(|n| workload(&format!("w{n}"), |_| {})).collect();
     world.fail_next(FaultPoint::Create, &[EngineErrorKind::Timeout; 5]);
     world.apply(&many.iter().collect::<Vec<_>>());
-    world.hanging_calls.push("inspect");
+    world.faults.hanging_calls.push("inspect");
     let before = world.reconciler.operations.ids().len();
     world.advance(limits::ENGINE_POLL_INTERVAL_MS);
     assert_eq!(world.reconciler.operations.ids().len(), before + 1);
@@ -437,10 +437,10 @@ fn stale_list_result_does_not_hide_engine_restart() {
     let mut world = World::new();
     world.apply(&[&workload_with_policy("never", RestartPolicy::Never)]);
     world.advance(30_000);
-    world.withhold_lists = true;
+    world.faults.withhold_lists = true;
     world.advance(limits::FULL_COMPARE_MS);
-    let old = world.withheld_responses.pop().expect("a list result should be withheld");
-    world.withhold_lists = false;
+    let old = world.in_flight.withheld_responses.pop().expect("a list result should be withheld");
+    world.faults.withhold_lists = false;
     kill_engine(&mut world);
     world.feed(old);
     assert!(
@@ -455,7 +455,7 @@ fn stale_list_result_does_not_hide_engine_restart() {
 fn foreign_container_using_reserved_name_is_left_alone() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
-    world.hanging_calls.push("create");
+    world.faults.hanging_calls.push("create");
     world.fail_next(FaultPoint::Create, &[EngineErrorKind::Transient]);
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
     let name = world.stored_record("web").next.as_ref().unwrap().name.to_string();
@@ -483,7 +483,7 @@ fn foreign_container_using_reserved_name_is_left_alone() {
 #[test]
 fn stream_opened_after_start_is_not_expected_to_report_it() {
     let mut world = World::new();
-    world.engine.drops_start_events = true;
+    world.engine.quirks.drops_start_events = true;
     world.apply(&[&workload("web", |_| {})]);
     world.advance(1_000);
     world.feed(Event::StreamDown(EngineError::new(

@@ -337,18 +337,18 @@ fn instant_engine_replacement_does_not_recreate_containers() {
     let mut world = populated_world();
     // The old engine emits an exit event as it shuts down, and the resulting inspect call reaches
     // the new engine.
-    world.hanging_calls.push("inspect");
+    world.faults.hanging_calls.push("inspect");
     let id = world.container_id("web");
     let uid = world.status_of("web").uid.clone();
     let action = ContainerAction::Died;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
     world.feed(Event::StreamLost);
     replace_data_root(&mut world, empty_data_root("B"));
-    let step = match world.withheld_responses.remove(0) {
+    let step = match world.in_flight.withheld_responses.remove(0) {
         Event::OperationDone(step, _) => step,
         other => panic!("{other:?}"),
     };
-    world.hanging_calls.clear();
+    world.faults.hanging_calls.clear();
     world.feed(Event::OperationDone(step, Ok(OperationResult::NotFound)));
     assert_eq!(world.call_count("create"), 4, "only the four initial creates should have happened");
     world.feed(Event::StreamDown(EngineError::new(

@@ -108,7 +108,7 @@ fn b28_policy_always_starts_container_from_any_stopped_state() {
     }
     // Case: the container was created but never started.
     let mut world = World::new();
-    world.hanging_calls.push("start");
+    world.faults.hanging_calls.push("start");
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
     world.apply(&[&workload("web", |_| {})]);
     assert_eq!(world.engine.model.all().next().unwrap().state, ContainerState::Created);

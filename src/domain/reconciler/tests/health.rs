@@ -327,7 +327,7 @@ fn health_of_exited_container_is_ignored() {
 #[test]
 fn stale_unhealthy_inspect_after_exit_counts_one_restart() {
     let mut world = healthy_world();
-    world.hanging_calls.push("inspect");
+    world.faults.hanging_calls.push("inspect");
     world.set_health("web", Unhealthy);
     world.exit("web", 3);
     // The delayed inspect result shows the container running and unhealthy, although it has exited
@@ -383,7 +383,7 @@ fn user_request_overrides_unhealthy_restart_in_progress() {
 #[test]
 fn container_being_replaced_is_not_restarted_for_health() {
     let mut world = healthy_world();
-    world.hanging_calls.push("create");
+    world.faults.hanging_calls.push("create");
     world.apply(&[&with_health_check(OnUnhealthy::Restart, |spec| {
         spec.image = "image:2".to_owned()
     })]);
@@ -399,7 +399,7 @@ fn container_being_replaced_is_not_restarted_for_health() {
 fn restarts_unhealthy_container_while_update_is_pulling() {
     let mut world = healthy_world();
     world.engine.missing_images.push("image:2".to_owned());
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     world.apply(&[&with_health_check(OnUnhealthy::Restart, |spec| {
         spec.image = "image:2".to_owned()
     })]);
@@ -442,7 +442,7 @@ fn b41_agent_crash_during_unhealthy_restart_restarts_exactly_once() {
     for crash_during in ["commit", "SIGTERM"] {
         let mut world = healthy_world();
         if crash_during == "commit" {
-            world.store_hangs = true;
+            world.faults.store_hangs = true;
             world.set_health("web", Unhealthy);
             assert_eq!(world.call_count("SIGTERM"), 0);
         } else {
@@ -466,14 +466,14 @@ fn b41_unhealthy_restart_happens_once_at_every_crash_point() {
         for at in 1.. {
             let crashes = [CrashTiming::Before, CrashTiming::After].map(|timing| {
                 let mut world = healthy_world();
-                world.interleaving = interleaving;
+                world.faults.interleaving = interleaving;
                 world.io_count = 0;
-                world.crash_point = Some(CrashPoint { at, timing });
+                world.faults.crash_point = Some(CrashPoint { at, timing });
                 world.set_health("web", Unhealthy);
                 world.advance(4_000);
                 let crashed_at = world.crashed_at.take();
                 if crashed_at.is_some() {
-                    world.crash_point = None;
+                    world.faults.crash_point = None;
                     world.crash_and_restart();
                     world.advance(MINUTE);
                 }
@@ -571,7 +571,7 @@ fn full_compare_detects_missed_health_event_without_idle_inspects() {
 #[test]
 fn b46_inspects_for_health_when_container_list_omits_it() {
     let mut world = healthy_world();
-    world.engine.list_without_health = true;
+    world.engine.quirks.list_without_health = true;
     world.apply(&[&workload("db", |_| {})]);
     world.engine.calls.clear();
     world.advance(3 * MINUTE);

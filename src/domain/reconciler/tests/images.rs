@@ -23,7 +23,7 @@ fn request_pull(world: &mut World, name: &str) -> TaskId {
 /// Returns a test world in which pulls hang until the test releases their responses.
 fn world_with_hanging_pulls() -> World {
     let mut world = World::new();
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     world
 }
 
@@ -50,7 +50,7 @@ fn requested_pull_reports_progress_and_result() {
     world.feed(Event::PullProgress(PullId(1), progress));
     assert_eq!(world.tasks[&first].progress, Some(progress));
     report_pulled(&mut world, 1, "aa");
-    let response = world.withheld_responses.remove(0);
+    let response = world.in_flight.withheld_responses.remove(0);
     world.feed(response);
     assert_eq!(world.task_state(first), TaskState::Done);
     assert_eq!(world.tasks[&first].message, "r1:5000/a was pulled");
@@ -133,7 +133,7 @@ fn managed_images_are_cleared_when_engine_is_replaced() {
     let mut world = world_with_hanging_pulls();
     world.engine.identity = Some(EngineId::new("one"));
     let mut world = world.restart_agent("boot-1");
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     request_pull(&mut world, "a");
     report_pulled(&mut world, 1, "aa");
     world.release_responses();

@@ -107,7 +107,7 @@ fn quiesce_fails_pending_signal_and_never_sends_it() {
     world.apply(&[&web_manifest(1)]);
     let id = world.container_id("web");
     let uid = world.status_of("web").uid.clone();
-    world.hanging_calls.push("inspect");
+    world.faults.hanging_calls.push("inspect");
     let action = ContainerAction::Changed;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
     let task = world.request_action("web", WorkloadAction::Kill("SIGHUP".to_owned()));
@@ -126,7 +126,7 @@ fn drain_fails_pending_signal_task() {
     world.apply(&[&web_manifest(1)]);
     let id = world.container_id("web");
     let uid = world.status_of("web").uid.clone();
-    world.hanging_calls.push("inspect");
+    world.faults.hanging_calls.push("inspect");
     let action = ContainerAction::Changed;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
     let task = world.request_action("web", WorkloadAction::Kill("SIGHUP".to_owned()));
@@ -194,12 +194,12 @@ fn schedule_change_committed_during_drain_does_not_block_it() {
     let mut world = World::new();
     world.apply(&[&scheduled_job("a", 1)]);
     world.advance(MINUTE);
-    world.store_hangs = true;
+    world.faults.store_hangs = true;
     let request_id = world.next_request_id();
     let request = world.build_apply(&[&scheduled_job("a", 7)]);
     world.feed(Event::Request(request_id, request));
-    let hung = world.hung_commit.take().expect("a commit should be pending");
-    world.store_hangs = false;
+    let hung = world.in_flight.hung_commit.take().expect("a commit should be pending");
+    world.faults.store_hangs = false;
     world.feed(Event::Drain(None));
     assert_eq!(world.finished_drains, 0);
     world.feed(Event::Committed(hung, Ok(())));
@@ -253,7 +253,7 @@ fn start_and_restart_do_not_wait_for_rebuild_pull() {
         let mut world = World::new();
         world.apply(&[&web_manifest(1)]);
         world.request_action("web", WorkloadAction::Stop);
-        world.hanging_calls.push("pull");
+        world.faults.hanging_calls.push("pull");
         world.request_action("web", WorkloadAction::Rebuild);
         assert_eq!(
             world.running_count(),

@@ -193,16 +193,16 @@ fn record_is_written_later_when_start_proceeds_without_commit() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
     world.advance(40_000);
-    world.store_hangs = true;
+    world.faults.store_hangs = true;
     // The start is sent without waiting for its hanging commit, and then fails without changing the
     // record again.
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::ContainerNotFound]);
     world.exit("web", 7);
     world.fail_next(FaultPoint::Inspect, &[EngineErrorKind::Timeout; 9]);
-    let commit = world.hung_commit.expect("a commit should be pending");
+    let commit = world.in_flight.hung_commit.expect("a commit should be pending");
     world.advance(limits::START_COMMIT_WAIT_MS);
     assert_eq!(world.call_count("start"), 2);
-    world.store_hangs = false;
+    world.faults.store_hangs = false;
     world.feed(Event::Committed(commit, Err(CommitError::DiskFull("disk full".to_owned()))));
     world.advance(limits::ROW_WRITE_MS);
     let exit =
@@ -219,7 +219,7 @@ fn restarts_do_not_pile_up_commits_in_hanging_store() {
         spec.restart.max_delay = Millis(1_000);
     })]);
     world.advance(40_000);
-    world.store_hangs = true;
+    world.faults.store_hangs = true;
     let starts = world.call_count("start");
     for _ in 0..20 {
         world.exit("web", 1);
@@ -267,13 +267,13 @@ fn dropping_entry_during_claim_is_not_a_store_failure() {
     add_container(&mut world, &uid, "web-stuck", ContainerState::Exited);
     add_leftover_entries(&mut world, vec![remove(&uid, "web-stuck")]);
     world.fail_next(FaultPoint::Remove, &[EngineErrorKind::Transient]);
-    world.hanging_calls.push("remove");
+    world.faults.hanging_calls.push("remove");
     world.crash_and_restart();
     world.store.allows_contract_violations = true;
-    world.interleaving = world::Interleaving::SlowStore;
+    world.faults.interleaving = world::Interleaving::SlowStore;
     let request_id = world.next_request_id();
-    let responses = std::mem::take(&mut world.withheld_responses);
-    world.hanging_calls.clear();
+    let responses = std::mem::take(&mut world.in_flight.withheld_responses);
+    world.faults.hanging_calls.clear();
     world.queue(Event::Request(request_id, Request::DropEntry(Seq(1))));
     responses.into_iter().for_each(|response| world.queue(response));
     world.advance(0);
@@ -291,7 +291,7 @@ fn entry_is_claimed_again_before_resolve_after_failed_claim() {
         let uid = if has_row { world.status_of("web").uid.clone() } else { Uid::new("gone") };
         add_container(&mut world, &uid, "web-old", ContainerState::Exited);
         add_leftover_entries(&mut world, vec![remove(&uid, "web-old")]);
-        world.hanging_calls.push("remove");
+        world.faults.hanging_calls.push("remove");
         world.store.fails = true;
         world.crash_and_restart();
         world.store.fails = false;

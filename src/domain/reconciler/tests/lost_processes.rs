@@ -96,7 +96,7 @@ fn recreate_on_restart_waits_for_removal_only_with_ports() {
         // The old container cannot be removed, but the fake engine allows a new one to be created
         // next to it.
         world.engine.unremovable.push(before.clone());
-        world.hanging_calls.push("remove");
+        world.faults.hanging_calls.push("remove");
         report_lost_process(&mut world, 1);
         let new = world.engine.model.all().filter(|container| container.id != before);
         assert_eq!(
@@ -166,15 +166,15 @@ fn ignores_stale_lost_process_report() {
     // The container is restarted after its PID was found missing but before the inspect call
     // returns.
     let id = world.container_id("web");
-    world.hanging_calls.push("inspect");
+    world.faults.hanging_calls.push("inspect");
     report_lost_process(&mut world, 1);
     let container = world.engine.find_mut(id.as_str());
     container.started_at_ns += 1;
     let details = OperationResult::Found(Box::new(container.details()));
-    let Event::OperationDone(step, _) = world.withheld_responses.remove(0) else {
+    let Event::OperationDone(step, _) = world.in_flight.withheld_responses.remove(0) else {
         panic!("expected an inspect result")
     };
-    world.hanging_calls.clear();
+    world.faults.hanging_calls.clear();
     world.feed(Event::OperationDone(step, Ok(details)));
     assert_eq!((world.container_id("web"), world.call_count("remove")), (id, 0));
     assert_eq!(world.state("web"), State::RunningOk);

@@ -164,7 +164,7 @@ fn update_is_verified_only_by_current_agents_probe() {
 fn container_is_probed_with_check_from_its_own_manifest() {
     let mut world = started_world();
     let old = world.container_id("web");
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     world.engine.missing_images.push("image:2".to_owned());
     world.apply(&[&with_health_check("new", |spec| spec.image = "image:2".to_owned())]);
     assert_eq!(

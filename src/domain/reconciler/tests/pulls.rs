@@ -10,7 +10,7 @@ use crate::limits::PULL_STALL_MS;
 /// Returns a test world in which pulls hang until the test releases their responses.
 fn world_with_hanging_pulls() -> World {
     let mut world = World::new();
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     world
 }
 
@@ -34,7 +34,7 @@ fn cancels(world: &World) -> Vec<&str> {
 
 /// Completes the oldest pull whose response is still withheld.
 fn finish_oldest_pull(world: &mut World) {
-    let response = world.withheld_responses.remove(0);
+    let response = world.in_flight.withheld_responses.remove(0);
     world.feed(response);
 }
 
@@ -87,7 +87,7 @@ fn hanging_registry_does_not_block_other_registries() {
     for n in 0..5 {
         apply_with_missing_image(&mut world, &format!("w{n}"), &format!("works:5000/{n}"));
         // Complete the newest pull. The hanging pull stays first in the list of withheld responses.
-        let response = world.withheld_responses.pop().unwrap();
+        let response = world.in_flight.withheld_responses.pop().unwrap();
         world.feed(response);
         assert_eq!(world.state(&format!("w{n}")), State::RunningOk);
     }
@@ -227,7 +227,7 @@ fn stall_timeout_grows_after_each_stalled_pull() {
     [60, 120, 240, 240].into_iter().for_each(&mut assert_stalls_after);
     world.release_responses();
     assert_eq!(world.state("a"), State::RunningOk);
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     apply_with_missing_image(&mut world, "a", "r1:5000/b");
     world.advance(PULL_STALL_MS);
     let failed = world.status_of("a").failed_update.as_ref().unwrap();

@@ -189,7 +189,7 @@ fn quiesce_that_expired_while_agent_was_down_is_cleared() {
 fn in_flight_operation_completes_after_quiesce_begins() {
     for call in ["create", "start"] {
         let mut world = World::new();
-        world.hanging_calls.push(call);
+        world.faults.hanging_calls.push(call);
         world.apply(&[&workload("a", |_| {})]);
         world.quiesce(limits::QUIESCE_MS);
         world.release_responses();
@@ -209,15 +209,15 @@ fn in_flight_operation_completes_after_quiesce_begins() {
 fn no_pull_starts_while_quiesced() {
     let mut world = World::new();
     world.engine.missing_images.extend(["image:1", "image:2", "image:3"].map(str::to_owned));
-    world.hanging_calls.extend(["create", "pull"]);
+    world.faults.hanging_calls.extend(["create", "pull"]);
     // Set up three pulls: one holds the registry's slot, one is queued for it, and one is about to
     // be requested.
     world.apply(&[&with_image("a", "image:1")]);
     world.release_responses();
-    world.hanging_calls.extend(["create", "pull"]);
+    world.faults.hanging_calls.extend(["create", "pull"]);
     world.apply(&[&with_image("b", "image:2")]);
     world.release_responses();
-    world.hanging_calls.extend(["create", "pull"]);
+    world.faults.hanging_calls.extend(["create", "pull"]);
     world.apply(&[&with_image("c", "image:3")]);
     world.quiesce(limits::QUIESCE_MS);
     world.release_responses();
@@ -305,7 +305,7 @@ fn engine_restart_while_quiesced_is_handled_on_resume() {
 #[test]
 fn journal_replay_waits_for_resume_without_blocking_requests() {
     let mut world = World::new();
-    world.hanging_calls.push("create");
+    world.faults.hanging_calls.push("create");
     world.apply(&[&workload("a", |_| {})]);
     world.quiesce(limits::QUIESCE_MS);
     let mut world = world.restart_agent(BOOT);
@@ -376,11 +376,11 @@ fn resume_without_quiesce_reports_nothing_to_do() {
 #[test]
 fn quiesce_response_reports_requested_duration_despite_slow_commit() {
     let mut world = World::new();
-    world.interleaving = world::Interleaving::SlowStore;
-    world.store_hangs = true;
+    world.faults.interleaving = world::Interleaving::SlowStore;
+    world.faults.store_hangs = true;
     let request_id = world.next_request_id();
     world.feed(Event::Request(request_id, Request::Quiesce(Millis(900_000))));
-    let hung = world.hung_commit.take().expect("a commit should be pending");
+    let hung = world.in_flight.hung_commit.take().expect("a commit should be pending");
     assert!(!world.is_quiesced());
     world.now += 40;
     world.feed(Event::Committed(hung, Ok(())));

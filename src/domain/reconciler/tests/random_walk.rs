@@ -171,8 +171,8 @@ fn set_random_crash_point(world: &mut World, random: &mut Random) {
         1 => CrashTiming::After,
         _ => CrashTiming::Deferred(*random.pick(&COMPLETIONS)),
     };
-    world.reserves_names = random.below(2) == 0;
-    world.crash_point = Some(CrashPoint { at, timing });
+    world.faults.reserves_names = random.below(2) == 0;
+    world.faults.crash_point = Some(CrashPoint { at, timing });
 }
 
 fn inject_random_fault(world: &mut World, random: &mut Random) {
@@ -191,15 +191,15 @@ fn inject_random_fault(world: &mut World, random: &mut Random) {
         4 => FaultMode::CommitFails,
         _ => FaultMode::CommitStalls(20_000),
     };
-    world.injected_fault = Some(InjectedFault { at, mode });
+    world.faults.injected_fault = Some(InjectedFault { at, mode });
 }
 
 /// Starts a new agent, sometimes after a delay and sometimes after a power cut that stops all
 /// containers.
 fn restart_randomly(world: &mut World, random: &mut Random) {
-    world.crash_point = None;
-    world.injected_fault = None;
-    world.hanging_calls.clear();
+    world.faults.crash_point = None;
+    world.faults.injected_fault = None;
+    world.faults.hanging_calls.clear();
     if random.below(4) == 0 {
         world.now += random.below(60_000);
     }
@@ -326,7 +326,10 @@ fn random_step(world: &mut World, acknowledged: &mut Acknowledged, random: &mut 
         19 => toggle_unremovable(world, random),
         20 => match random.below(3) {
             0 => world.release_responses(),
-            _ => world.hanging_calls.push(CALLS[usize::try_from(random.below(8)).unwrap()].name()),
+            _ => world
+                .faults
+                .hanging_calls
+                .push(CALLS[usize::try_from(random.below(8)).unwrap()].name()),
         },
         21 => pause_or_unpause_container(world, random),
         22..=23 => set_random_crash_point(world, random),
@@ -448,8 +451,8 @@ fn remove_random_container(world: &mut World, random: &mut Random) {
 /// state and stays idle.
 fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
     world.engine.faults.clear();
-    world.crash_point = None;
-    world.injected_fault = None;
+    world.faults.crash_point = None;
+    world.faults.injected_fault = None;
     world.store.fails = false;
     world.store.status_writes_fail = false;
     world.engine.unremovable.clear();
@@ -581,7 +584,10 @@ impl World {
         for entry in self.store.durable.entries.values() {
             println!("    {} {} {:?} {}", entry.seq.0, entry.token, entry.intent, entry.error);
         }
-        println!("    {:?} {:?} {:?}", self.crash_point, self.injected_fault, self.crashed_at);
+        println!(
+            "    {:?} {:?} {:?}",
+            self.faults.crash_point, self.faults.injected_fault, self.crashed_at
+        );
     }
 }
 
@@ -590,7 +596,7 @@ fn walk(seed: u64, steps: usize, recreate_on_restart: bool) {
     let mut random = Random(seed);
     let mut world =
         if recreate_on_restart { World::with_recreate_on_restart() } else { World::new() };
-    world.interleaving = *random.pick(&INTERLEAVINGS);
+    world.faults.interleaving = *random.pick(&INTERLEAVINGS);
     let mut acknowledged = Acknowledged::new();
     let verbose = std::env::var_os("BARGEE_WALK_SEED").is_some();
     for step in 0..steps {

@@ -68,7 +68,7 @@ fn rebuild_pulls_recreates_and_removes_old_container_once_stable() {
 fn status_shows_rebuild_in_progress() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
-    world.hanging_calls.push("create");
+    world.faults.hanging_calls.push("create");
     rebuild(&mut world);
     let status = world.status_of("web");
     assert_eq!((status.state, status.runtime_state), (State::RunningOk, RuntimeState::Updating));
@@ -156,7 +156,7 @@ fn inactive_workload_is_not_started_during_rebuild_pull() {
             }
             false => world.exit("web", 0),
         }
-        world.hanging_calls.push("pull");
+        world.faults.hanging_calls.push("pull");
         let (task, calls) = rebuild(&mut world);
         assert_eq!((task, calls), (TaskState::Running, strings(&["pull image:1"])));
         world.advance(50_000);
@@ -165,8 +165,8 @@ fn inactive_workload_is_not_started_during_rebuild_pull() {
         assert_eq!(status.state, State::PendingStarting);
         assert_reason!(status, StatusReason::Pulling(_));
         // If the pull fails, the rebuild uses the image that is already on the device.
-        world.hanging_calls.clear();
-        let Some(Event::PullDone(pull, _)) = world.withheld_responses.pop() else {
+        world.faults.hanging_calls.clear();
+        let Some(Event::PullDone(pull, _)) = world.in_flight.withheld_responses.pop() else {
             panic!("expected a pull result")
         };
         let error = EngineError::new(EngineErrorKind::Transient, "pull", "image:1", "no route");
@@ -180,7 +180,7 @@ fn inactive_workload_is_not_started_during_rebuild_pull() {
 fn old_container_is_supervised_during_rebuild_pull() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     rebuild(&mut world);
     world.exit("web", 1);
     world.advance(10_000);
@@ -286,7 +286,7 @@ fn rebuild_survives_agent_crash() {
         world.apply(&[&web_manifest(1)]);
         world.advance(5_000);
         let old = world.container_id("web");
-        world.hanging_calls.push(call);
+        world.faults.hanging_calls.push(call);
         rebuild(&mut world);
         assert_ne!(
             world.stored_record("web").requests.rebuild.requested,
@@ -310,10 +310,10 @@ fn container_created_before_request_does_not_satisfy_rebuild() {
         let mut world = World::new();
         world.apply(&[&web_manifest(1)]);
         world.advance(5_000);
-        world.hanging_calls.push(call);
+        world.faults.hanging_calls.push(call);
         world.apply(&[&web_manifest(2)]);
         let task = world.request_action("web", WorkloadAction::Rebuild);
-        world.hanging_calls.clear();
+        world.faults.hanging_calls.clear();
         world.engine.calls.clear();
         world.release_responses();
         assert_eq!(world.task_state(task), TaskState::Done, "{call}");
@@ -330,9 +330,9 @@ fn container_created_before_request_does_not_satisfy_rebuild() {
 fn stop_cancels_rebuild() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
-    world.hanging_calls.push("create");
+    world.faults.hanging_calls.push("create");
     let task = world.request_action("web", WorkloadAction::Rebuild);
-    world.hanging_calls.clear();
+    world.faults.hanging_calls.clear();
     world.request_action("web", WorkloadAction::Stop);
     world.release_responses();
     assert_eq!(world.task_state(task), TaskState::Superseded);
@@ -349,7 +349,7 @@ fn rebuild_is_journaled_as_replacement() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
     let old = world.stored_record("web").current.as_ref().unwrap().name.clone();
-    world.hanging_calls.push("remove");
+    world.faults.hanging_calls.push("remove");
     rebuild(&mut world);
     world.advance(limits::MIN_STABLE_MS);
     let new = world.stored_record("web").current.as_ref().unwrap().name.clone();

@@ -45,7 +45,7 @@ fn last_pull_result(world: &World) -> Option<&'static str> {
 /// configured registry.
 fn auth_failed_world() -> World {
     let mut world = World::new();
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     for image in ["r1:5000/a", "r2:5000/b"] {
         world.engine.missing_images.push(image.to_owned());
     }
@@ -89,7 +89,7 @@ fn new_credentials_retry_failed_update_immediately() {
     let mut world = World::new();
     world.apply(&[&workload("a", |_| {})]);
     world.advance(60_000);
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     world.engine.missing_images.push("r1:5000/a".to_owned());
     world.apply(&[&workload("a", |spec| "r1:5000/a".clone_into(&mut spec.image))]);
     let error = EngineError::new(

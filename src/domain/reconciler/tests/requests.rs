@@ -196,7 +196,7 @@ fn next_agent_completes_interrupted_stop() {
 #[test]
 fn waiting_for_mount_writes_nothing() {
     let mut world = World::new();
-    world.engine.missing_paths.push("/mnt/disk");
+    world.engine.host.missing_paths.push("/mnt/disk");
     world.apply(&[&workload("web", |spec| spec.mounts = vec![disk_mount()])]);
     world.advance(10_000);
     let commits = world.store.commits;
@@ -250,7 +250,7 @@ fn hanging_store_receives_only_one_status_commit() {
         &workload_with_policy("b", RestartPolicy::Never),
     ]);
     world.advance(10_000);
-    world.store_hangs = true;
+    world.faults.store_hangs = true;
     world.engine.calls.clear();
     world.exit("a", 0);
     world.advance(60_000);
@@ -264,8 +264,8 @@ fn hanging_store_receives_only_one_status_commit() {
     );
     // A job's exit is written as soon as the store responds, without waiting for the next 5 s write
     // interval.
-    world.store_hangs = false;
-    let hung = world.hung_commit.take().unwrap();
+    world.faults.store_hangs = false;
+    let hung = world.in_flight.hung_commit.take().unwrap();
     world.feed(Event::Committed(hung, Ok(())));
     assert_eq!(world.stored_record("b").runs.last_exit.as_ref().unwrap().code(), Some(0));
 }

@@ -209,7 +209,7 @@ fn rejected_limits_do_not_prevent_start() {
 fn rejection_of_superseded_limits_does_not_affect_newer_ones() {
     let mut world = World::new();
     world.apply(&[&with_memory_limit(64)]);
-    world.hanging_calls.push("limit");
+    world.faults.hanging_calls.push("limit");
     world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec]);
     set_memory_limit(&mut world, 1);
     set_memory_limit(&mut world, 2);

@@ -209,7 +209,7 @@ fn job_exit_is_persisted_immediately() {
 #[test]
 fn container_lost_before_start_is_recreated_with_backoff() {
     let mut world = World::new();
-    world.engine.loses_created_containers = true;
+    world.engine.quirks.loses_created_containers = true;
     world.apply(&[&workload("web", |_| {})]);
     assert_eq!(world.call_count("create"), 1);
     world.advance(10_000);
@@ -223,7 +223,7 @@ fn container_lost_before_start_is_recreated_with_backoff() {
     let status = world.status_of("web");
     assert_eq!((status.state, status.restart_count), (State::PendingStarting, 0));
     assert!(status.error_message.contains("vanished"), "{:?}", status.error_message);
-    world.engine.loses_created_containers = false;
+    world.engine.quirks.loses_created_containers = false;
     world.advance(300_000);
     assert_eq!(world.state("web"), State::RunningOk);
 }
@@ -232,15 +232,15 @@ fn container_lost_before_start_is_recreated_with_backoff() {
 #[test]
 fn start_without_effect_counts_as_failed_attempt() {
     let mut world = World::new();
-    world.engine.ignores_starts = true;
+    world.engine.quirks.ignores_starts = true;
     world.apply(&[&workload("web", |_| {})]);
     world.advance(70_000);
     assert_eq!(world.call_count("start"), 4, "expected retries after 10, 20 and 40 s");
-    world.engine.ignores_starts = false;
+    world.engine.quirks.ignores_starts = false;
     world.advance(80_000);
     assert_eq!(world.state("web"), State::RunningOk);
     // Ineffective starts also back off for a container that has run before.
-    world.engine.ignores_starts = true;
+    world.engine.quirks.ignores_starts = true;
     world.exit("web", 1);
     let starts = world.call_count("start");
     world.advance(70_000);

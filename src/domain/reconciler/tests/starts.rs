@@ -8,7 +8,7 @@ use crate::limits::{MAX_CONCURRENT_STARTS, START_ORDER_WAIT_MS};
 /// releases their responses.
 fn world_with_hanging_starts(count: usize, change: impl Fn(usize, &mut Spec)) -> World {
     let mut world = World::new();
-    world.hanging_calls.push("start");
+    world.faults.hanging_calls.push("start");
     let manifests: Vec<_> =
         (0..count).map(|n| workload(&format!("w{n:02}"), |spec| change(n, spec))).collect();
     world.apply(&manifests.iter().collect::<Vec<_>>());
@@ -17,7 +17,7 @@ fn world_with_hanging_starts(count: usize, change: impl Fn(usize, &mut Spec)) ->
 
 /// Delivers the oldest withheld engine response to the reconciler.
 fn release_oldest(world: &mut World) {
-    let response = world.withheld_responses.remove(0);
+    let response = world.in_flight.withheld_responses.remove(0);
     world.feed(response);
 }
 
@@ -36,10 +36,13 @@ fn b38_at_most_four_starts_are_in_flight() {
     let mut world = world_with_hanging_starts(30, |_, _| {});
     assert_eq!(world.call_count("create"), 30, "only starts should be limited, not creates");
     for finished in 0..30 {
-        assert_eq!(world.withheld_responses.len(), MAX_CONCURRENT_STARTS.min(30 - finished));
+        assert_eq!(
+            world.in_flight.withheld_responses.len(),
+            MAX_CONCURRENT_STARTS.min(30 - finished)
+        );
         release_oldest(&mut world);
     }
-    assert_eq!((world.withheld_responses.len(), world.running_count()), (0, 30));
+    assert_eq!((world.in_flight.withheld_responses.len(), world.running_count()), (0, 30));
     assert_eq!(world.call_count("start"), 30);
 }
 
@@ -49,7 +52,7 @@ fn starts_are_ordered_by_schedule_then_key() {
     // so `w09` starts first.
     let mut world =
         world_with_hanging_starts(12, |n, spec| spec.schedule = 10 - u32::try_from(n / 3).unwrap());
-    while !world.withheld_responses.is_empty() {
+    while !world.in_flight.withheld_responses.is_empty() {
         release_oldest(&mut world);
     }
     let order =
@@ -68,7 +71,7 @@ fn apply_with_schedules(world: &mut World, schedules: [u32; 3]) {
 
 /// Delivers the newest withheld engine response to the reconciler. Returns false if there is none.
 fn release_newest(world: &mut World) -> bool {
-    let Some(response) = world.withheld_responses.pop() else { return false };
+    let Some(response) = world.in_flight.withheld_responses.pop() else { return false };
     world.feed(response);
     true
 }
@@ -76,7 +79,7 @@ fn release_newest(world: &mut World) -> bool {
 #[test]
 fn schedule_order_holds_when_creates_finish_out_of_order() {
     for mut world in [World::new(), World::with_recreate_on_restart()] {
-        world.hanging_calls.push("create");
+        world.faults.hanging_calls.push("create");
         apply_with_schedules(&mut world, [3, 2, 1]);
         while release_newest(&mut world) {}
         assert_eq!(start_order(&world), ["c", "b", "a"]);
@@ -89,7 +92,7 @@ fn schedule_order_holds_after_a_reboot_when_calls_finish_out_of_order() {
         apply_with_schedules(&mut world, [3, 2, 1]);
         world.advance(60_000);
         world.cut_power();
-        world.hanging_calls.extend(["inspect", "remove", "create"]);
+        world.faults.hanging_calls.extend(["inspect", "remove", "create"]);
         world.crash_and_restart();
         while release_newest(&mut world) {}
         assert_eq!(world.running_count(), 3);
@@ -100,7 +103,7 @@ fn schedule_order_holds_after_a_reboot_when_calls_finish_out_of_order() {
 #[test]
 fn hanging_create_delays_higher_schedules_for_a_bounded_time() {
     let mut world = World::new();
-    world.hanging_calls.push("create");
+    world.faults.hanging_calls.push("create");
     apply_with_schedules(&mut world, [1, 2, 3]);
     release_newest(&mut world);
     release_newest(&mut world);
@@ -113,7 +116,7 @@ fn hanging_create_delays_higher_schedules_for_a_bounded_time() {
 #[test]
 fn hanging_create_does_not_delay_equal_schedules() {
     let mut world = World::new();
-    world.hanging_calls.push("create");
+    world.faults.hanging_calls.push("create");
     apply_with_schedules(&mut world, [1, 1, 1]);
     release_newest(&mut world);
     assert_eq!(start_order(&world), ["c"]);
@@ -156,10 +159,10 @@ fn hanging_starts_do_not_block_stops_removals_or_inspects() {
     let mut world = World::new();
     let running: Vec<_> = ["a", "b", "c"].map(|name| workload(name, |_| {})).to_vec();
     world.apply(&running.iter().collect::<Vec<_>>());
-    world.hanging_calls.push("start");
+    world.faults.hanging_calls.push("start");
     let more: Vec<_> = (0..8).map(|n| workload(&format!("w{n}"), |_| {})).collect();
     world.apply(&more.iter().collect::<Vec<_>>());
-    assert_eq!(world.withheld_responses.len(), MAX_CONCURRENT_STARTS);
+    assert_eq!(world.in_flight.withheld_responses.len(), MAX_CONCURRENT_STARTS);
     world.request_action("a", WorkloadAction::Stop);
     assert_eq!(world.state("a"), State::StoppedOk);
     world.request_action("b", WorkloadAction::Remove);
@@ -174,7 +177,7 @@ fn hanging_starts_do_not_block_stops_removals_or_inspects() {
     );
     // A workload that is stopped while it waits does not use a start slot.
     world.request_action("w6", WorkloadAction::Stop);
-    while !world.withheld_responses.is_empty() {
+    while !world.in_flight.withheld_responses.is_empty() {
         release_oldest(&mut world);
     }
     assert_eq!(world.state("w6"), State::StoppedOk);
@@ -188,7 +191,7 @@ fn hanging_starts_do_not_block_stops_removals_or_inspects() {
 #[test]
 fn failed_start_frees_its_slot() {
     let mut world = World::new();
-    world.hanging_calls.push("start");
+    world.faults.hanging_calls.push("start");
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::Timeout; MAX_CONCURRENT_STARTS]);
     let manifests: Vec<_> = (0..5).map(|n| workload(&format!("w{n}"), |_| {})).collect();
     world.apply(&manifests.iter().collect::<Vec<_>>());
@@ -196,7 +199,7 @@ fn failed_start_frees_its_slot() {
         release_oldest(&mut world);
     }
     assert_eq!(
-        (world.withheld_responses.len(), world.call_count("start")),
+        (world.in_flight.withheld_responses.len(), world.call_count("start")),
         (1, 5),
         "w4 should be starting"
     );
@@ -210,14 +213,14 @@ fn records_are_written_while_waiting_for_start_slot() {
     let manifests: Vec<_> = (0..30).map(|n| workload(&format!("w{n:02}"), |_| {})).collect();
     world.apply(&manifests.iter().collect::<Vec<_>>());
     world.advance(60_000);
-    world.hanging_calls.push("start");
+    world.faults.hanging_calls.push("start");
     // Every workload has run long enough to be restarted without backoff.
     for n in 0..30 {
         world.exit(&format!("w{n:02}"), 1);
     }
-    assert_eq!(world.withheld_responses.len(), MAX_CONCURRENT_STARTS);
+    assert_eq!(world.in_flight.withheld_responses.len(), MAX_CONCURRENT_STARTS);
     // The store hangs from here on, which must not block the queued starts.
-    world.store_hangs = true;
+    world.faults.store_hangs = true;
     for _ in 0..30 {
         release_oldest(&mut world);
     }
@@ -230,7 +233,7 @@ fn update_keeps_old_container_running_until_start_slot_is_free() {
     let mut world = World::new();
     world.apply(&[&workload("x", |_| {})]);
     world.advance(60_000);
-    world.hanging_calls.push("start");
+    world.faults.hanging_calls.push("start");
     let others: Vec<_> = (0..5).map(|n| workload(&format!("w{n}"), |_| {})).collect();
     world.apply(&others.iter().collect::<Vec<_>>());
     world.apply(&[&workload("x", |spec| spec.image = "image:2".to_owned())]);
@@ -246,8 +249,8 @@ fn update_keeps_old_container_running_until_start_slot_is_free() {
     assert_eq!(world.call_count("SIGTERM"), 0);
     release_oldest(&mut world);
     assert_eq!((world.call_count("SIGTERM"), world.call_count("start")), (1, 7));
-    world.hanging_calls.clear();
-    while !world.withheld_responses.is_empty() {
+    world.faults.hanging_calls.clear();
+    while !world.in_flight.withheld_responses.is_empty() {
         release_oldest(&mut world);
     }
     assert_eq!((world.running_count(), world.status_of("x").observed_generation), (6, 2));

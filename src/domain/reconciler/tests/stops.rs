@@ -105,10 +105,10 @@ fn in_flight_after_timeouts(world: &mut World) -> usize {
         world.request_action(&format!("w{n:03}"), WorkloadAction::Stop);
     }
     assert_eq!(world.call_count("SIGTERM"), 5);
-    world.hanging_calls.push("SIG");
+    world.faults.hanging_calls.push("SIG");
     // The containers are inspected successfully, and SIGKILL is sent when their grace period ends.
     world.advance(30_000);
-    world.withheld_responses.len()
+    world.in_flight.withheld_responses.len()
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn timed_out_signals_share_one_slot_even_if_inspect_succeeds() {
 fn engine_reconnect_resets_timeout_throttling() {
     let mut world = World::new();
     in_flight_after_timeouts(&mut world);
-    world.withheld_responses.clear();
+    world.in_flight.withheld_responses.clear();
     super::engine::kill_engine(&mut world);
     let unreachable =
         EngineError::new(EngineErrorKind::Unreachable, "call", "", "connection reset");
@@ -134,10 +134,10 @@ fn engine_reconnect_resets_timeout_throttling() {
     steps
         .into_iter()
         .for_each(|step| world.queue(Event::OperationDone(step, Err(unreachable.clone()))));
-    world.hanging_calls = vec!["inspect"];
+    world.faults.hanging_calls = vec!["inspect"];
     super::engine::revive_engine(&mut world);
     assert_eq!(
-        world.withheld_responses.len(),
+        world.in_flight.withheld_responses.len(),
         5,
         "all containers should be inspected concurrently"
     );

@@ -13,7 +13,7 @@ fn failed_network_removal_does_not_block_new_workload() {
     for kind in [EngineErrorKind::Timeout, EngineErrorKind::Transient] {
         let mut world = World::new();
         world.apply(&[&workload("a", |_| {})]);
-        world.hanging_calls.push("remove network");
+        world.faults.hanging_calls.push("remove network");
         world.fail_next(FaultPoint::RemoveNetwork, &[kind]);
         world.request_action("a", WorkloadAction::Remove);
         world.apply(&[&workload("b", |_| {})]);
@@ -36,7 +36,7 @@ fn failure_of_superseded_call_does_not_fail_new_generation() {
                 if update {
                     world.apply(&[&web_manifest(1)]);
                 }
-                world.hanging_calls.push(call.name());
+                world.faults.hanging_calls.push(call.name());
                 world.fail_next(call, &[kind]);
                 world.apply(&[&web_manifest(2)]);
                 world.apply(&[&web_manifest(3)]);
@@ -58,7 +58,7 @@ fn failure_of_superseded_call_does_not_fail_new_generation() {
 fn crash_of_superseded_container_does_not_fail_new_generation() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
-    world.hanging_calls.push("start");
+    world.faults.hanging_calls.push("start");
     world.apply(&[&web_manifest(2)]);
     let container = world
         .engine
@@ -73,7 +73,7 @@ fn crash_of_superseded_container_does_not_fail_new_generation() {
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
     // Change the withheld start result to show that the container exited immediately.
     let Some(Event::OperationDone(_, Ok(OperationResult::Started(details)))) =
-        world.withheld_responses.first_mut()
+        world.in_flight.withheld_responses.first_mut()
     else {
         panic!("expected a start result");
     };
@@ -91,7 +91,7 @@ fn does_not_pull_after_workload_is_stopped_or_removed() {
     {
         let mut world = World::new();
         world.engine.missing_images.push("image:1".to_owned());
-        world.hanging_calls.push("create");
+        world.faults.hanging_calls.push("create");
         world.apply(&[&web_manifest(1)]);
         world.request_action("web", action);
         world.release_responses();
@@ -108,7 +108,7 @@ fn does_not_pull_image_of_superseded_generation() {
     });
     let mut world = World::new();
     world.engine.missing_images.push("image:1".to_owned());
-    world.hanging_calls.push("create");
+    world.faults.hanging_calls.push("create");
     world.apply(&[&web_manifest(1)]);
     world.apply(&[&never]);
     world.release_responses();
@@ -125,7 +125,7 @@ fn old_container_is_supervised_while_update_is_pulling() {
     world.apply(&[&web_manifest(1)]);
     world.advance(30_000);
     world.engine.missing_images.push("image:2".to_owned());
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     world.apply(&[&web_manifest(2)]);
     let old = world.container_id("web");
     world.exit("web", 1);
@@ -161,7 +161,7 @@ fn signal_is_sent_while_update_is_pulling() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
     world.engine.missing_images.push("image:2".to_owned());
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     world.apply(&[&web_manifest(2)]);
     let task = world.request_action("web", WorkloadAction::Kill("SIGHUP".to_owned()));
     assert_eq!(world.task_state(task), TaskState::Done);
@@ -194,7 +194,7 @@ fn failed_restart_is_not_retried_after_policy_changes_to_never() {
     for mut world in [World::new(), World::with_recreate_on_restart()] {
         world.apply(&[&workload("web", |_| {})]);
         world.advance(60_000);
-        world.hanging_calls = vec!["create", "start"];
+        world.faults.hanging_calls = vec!["create", "start"];
         world.fail_next(FaultPoint::Create, &[EngineErrorKind::Transient]);
         world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
         world.exit("web", 0);

@@ -196,7 +196,7 @@ fn timed_out_create_is_inspected_before_retry() {
 fn old_container_restarts_without_mounts_of_new_revision() {
     let mounted = workload("web", |spec| spec.mounts = vec![disk_mount()]);
     let mut world = World::new();
-    world.engine.missing_paths.push("/mnt/disk");
+    world.engine.host.missing_paths.push("/mnt/disk");
     world.apply(&[&web_manifest(1)]);
     world.apply(&[&mounted]);
     assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
@@ -204,14 +204,14 @@ fn old_container_restarts_without_mounts_of_new_revision() {
     world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);
     // A container that has the mount itself does wait for the missing host path.
-    world.engine.missing_paths.clear();
+    world.engine.host.missing_paths.clear();
     world.request_action("web", WorkloadAction::Remove);
     world.apply(&[&mounted]);
-    world.engine.missing_paths.push("/mnt/disk");
+    world.engine.host.missing_paths.push("/mnt/disk");
     world.exit("web", 1);
     world.advance(10_000);
     assert_eq!(world.state("web"), State::PendingWaitingToStart);
-    world.engine.missing_paths.clear();
+    world.engine.host.missing_paths.clear();
     world.advance(5_000);
     assert_eq!(world.state("web"), State::RunningOk);
 }
@@ -284,12 +284,12 @@ fn unrecorded_new_container_still_undergoes_rollout_verification() {
         world.apply(&[&web_manifest(1)]);
         world.advance(31_000);
         world.store.status_writes_fail = true;
-        world.hanging_calls.push("create");
+        world.faults.hanging_calls.push("create");
         world.apply(&[&workload("web", |spec| spec.image = tag.to_owned())]);
         world.advance(limits::ENGINE_POLL_INTERVAL_MS);
         assert_eq!(world.container_count(), 2);
         world.store.status_writes_fail = false;
-        world.hanging_calls.clear();
+        world.faults.hanging_calls.clear();
         world.crash_and_restart();
         world.advance(30_000);
         assert_eq!((world.state("web"), world.container_count()), (State::RunningOk, 1));

@@ -105,8 +105,8 @@ impl Trial {
             crashes.push(crash);
             let Some(crash_point) = crash_points.next() else { break };
             (self.after_crash)(&mut world);
-            world.crash_point = Some(crash_point);
-            world.injected_fault = None;
+            world.faults.crash_point = Some(crash_point);
+            world.faults.injected_fault = None;
             world.crash_and_restart();
             world.advance(self.convergence_ms);
         }
@@ -151,15 +151,15 @@ impl Trial {
             world.advance(60_000);
         }
         world.engine.calls.clear();
-        world.interleaving = self.interleaving;
-        world.reserves_names = self.reserves_names;
-        world.injected_fault = self.injected_fault;
+        world.faults.interleaving = self.interleaving;
+        world.faults.reserves_names = self.reserves_names;
+        world.faults.injected_fault = self.injected_fault;
         world.io_count = 0;
         let mut crash_points = self.crash_points.iter().copied();
-        world.crash_point = crash_points.next();
+        world.faults.crash_point = crash_points.next();
         let submitted = self.submit_steps(&mut world);
         let triggered = match (self.injected_fault, self.second_step_at) {
-            (Some(_), _) => world.injected_fault.is_none(),
+            (Some(_), _) => world.faults.injected_fault.is_none(),
             (None, Some(_)) => submitted.len() == self.scenario.steps.len(),
             (None, None) => true,
         };
@@ -176,11 +176,11 @@ impl Trial {
             let first = prepare(world, first);
             let uid = first.1.uid.clone();
             let (event, second) = prepare_for(world, second, Some(uid));
-            world.concurrent_event = Some(ConcurrentEvent { at, event });
+            world.faults.concurrent_event = Some(ConcurrentEvent { at, event });
             world.feed(first.0);
             all.push(first.1);
             world.advance(60_000);
-            if world.concurrent_event.take().is_none() {
+            if world.faults.concurrent_event.take().is_none() {
                 all.push(second);
             }
         } else {
@@ -210,8 +210,8 @@ impl Trial {
         while let Some(crash) = world.crashed_at.take() {
             crashes.push(crash);
             (self.after_crash)(world);
-            world.crash_point = crash_points.next().flatten();
-            world.injected_fault = None;
+            world.faults.crash_point = crash_points.next().flatten();
+            world.faults.injected_fault = None;
             world.crash_and_restart();
             world.advance(self.convergence_ms);
         }

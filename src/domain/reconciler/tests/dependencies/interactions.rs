@@ -75,7 +75,7 @@ fn pulls_all_images_before_stopping_dependents() {
     let (db, web) = (standalone("db"), dependent("web", &[("db", Running)]));
     let mut world = running_world(&[db.clone(), web.clone()]);
     world.engine.missing_images.push("image:2".to_owned());
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     world.apply(&[&with_image(&db, 3), &with_image(&web, 2)]);
     world.advance(30_000);
     world.engine.missing_images.clear();

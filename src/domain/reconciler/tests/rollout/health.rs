@@ -190,14 +190,14 @@ fn rollback_completes_after_crash_at_any_point() {
             let crashes = [CrashTiming::Before, CrashTiming::After].map(|timing| {
                 let mut world = updated_world(|_| {});
                 world.advance(10_000);
-                world.interleaving = interleaving;
+                world.faults.interleaving = interleaving;
                 world.io_count = 0;
-                world.crash_point = Some(CrashPoint { at, timing });
+                world.faults.crash_point = Some(CrashPoint { at, timing });
                 world.set_health("web", Unhealthy);
                 world.advance(4_000);
                 let crashed_at = world.crashed_at.take();
                 if crashed_at.is_some() {
-                    world.crash_point = None;
+                    world.faults.crash_point = None;
                     world.crash_and_restart();
                     world.advance(MINUTE);
                 }

@@ -76,7 +76,7 @@ fn reapplying_previous_revision_reuses_its_container() {
 fn crash_while_pulling_newer_generation_rolls_back_to_stable() {
     let mut world = stable_world(3_000, 1);
     world.engine.missing_images.push("image:3".to_owned());
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     world.apply(&[&web_manifest(2)]);
     world.apply(&[&web_manifest(3)]);
     world.advance(3_000);
@@ -196,7 +196,7 @@ fn restarted_agent_resumes_verification() {
 fn exit_while_agent_is_down_does_not_fail_update() {
     let exit_unobserved = |call: Option<&'static str>| {
         let mut world = stable_world(600_000, 1);
-        world.hanging_calls.extend(call);
+        world.faults.hanging_calls.extend(call);
         world.apply(&[&web_manifest(2)]);
         if call.is_none() {
             // Wait until the running container's state has been persisted.

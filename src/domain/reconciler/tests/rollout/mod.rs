@@ -257,10 +257,10 @@ fn job_that_exits_immediately_is_classified_by_exit_code() {
         let mut world = World::new();
         world.apply(&[&job_manifest(1)]);
         world.advance(MINUTE);
-        world.hanging_calls.push("start");
+        world.faults.hanging_calls.push("start");
         world.apply(&[&job_manifest(2)]);
         let Some(Event::OperationDone(_, Ok(OperationResult::Started(details)))) =
-            world.withheld_responses.first_mut()
+            world.in_flight.withheld_responses.first_mut()
         else {
             panic!("expected a start result");
         };

@@ -58,7 +58,7 @@ fn failed_or_hanging_output_read_does_not_block_rollback() {
         );
 
         let mut world = make_stable(new_world(), 3_000, 1);
-        world.hanging_calls.push("read output");
+        world.faults.hanging_calls.push("read output");
         world.apply(&[&web_manifest(2)]);
         world.engine.calls.clear();
         world.advance(3_000);
@@ -83,7 +83,7 @@ fn failed_or_hanging_output_read_does_not_block_rollback() {
 #[test]
 fn next_agent_reads_output_after_crash_before_removal() {
     let mut world = stable_world(3_000, 1);
-    world.hanging_calls.push("read output");
+    world.faults.hanging_calls.push("read output");
     world.apply(&[&web_manifest(2)]);
     world.advance(3_000);
     let world = world.restart_agent(BOOT);
@@ -98,7 +98,7 @@ fn pending_output_is_not_read_after_workload_is_removed() {
     let mut world = stable_world(3_000, 1);
     world.apply(&[&web_manifest(2)]);
     // The output is read after the rollback's start, so a hanging start keeps it pending.
-    world.hanging_calls.push("start");
+    world.faults.hanging_calls.push("start");
     world.advance(3_000);
     assert_eq!(failed_output(&world), ("", true));
     world.request_action("web", WorkloadAction::Remove);

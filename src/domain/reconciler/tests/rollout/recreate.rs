@@ -98,7 +98,7 @@ fn stopped_or_finished_workload_keeps_container_until_next_start() {
 #[test]
 fn container_being_created_keeps_its_manifest_after_new_apply() {
     let mut world = World::with_recreate_on_restart();
-    world.hanging_calls.push("create");
+    world.faults.hanging_calls.push("create");
     world.apply(&[&web_manifest(1)]);
     world.apply(&[&web_manifest(2)]);
     assert_eq!(world.stored_record("web").next.as_ref().unwrap().manifest, Some(web_manifest(1)));
@@ -204,7 +204,7 @@ fn failed_preflight_leaves_old_container_running() {
     assert_eq!(take_calls(&mut world)[..4], expected_calls);
 
     let mut world = stable_recreating_world(600_000, 1);
-    world.engine.taken_ports.push(80);
+    world.engine.host.taken_ports.push(80);
     let port = crate::domain::spec::workload::Port {
         host_ip: None,
         host_port: Some(80),
@@ -316,7 +316,7 @@ fn old_manifest_is_not_kept_when_engine_restarts_in_place() {
 #[test]
 fn rollback_target_is_durable_before_old_container_is_removed() {
     let mut world = stable_recreating_world(600_000, 1);
-    world.hanging_calls.push("remove");
+    world.faults.hanging_calls.push("remove");
     world.apply(&[&web_manifest(2)]);
     let row = world.stored_record("web");
     let target = row.previous.as_ref().unwrap();

@@ -159,12 +159,12 @@ fn port_conflict_fails_update_without_stopping_old_container() {
     let mut world = World::new();
     world.apply(&[&published(&[80], 1)]);
     world.advance(MINUTE);
-    world.engine.published_ports = vec!["0.0.0.0:80->80/tcp".to_owned()];
+    world.engine.host.published_ports = vec!["0.0.0.0:80->80/tcp".to_owned()];
     let id = world.container_id("web");
     let uid = world.status_of("web").uid.clone();
     world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Changed }));
     // Port 80 is in use by the old container itself, so only port 443 is a conflict.
-    world.engine.taken_ports = vec![80, 443];
+    world.engine.host.taken_ports = vec![80, 443];
     world.apply(&[&published(&[80, 443], 2)]);
     assert_eq!((world.call_count("SIG"), running_image(&world)), (0, "image:1"));
     let cause = "check port 443: taken".to_owned();
@@ -172,7 +172,7 @@ fn port_conflict_fails_update_without_stopping_old_container() {
     // The update is retried, but the old container is not stopped while the port check fails.
     world.advance(40 * MINUTE);
     assert_eq!((world.call_count("SIG"), world.call_count("create image:2")), (0, 4));
-    world.engine.taken_ports = vec![80];
+    world.engine.host.taken_ports = vec![80];
     world.advance(40 * MINUTE);
     assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:2", &None));
 }
@@ -198,7 +198,7 @@ fn rolls_back_when_port_conflict_appears_only_at_start() {
 fn stalled_update_pull_is_retried_without_downtime() {
     let mut world = stable_world(600_000, 1);
     world.engine.missing_images.push("image:2".to_owned());
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     world.apply(&[&web_manifest(2)]);
     let status = world.status_of("web");
     assert_eq!((status.runtime_state, running_image(&world)), (RuntimeState::Updating, "image:1"));
@@ -215,7 +215,7 @@ fn stalled_update_pull_is_retried_without_downtime() {
         world.advance(1);
     }
     assert_eq!((world.call_count("SIG"), world.call_count("create image:2")), (0, 7));
-    world.hanging_calls.clear();
+    world.faults.hanging_calls.clear();
     world.advance(limits::PULL_STALL_MAX_MS + 60 * MINUTE + limits::MIN_STABLE_MS);
     assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:2", &None));
 }

@@ -179,7 +179,7 @@ pub(super) fn syncing(policy: RestartPolicy) -> World {
 
 pub(super) fn queued_pull(policy: RestartPolicy) -> World {
     let mut world = World::new();
-    world.hanging_calls.push("pull");
+    world.faults.hanging_calls.push("pull");
     for image in ["image:0", "image:1"] {
         world.engine.missing_images.push(image.to_owned());
     }
@@ -190,7 +190,7 @@ pub(super) fn queued_pull(policy: RestartPolicy) -> World {
 
 pub(super) fn queued_start(policy: RestartPolicy) -> World {
     let mut world = World::new();
-    world.hanging_calls.push("start");
+    world.faults.hanging_calls.push("start");
     for name in ["a", "b", "c", "d"] {
         world.apply(&[&workload(name, |_| {})]);
     }
@@ -207,7 +207,7 @@ pub(super) fn apply_with_hanging_call(
     policy: RestartPolicy,
     call: &'static str,
 ) -> World {
-    world.hanging_calls.push(call);
+    world.faults.hanging_calls.push(call);
     world.apply(&[&base_manifest(policy, |_| {})]);
     world
 }
@@ -239,7 +239,7 @@ pub(super) fn updating(policy: RestartPolicy, call: &'static str) -> World {
     match call {
         "" => {}
         "SIGTERM" => world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]),
-        call => world.hanging_calls.push(call),
+        call => world.faults.hanging_calls.push(call),
     }
     world.apply(&[&updated_manifest(policy)]);
     world
@@ -247,7 +247,7 @@ pub(super) fn updating(policy: RestartPolicy, call: &'static str) -> World {
 
 pub(super) fn rebuilding(policy: RestartPolicy) -> World {
     let mut world = running(policy);
-    world.hanging_calls.push("create");
+    world.faults.hanging_calls.push("create");
     world.request_action("w", WorkloadAction::Rebuild);
     world
 }
@@ -338,7 +338,7 @@ pub(super) fn send_container_event(world: &mut World, id: ContainerId, action: C
 pub(super) fn interrupted(policy: RestartPolicy) -> World {
     let mut world = running(policy);
     lose_engine(&mut world);
-    world.hanging_calls.push("start");
+    world.faults.hanging_calls.push("start");
     restart_engine(&mut world);
     world
 }
@@ -404,7 +404,7 @@ pub(super) fn surviving_sigkill(policy: RestartPolicy, action: WorkloadAction) -
 pub(super) fn removal(policy: RestartPolicy, hangs: bool) -> World {
     let mut world = running(policy);
     if hangs {
-        world.hanging_calls.push("remove");
+        world.faults.hanging_calls.push("remove");
     } else {
         world.fail_next(FaultPoint::Remove, &[EngineErrorKind::Transient]);
     }

@@ -41,8 +41,8 @@ impl World {
 
     /// Returns an unused request ID.
     pub fn next_request_id(&mut self) -> RequestId {
-        self.last_id += 1;
-        RequestId(self.last_id)
+        self.counters.last_id += 1;
+        RequestId(self.counters.last_id)
     }
 
     pub fn send_request(&mut self, request: Request) -> Response {
@@ -52,8 +52,8 @@ impl World {
     /// Builds an apply request for the manifests, with a fresh UID for each.
     pub fn build_apply(&mut self, manifests: &[&Arc<WorkloadManifest>]) -> Request {
         let uids = manifests.iter().map(|_| {
-            self.last_id += 1;
-            Uid::new(format!("uid-{}", self.last_id))
+            self.counters.last_id += 1;
+            Uid::new(format!("uid-{}", self.counters.last_id))
         });
         let uids = uids.collect();
         let manifest = manifests.iter().map(|d| (*d).clone()).collect();

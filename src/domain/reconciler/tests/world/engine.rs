@@ -45,35 +45,47 @@ pub struct Engine {
     /// Scheduled process exits: the exit time in milliseconds, the container, and the start time in
     /// nanoseconds that identifies the run.
     scheduled_exits: Vec<(u64, ContainerId, u64)>,
-    /// Published ports that inspect reports for every running container.
-    pub published_ports: Vec<String>,
-    /// Host ports that are already in use, so the port check fails for them.
-    pub taken_ports: Vec<u16>,
-    /// Host paths that do not exist, so mounting them fails.
-    pub missing_paths: Vec<&'static str>,
-    /// If true, every container disappears immediately after it is created.
-    pub loses_created_containers: bool,
-    /// If true, start calls succeed without starting the container.
-    pub ignores_starts: bool,
+    pub host: Host,
+    pub quirks: Quirks,
     /// Containers whose removal fails with "device busy".
     pub unremovable: Vec<ContainerId>,
     /// Names of workloads whose processes ignore every signal except SIGKILL.
     pub ignores_sigterm: Vec<&'static str>,
-    /// If true, the container list comes back empty even though containers exist.
-    pub returns_empty_list: bool,
     /// If true, the engine is down: list calls get no response and other operations fail with
     /// `Unreachable`.
     pub is_unreachable: bool,
-    /// If true, the container list omits the health status.
-    pub list_without_health: bool,
-    /// If true, starting a container emits no event on the event stream.
-    pub drops_start_events: bool,
     /// Container events that have not been delivered to the reconciler yet.
     pub pending_events: Vec<ContainerEvent>,
     /// Operations that the engine has accepted but not executed yet.
     pub deferred: Vec<DeferredOperation>,
     /// Results of deferred operations that have not been delivered to the reconciler yet.
     pub deferred_results: Vec<Event>,
+}
+
+/// The ports and paths of the device that the fake engine runs on.
+#[derive(Debug, Default)]
+pub struct Host {
+    /// Published ports that inspect reports for every running container.
+    pub published_ports: Vec<String>,
+    /// Host ports that are already in use, so the port check fails for them.
+    pub taken_ports: Vec<u16>,
+    /// Host paths that do not exist, so mounting them fails.
+    pub missing_paths: Vec<&'static str>,
+}
+
+/// Ways in which the fake engine misbehaves without returning an error.
+#[derive(Debug, Default)]
+pub struct Quirks {
+    /// If true, every container disappears immediately after it is created.
+    pub loses_created_containers: bool,
+    /// If true, start calls succeed without starting the container.
+    pub ignores_starts: bool,
+    /// If true, the container list comes back empty even though containers exist.
+    pub returns_empty_list: bool,
+    /// If true, the container list omits the health status.
+    pub list_without_health: bool,
+    /// If true, starting a container emits no event on the event stream.
+    pub drops_start_events: bool,
 }
 
 impl Engine {
@@ -149,10 +161,10 @@ impl Engine {
         self.calls.push("list".to_owned());
         let mut result = match self.take_fault(FaultPoint::List) {
             Some(error) => Err(error),
-            None if self.returns_empty_list => Ok(Vec::new()),
+            None if self.quirks.returns_empty_list => Ok(Vec::new()),
             None => Ok(self.model.list()),
         };
-        if self.list_without_health {
+        if self.quirks.list_without_health {
             result.iter_mut().flatten().for_each(|listed| listed.health = None);
         }
         self.run_deferred(ScheduledCompletion::AfterList, now);
@@ -238,7 +250,7 @@ impl Engine {
         if let Some(container) = self.find(name) {
             let mut details = container.details();
             if details.state.is_live() {
-                details.ports.clone_from(&self.published_ports);
+                details.ports.clone_from(&self.host.published_ports);
             }
             return Ok(OperationResult::Found(Box::new(details)));
         }
@@ -283,7 +295,7 @@ impl Engine {
             ));
         }
         let id = self.model.create(new)?;
-        if self.loses_created_containers {
+        if self.quirks.loses_created_containers {
             self.model.containers.remove(&id);
         }
         Ok(OperationResult::Created(id))
@@ -313,7 +325,7 @@ impl Engine {
 
     fn check_ports(&self, ports: &[Port]) -> Result<(), EngineError> {
         let mut ports = ports.iter().filter_map(|port| port.host_port);
-        match ports.find(|port| self.taken_ports.contains(port)) {
+        match ports.find(|port| self.host.taken_ports.contains(port)) {
             Some(port) => Err(EngineError::new(
                 EngineErrorKind::Transient,
                 "check port",
@@ -342,13 +354,15 @@ impl Engine {
         manifest.map_or(Ok(()), |manifest| self.check_paths(manifest))?;
         self.fail_if_injected(FaultPoint::Start)?;
         let (name, wall_ns) = (id.as_str(), self.wall_ns(now));
-        if self.ignores_starts {
+        if self.quirks.ignores_starts {
             self.model.check_start(name)?;
         }
-        if self.ignores_starts || self.model.start(name, wall_ns)? == StartOutcome::AlreadyRunning {
+        if self.quirks.ignores_starts
+            || self.model.start(name, wall_ns)? == StartOutcome::AlreadyRunning
+        {
             return Ok(OperationResult::Started(self.details(id)));
         }
-        if self.drops_start_events {
+        if self.quirks.drops_start_events {
             self.drop_events();
         }
         let container = self.find_mut(name);
@@ -424,7 +438,7 @@ impl Engine {
 
     fn check_paths(&self, manifest: &WorkloadManifest) -> Result<(), EngineError> {
         let mut paths = manifest.spec.host_paths().map(|(path, _)| path);
-        match paths.find(|path| self.missing_paths.contains(path)) {
+        match paths.find(|path| self.host.missing_paths.contains(path)) {
             Some(path) => {
                 Err(EngineError::new(EngineErrorKind::HostPath, "mount", path, "it is not there"))
             }

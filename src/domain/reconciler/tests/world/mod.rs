@@ -55,30 +55,9 @@ pub struct World {
     pub now: u64,
     pub store: Store,
     pub engine: Engine,
-    /// The number of agent restarts so far. Each agent process gets its own journal token from this
-    /// count.
-    agent_restarts: u64,
-    /// The number of simulated power cuts so far.
-    power_cuts: u64,
-    last_id: u64,
+    counters: Counters,
 
-    // In-flight work, which is lost when the agent crashes.
-    events: VecDeque<Event>,
-    /// Commits that a slow or stalled store has not written yet.
-    queued_commits: VecDeque<Commit>,
-    /// The boot-clock time in milliseconds before which a stalled store writes nothing.
-    stalled_until: Option<u64>,
-    /// Engine operations that are sent only after the given commit is durable.
-    awaiting_commit: BTreeMap<CommitId, Vec<Operation>>,
-    /// Engine operations that were issued while store writes were failing, and so may have no
-    /// journal entry.
-    unrecorded: BTreeSet<OperationId>,
-    /// Operations that a slow engine has not executed yet.
-    queued_operations: Vec<Operation>,
-    /// Engine responses that the harness is holding back from the reconciler, oldest first.
-    pub withheld_responses: Vec<Event>,
-    /// The last commit that was sent while `store_hangs` was set.
-    pub hung_commit: Option<CommitId>,
+    pub in_flight: InFlight,
 
     // Output of the reconciler: responses, published status and logs.
     pub responses: BTreeMap<RequestId, Response>,
@@ -95,24 +74,62 @@ pub struct World {
     /// workload was live.
     pub live_duplicates: Vec<String>,
 
-    // Fault injection and ordering.
-    pub interleaving: Interleaving,
-    pub crash_point: Option<CrashPoint>,
-    pub injected_fault: Option<InjectedFault>,
-    pub concurrent_event: Option<ConcurrentEvent>,
-    /// If true, a deferred create occupies its container name before the container exists.
-    pub reserves_names: bool,
+    // Fault injection.
+    pub faults: Faults,
     /// The number of store commits and engine calls since the agent started, or since a test reset
     /// this counter. Crash points and injected faults refer to this count.
     pub io_count: usize,
     /// A description of the commit or engine call at which the agent crashed. `None` while the
     /// agent is alive.
     pub crashed_at: Option<String>,
-    /// If true, the store neither writes commits nor responds to them.
-    pub store_hangs: bool,
+}
+
+/// Counts from which the harness derives IDs. They survive an agent crash.
+#[derive(Default)]
+struct Counters {
+    /// The number of agent restarts so far. Each agent process gets its own journal token from this
+    /// count.
+    agent_restarts: u64,
+    /// The number of simulated power cuts so far.
+    power_cuts: u64,
+    last_id: u64,
+}
+
+/// Work in progress, which is lost when the agent crashes.
+#[derive(Default)]
+pub struct InFlight {
+    events: VecDeque<Event>,
+    /// Commits that a slow or stalled store has not written yet.
+    queued_commits: VecDeque<Commit>,
+    /// The boot-clock time in milliseconds before which a stalled store writes nothing.
+    stalled_until: Option<u64>,
+    /// Engine operations that are sent only after the given commit is durable.
+    awaiting_commit: BTreeMap<CommitId, Vec<Operation>>,
+    /// Engine operations that were issued while store writes were failing, and so may have no
+    /// journal entry.
+    unrecorded: BTreeSet<OperationId>,
+    /// Operations that a slow engine has not executed yet.
+    queued_operations: Vec<Operation>,
+    /// Engine responses that the harness is holding back from the reconciler, oldest first.
+    pub withheld_responses: Vec<Event>,
+    /// The last commit that was sent while `store_hangs` was set.
+    pub hung_commit: Option<CommitId>,
     /// True if the reconciler has asked for the engine's ID, which is delivered with the next
     /// container list.
     identity_requested: bool,
+}
+
+/// The crashes, faults and ordering that a test injects.
+#[derive(Default)]
+pub struct Faults {
+    pub interleaving: Interleaving,
+    pub crash_point: Option<CrashPoint>,
+    pub injected_fault: Option<InjectedFault>,
+    pub concurrent_event: Option<ConcurrentEvent>,
+    /// If true, a deferred create occupies its container name before the container exists.
+    pub reserves_names: bool,
+    /// If true, the store neither writes commits nor responds to them.
+    pub store_hangs: bool,
     /// If true, list calls are executed but their results are held back in `withheld_responses`.
     pub withhold_lists: bool,
     /// Prefixes of engine calls that are executed but whose results are held back in
@@ -177,17 +194,8 @@ impl World {
             now,
             store,
             engine,
-            agent_restarts: 0,
-            power_cuts: 0,
-            last_id: 0,
-            events: VecDeque::new(),
-            queued_commits: VecDeque::new(),
-            stalled_until: None,
-            awaiting_commit: BTreeMap::new(),
-            unrecorded: BTreeSet::new(),
-            queued_operations: Vec::new(),
-            withheld_responses: Vec::new(),
-            hung_commit: None,
+            counters: Counters::default(),
+            in_flight: InFlight::default(),
             responses: BTreeMap::new(),
             workload_statuses: BTreeMap::new(),
             tasks: BTreeMap::new(),
@@ -198,17 +206,9 @@ impl World {
             finished_drains: 0,
             probe_targets: BTreeMap::new(),
             live_duplicates: Vec::new(),
-            interleaving: Interleaving::default(),
-            crash_point: None,
-            injected_fault: None,
-            concurrent_event: None,
-            reserves_names: false,
+            faults: Faults::default(),
             io_count: 0,
             crashed_at: None,
-            store_hangs: false,
-            identity_requested: false,
-            withhold_lists: false,
-            hanging_calls: Vec::new(),
         };
         world.handle_effects(effects);
         world.run_until_idle();
@@ -233,8 +233,8 @@ impl World {
     /// Simulates a power cut and reboot: all containers exit, deferred engine operations are lost,
     /// and the boot clock restarts. The caller must start a new agent.
     pub fn cut_power(&mut self) {
-        self.power_cuts += 1;
-        self.boot = format!("boot-{}", self.power_cuts + 1);
+        self.counters.power_cuts += 1;
+        self.boot = format!("boot-{}", self.counters.power_cuts + 1);
         self.engine.abort_deferred();
         // After a power cut, the engine does not know when the processes exited.
         self.engine.model.exit_all(255, 0);
@@ -243,25 +243,25 @@ impl World {
 
     /// Starts a new agent from the store's durable state, without connecting it to the engine.
     pub fn start_agent(&mut self) {
-        self.agent_restarts += 1;
-        self.events.clear();
-        self.queued_commits.clear();
-        self.stalled_until = None;
-        self.awaiting_commit.clear();
-        self.unrecorded.clear();
-        self.queued_operations.clear();
-        self.withheld_responses.clear();
+        self.counters.agent_restarts += 1;
+        self.in_flight.events.clear();
+        self.in_flight.queued_commits.clear();
+        self.in_flight.stalled_until = None;
+        self.in_flight.awaiting_commit.clear();
+        self.in_flight.unrecorded.clear();
+        self.in_flight.queued_operations.clear();
+        self.in_flight.withheld_responses.clear();
         self.engine.disconnect_client();
-        self.hung_commit = None;
+        self.in_flight.hung_commit = None;
         self.responses.clear();
         self.workload_statuses.clear();
         self.tasks.clear();
         self.entries.clear();
         self.crashed_at = None;
         self.io_count = 0;
-        self.store.reopen(&format!("token-{}", self.agent_restarts));
+        self.store.reopen(&format!("token-{}", self.counters.agent_restarts));
         let at = self.clocks();
-        let seed = 1_000 + self.agent_restarts;
+        let seed = 1_000 + self.counters.agent_restarts;
         let (machine, effects) =
             Reconciler::new(InitialState { seed, ..initial_state(&self.boot, &self.store) }, at);
         self.reconciler = machine;
@@ -293,8 +293,8 @@ impl World {
         self.engine = mem::take(&mut self.engine).without_faults();
         self.store = mem::take(&mut self.store).without_faults();
         self.logs.clear();
-        (self.withhold_lists, self.store_hangs) = (false, false);
-        self.hanging_calls.clear();
+        (self.faults.withhold_lists, self.faults.store_hangs) = (false, false);
+        self.faults.hanging_calls.clear();
         boot.clone_into(&mut self.boot);
         self.crash_and_restart();
         self
@@ -305,11 +305,11 @@ impl World {
     /// Queues an event without processing it. The reconciler receives it before the next event
     /// passed to [`Self::feed`].
     pub fn queue(&mut self, event: Event) {
-        self.events.push_back(event);
+        self.in_flight.events.push_back(event);
     }
 
     pub fn feed(&mut self, event: Event) {
-        self.events.push_back(event);
+        self.in_flight.events.push_back(event);
         self.run_until_idle();
     }
 
@@ -318,15 +318,15 @@ impl World {
         loop {
             self.collect_engine_output();
             if self.crashed_at.is_some() {
-                return self.events.clear();
+                return self.in_flight.events.clear();
             }
-            if let Some(event) = self.events.pop_front() {
+            if let Some(event) = self.in_flight.events.pop_front() {
                 self.step(event);
-            } else if !self.queued_commits.is_empty()
-                && self.stalled_until.is_none_or(|at| at <= self.now)
+            } else if !self.in_flight.queued_commits.is_empty()
+                && self.in_flight.stalled_until.is_none_or(|at| at <= self.now)
             {
                 self.write_queued();
-            } else if let Some(operation) = self.queued_operations.pop() {
+            } else if let Some(operation) = self.in_flight.queued_operations.pop() {
                 self.run(operation);
             } else {
                 return;
@@ -337,7 +337,7 @@ impl World {
     fn step(&mut self, event: Event) {
         let mut released = Vec::new();
         if let Event::Committed(id, result) = &event {
-            let gated = self.awaiting_commit.remove(id).unwrap_or_default();
+            let gated = self.in_flight.awaiting_commit.remove(id).unwrap_or_default();
             if result.is_ok() {
                 released = gated;
             }
@@ -358,7 +358,8 @@ impl World {
         let end = self.now + ms;
         while self.crashed_at.is_none() {
             let reconciler_deadline = self.reconciler.next_deadline().map(|tick| tick.0);
-            let other_deadlines = self.engine.next_deadline().into_iter().chain(self.stalled_until);
+            let other_deadlines =
+                self.engine.next_deadline().into_iter().chain(self.in_flight.stalled_until);
             let next = reconciler_deadline
                 .into_iter()
                 .chain(other_deadlines)
@@ -383,7 +384,7 @@ impl World {
                 Effect::Persist(commit) => self.persist(commit),
                 Effect::Run(operation) => self.send(operation),
                 Effect::Release(operation) => {
-                    let gated = self.awaiting_commit.values_mut();
+                    let gated = self.in_flight.awaiting_commit.values_mut();
                     let released =
                         gated.flat_map(|steps| steps.extract_if(.., |s| s.id == operation));
                     let released: Vec<Operation> = released.collect();
@@ -391,7 +392,7 @@ impl World {
                 }
                 Effect::Pull(pull, image) => self.pull(pull, &image.name),
                 Effect::CancelPull(pull) => self.engine.calls.push(format!("cancel {}", pull.0)),
-                Effect::Identify => self.identity_requested = true,
+                Effect::Identify => self.in_flight.identity_requested = true,
                 Effect::List(id) => self.list(id),
                 other => self.record_output(other),
             }
@@ -442,11 +443,11 @@ impl World {
     fn begin_io(&mut self, describe: impl FnOnce() -> String) -> bool {
         self.io_count += 1;
         if let Some(ConcurrentEvent { event, .. }) =
-            self.concurrent_event.take_if(|m| m.at == self.io_count)
+            self.faults.concurrent_event.take_if(|m| m.at == self.io_count)
         {
-            self.events.push_back(event);
+            self.in_flight.events.push_back(event);
         }
-        match self.crash_point {
+        match self.faults.crash_point {
             Some(CrashPoint { at, timing }) if at == self.io_count => {
                 self.crashed_at = Some(format!("{timing:?} {}", describe()));
                 timing == CrashTiming::After
@@ -458,19 +459,19 @@ impl World {
     /// Takes the injected fault if it is scheduled for the current commit or engine call and
     /// `applies` accepts its mode.
     fn take_injected_fault(&mut self, applies: impl Fn(FaultMode) -> bool) -> Option<FaultMode> {
-        let injected_fault = self.injected_fault.take_if(|injected_fault| {
+        let injected_fault = self.faults.injected_fault.take_if(|injected_fault| {
             injected_fault.at == self.io_count && applies(injected_fault.mode)
         })?;
         Some(injected_fault.mode)
     }
 
     fn persist(&mut self, commit: Commit) {
-        if self.store_hangs {
-            self.hung_commit = Some(commit.id);
+        if self.faults.store_hangs {
+            self.in_flight.hung_commit = Some(commit.id);
             return self.engine.calls.push(format!("commit {}", commit.writes.len()));
         }
-        self.queued_commits.push_back(commit);
-        if self.interleaving != Interleaving::SlowStore {
+        self.in_flight.queued_commits.push_back(commit);
+        if self.faults.interleaving != Interleaving::SlowStore {
             self.write_queued();
         }
     }
@@ -478,12 +479,12 @@ impl World {
     /// Writes all queued commits as one batch. An injected fault affects the whole batch; otherwise
     /// each commit succeeds or fails by itself.
     fn write_queued(&mut self) {
-        let stalled = self.stalled_until.is_some_and(|at| at > self.now);
+        let stalled = self.in_flight.stalled_until.is_some_and(|at| at > self.now);
         if stalled || self.crashed_at.is_some() {
             return;
         }
-        let batch: Vec<Commit> = self.queued_commits.drain(..).collect();
-        let stalled = self.stalled_until.take().is_some();
+        let batch: Vec<Commit> = self.in_flight.queued_commits.drain(..).collect();
+        let stalled = self.in_flight.stalled_until.take().is_some();
         let writes = || batch.iter().flat_map(|commit| &commit.writes).collect::<Vec<_>>();
         if !stalled && !self.begin_io(|| format!("commit of {:?}", writes())) {
             return;
@@ -492,19 +493,19 @@ impl World {
             matches!(mode, FaultMode::CommitFails | FaultMode::CommitStalls(_))
         }) {
             Some(FaultMode::CommitStalls(ms)) => {
-                self.stalled_until = Some(self.now + ms);
-                self.queued_commits = batch.into();
+                self.in_flight.stalled_until = Some(self.now + ms);
+                self.in_flight.queued_commits = batch.into();
             }
             Some(FaultMode::CommitFails) => {
                 let failed = |c: Commit| {
                     Event::Committed(c.id, Err(CommitError::Failed("injected fault".to_owned())))
                 };
-                self.events.extend(batch.into_iter().map(failed));
+                self.in_flight.events.extend(batch.into_iter().map(failed));
             }
             _ => {
                 for commit in batch {
                     let result = self.store.commit(&commit).map_err(CommitError::Conflict);
-                    self.events.push_back(Event::Committed(commit.id, result));
+                    self.in_flight.events.push_back(Event::Committed(commit.id, result));
                 }
             }
         }
@@ -514,14 +515,14 @@ impl World {
         if self.engine.is_unreachable || !self.begin_io(|| "list".to_owned()) {
             return;
         }
-        if std::mem::take(&mut self.identity_requested) {
-            self.events.push_back(Event::Identity(self.engine.identity.clone()));
+        if std::mem::take(&mut self.in_flight.identity_requested) {
+            self.in_flight.events.push_back(Event::Identity(self.engine.identity.clone()));
         }
         let listing = Event::ListDone(id, self.engine.list(self.now));
-        if self.withhold_lists {
-            self.withheld_responses.push(listing);
+        if self.faults.withhold_lists {
+            self.in_flight.withheld_responses.push(listing);
         } else {
-            self.events.push_back(listing);
+            self.in_flight.events.push_back(listing);
         }
     }
 
@@ -531,26 +532,28 @@ impl World {
         }
         let result = self.engine.pull(image);
         let done = Event::PullDone(pull, result);
-        if self.hanging_calls.contains(&"pull") {
-            self.withheld_responses.push(done);
+        if self.faults.hanging_calls.contains(&"pull") {
+            self.in_flight.withheld_responses.push(done);
         } else {
-            self.events.push_back(done);
+            self.in_flight.events.push_back(done);
         }
     }
 
     fn send(&mut self, operation: Operation) {
         if self.reconciler.cx.store.is_failing() {
-            self.unrecorded.insert(operation.id);
+            self.in_flight.unrecorded.insert(operation.id);
         }
         match operation.after {
-            Some(commit) => self.awaiting_commit.entry(commit).or_default().push(operation),
+            Some(commit) => {
+                self.in_flight.awaiting_commit.entry(commit).or_default().push(operation)
+            }
             None => self.release(operation),
         }
     }
 
     fn release(&mut self, operation: Operation) {
-        if self.interleaving == Interleaving::SlowEngine {
-            self.queued_operations.push(operation);
+        if self.faults.interleaving == Interleaving::SlowEngine {
+            self.in_flight.queued_operations.push(operation);
         } else if self.crashed_at.is_none() {
             self.run(operation);
         }
@@ -560,11 +563,14 @@ impl World {
         if self.engine.is_unreachable {
             let unreachable =
                 EngineError::new(EngineErrorKind::Unreachable, "connect", "", "refused");
-            return self.events.push_back(Event::OperationDone(operation.id, Err(unreachable)));
+            return self
+                .in_flight
+                .events
+                .push_back(Event::OperationDone(operation.id, Err(unreachable)));
         }
         if !self.begin_io(|| format!("call of {:?}", operation.kind)) {
             if let Some(CrashPoint { timing: CrashTiming::Deferred(completion), .. }) =
-                self.crash_point
+                self.faults.crash_point
             {
                 self.defer(operation.kind, completion, None);
             }
@@ -594,12 +600,13 @@ impl World {
         };
         self.collect_engine_output();
         let call = self.engine.calls.last().map_or("", String::as_str);
-        let answered = !self.hanging_calls.iter().any(|call_name| call.starts_with(call_name));
+        let answered =
+            !self.faults.hanging_calls.iter().any(|call_name| call.starts_with(call_name));
         let response = Event::OperationDone(operation.id, result);
         if answered {
-            self.events.push_back(response)
+            self.in_flight.events.push_back(response)
         } else {
-            self.withheld_responses.push(response)
+            self.in_flight.withheld_responses.push(response)
         }
     }
 
@@ -609,7 +616,7 @@ impl World {
         match &operation.kind {
             OperationKind::Create(new) => {
                 let intended = self.store.intends_create(new.name.as_str());
-                let store_was_failing = self.unrecorded.contains(&operation.id);
+                let store_was_failing = self.in_flight.unrecorded.contains(&operation.id);
                 assert!(
                     intended || store_was_failing,
                     "create without a journal entry: {}",
@@ -646,7 +653,7 @@ impl World {
                 op,
                 completion,
                 operation_id: operation,
-                reserves_name: self.reserves_names,
+                reserves_name: self.faults.reserves_names,
             });
         }
     }
@@ -655,14 +662,14 @@ impl World {
     /// results of deferred operations.
     fn collect_engine_output(&mut self) {
         let container_events = mem::take(&mut self.engine.pending_events);
-        self.events.extend(container_events.into_iter().map(Event::Container));
-        self.events.append(&mut mem::take(&mut self.engine.deferred_results).into());
+        self.in_flight.events.extend(container_events.into_iter().map(Event::Container));
+        self.in_flight.events.append(&mut mem::take(&mut self.engine.deferred_results).into());
     }
 
     /// Delivers all withheld engine responses to the reconciler and clears `hanging_calls`.
     pub fn release_responses(&mut self) {
-        self.hanging_calls.clear();
-        mem::take(&mut self.withheld_responses)
+        self.faults.hanging_calls.clear();
+        mem::take(&mut self.in_flight.withheld_responses)
             .into_iter()
             .for_each(|response| self.feed(response));
     }
