@@ -227,7 +227,7 @@ fn task_outcome(
             None
         }
         TaskAction::Rebuild if workload.rollout().rebuild_failed >= open.target_count => {
-            Some((TaskState::Failed, status.last_error.clone()))
+            Some((TaskState::Failed, status.failures.last_error.clone()))
         }
         TaskAction::Rebuild if workload.record().requests.rebuild.completed < open.target_count => {
             None
@@ -243,7 +243,7 @@ fn task_outcome(
             // An attempt failed after the task was opened, so fail the task. Retries continue in
             // the background.
             _ if workload.restart_state().failures > open.failures => {
-                Some((TaskState::Failed, status.error_message.clone()))
+                Some((TaskState::Failed, status.failures.message.clone()))
             }
             _ => None,
         },

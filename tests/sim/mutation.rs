@@ -264,7 +264,7 @@ impl Mutation {
 
     fn mutate_status(&mut self, status: &Arc<WorkloadStatus>, mutated: &mut Vec<Effect>) {
         let mut status = WorkloadStatus::clone(status);
-        let follow_up = match (self.bug, status.state, status.container.clone()) {
+        let follow_up = match (self.bug, status.state, status.container.id.clone()) {
             (PlantedBug::StartsStopped, State::StoppedOk, Some(id))
             | (PlantedBug::StartsWaiting, State::PendingWaitingToStart, Some(id)) => {
                 Some(OperationKind::Start(id, None, None))
@@ -275,8 +275,8 @@ impl Mutation {
             _ => None,
         };
         match self.bug {
-            PlantedBug::CountsDrained => status.restart_count += self.drains,
-            PlantedBug::CountsTwice => status.restart_count *= 2,
+            PlantedBug::CountsDrained => status.failures.restart_count += self.drains,
+            PlantedBug::CountsTwice => status.failures.restart_count *= 2,
             PlantedBug::WaitsForNothing if status.state == State::SucceededOk => {
                 status.state = State::PendingWaitingToStart;
             }

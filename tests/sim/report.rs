@@ -60,7 +60,7 @@ pub fn effect(effect: &Effect) -> String {
             view.desired,
             view.state,
             view.runtime_state,
-            view.restart_count,
+            view.failures.restart_count,
             view.reason
         ),
         Effect::PublishStatus(status) => format!(

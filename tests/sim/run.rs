@@ -216,7 +216,7 @@ fn check_restart_counts(world: &mut World) {
                 RestartPolicy::Never => false,
             };
             let status = world.agent.as_ref().and_then(|agent| agent.statuses.get(&uid));
-            let count = status.map_or(u64::MAX, |status| status.restart_count);
+            let count = status.map_or(u64::MAX, |status| status.failures.restart_count);
             if count != before + u64::from(should_restart) {
                 let text = format!(
                     "{uid} exited with code {code} under policy {policy:?}, and its restart \
@@ -240,9 +240,9 @@ fn running_workloads(world: &World) -> Vec<(Uid, ContainerId, u64, RestartPolicy
     let up_to_date =
         agent.statuses.values().filter(|status| dependency_order::is_up_to_date(status));
     let running = up_to_date.filter_map(|status| {
-        let id = status.container.clone().filter(live)?;
+        let id = status.container.id.clone().filter(live)?;
         let policy = status.manifest.spec.restart.policy;
-        Some((status.uid.clone(), id, status.restart_count, policy))
+        Some((status.uid.clone(), id, status.failures.restart_count, policy))
     });
     running.collect()
 }

@@ -52,11 +52,11 @@ pub fn is_process_alive(container: &ContainerId, pid: u32) -> bool {
 
 /// Samples the CPU and memory usage of every running workload.
 fn sample(sampler: &mut Sampler, statuses: &[Arc<WorkloadStatus>]) -> HashMap<Uid, Usage> {
-    let running = statuses.iter().filter(|status| status.pid != 0);
-    let running = running.filter_map(|status| Some((status.container.as_ref()?, status)));
+    let running = statuses.iter().filter(|status| status.container.pid != 0);
+    let running = running.filter_map(|status| Some((status.container.id.as_ref()?, status)));
     let by_container: HashMap<&str, &Uid> =
         running.clone().map(|(id, status)| (id.as_str(), &status.uid)).collect();
-    let targets = running.map(|(id, status)| (id.as_str(), status.pid));
+    let targets = running.map(|(id, status)| (id.as_str(), status.container.pid));
     let mut sampled = HashMap::new();
     sampler.sample(targets, clock::boot_ms(), &mut |id, usage| {
         if let Some(uid) = by_container.get(id) {

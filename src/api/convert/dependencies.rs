@@ -23,7 +23,7 @@ impl<'a> DependencyIndex<'a> {
         let mut found = BTreeMap::new();
         for status in shown {
             found.extend(status.manifest.spec.depends_on.keys().map(|key| (key, None)));
-            found.extend(status.unmet_dependencies.iter().map(|unmet| (&unmet.key, None)));
+            found.extend(status.waits.unmet_dependencies.iter().map(|unmet| (&unmet.key, None)));
         }
         if !found.is_empty() {
             for status in workloads {
@@ -46,7 +46,7 @@ impl<'a> DependencyIndex<'a> {
     pub fn dependencies(&self, status: &WorkloadStatus, now: Now) -> Vec<wire::Dependency> {
         let all = status.manifest.spec.depends_on.iter().map(|(key, dependency)| {
             let (condition, other) = (dependency.condition, self.find(key));
-            let awaited = status.unmet_dependencies.iter().any(|unmet| unmet.key == *key);
+            let awaited = status.waits.unmet_dependencies.iter().any(|unmet| unmet.key == *key);
             wire::Dependency {
                 name: key.to_string(),
                 condition: condition.as_str().to_owned(),
@@ -73,15 +73,16 @@ impl<'a> DependencyIndex<'a> {
         wait: Option<Millis>,
         now: Now,
     ) -> Message {
-        let unmet = status.unmet_dependencies.iter().map(|unmet| self.describe_unmet(unmet, now));
+        let unmet =
+            status.waits.unmet_dependencies.iter().map(|unmet| self.describe_unmet(unmet, now));
         let unmet = unmet.fold(Message::default(), Message::and);
-        if !status.blocking_dependents.is_empty() {
+        if !status.waits.blocking_dependents.is_empty() {
             let operation = match status.desired {
                 Desired::Deleted => "removal",
                 Desired::Stopped => "stop",
                 Desired::Running => "update",
             };
-            return unmet.and(blocked_by_message(operation, &status.blocking_dependents));
+            return unmet.and(blocked_by_message(operation, &status.waits.blocking_dependents));
         }
         match status.reason {
             StatusReason::WaitingForDependencies(_) => unmet,

@@ -28,7 +28,7 @@ pub fn total_usage(workloads: &[Arc<WorkloadStatus>]) -> NodeUsage {
 pub fn workload_resources(status: &WorkloadStatus) -> Option<NodeWorkload> {
     // Report the limits in effect, not those in the spec, which the engine may have rejected.
     let limits @ Resources { cpus_milli, memory_bytes, memory_reservation_bytes, .. } =
-        &status.limits;
+        &status.container.limits;
     (*limits != Resources::default()).then(|| NodeWorkload {
         name: status.manifest.key.to_string(),
         memory_reservation: *memory_reservation_bytes,

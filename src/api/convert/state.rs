@@ -48,7 +48,7 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         Detail::Pulling(pull) | Detail::Updating(_, UpdateStep::Pulling(pull)) => pull_reason(pull),
         Detail::Creating => Reason::ContainerCreating,
         Detail::Starting => Reason::ContainerStarting,
-        Detail::StartBackOff { .. } if status.pull_error_reason.is_some() => {
+        Detail::StartBackOff { .. } if status.pull.error_reason.is_some() => {
             Reason::ImagePullBackOff
         }
         Detail::StartBackOff { .. } => Reason::StartBackOff,
@@ -127,8 +127,8 @@ mod tests {
             (start_failed(), None, "StartBackOff"),
         ] {
             let next_attempt = Some(BootInstant(1));
-            let status =
-                WorkloadStatus { reason: detail, pull_error_reason, next_attempt, ..new_status() };
+            let mut status = WorkloadStatus { reason: detail, next_attempt, ..new_status() };
+            status.pull.error_reason = pull_error_reason;
             assert_eq!(reason(&status).to_string(), expected);
         }
     }

@@ -56,7 +56,7 @@ fn blocking_dependents(backend: &dyn StatusReader, task: &Task) -> Vec<String> {
         status.uid == *uid && status.state == State::StoppingWaitingToStop
     };
     let Some(status) = workloads.iter().find(is_blocked) else { return Vec::new() };
-    let keys: BTreeSet<&WorkloadKey> = status.blocking_dependents.iter().collect();
+    let keys: BTreeSet<&WorkloadKey> = status.waits.blocking_dependents.iter().collect();
     let remaining = workloads
         .iter()
         .filter(|other| other.desired == Desired::Running && keys.contains(&other.manifest.key));

@@ -44,11 +44,11 @@ pub fn workload(
     let wait_ms = wait_ms(status, context.now);
     // A workload with a scheduled retry also counts as paused, because the retry cannot run until
     // reconciliation resumes.
-    let has_pending_work = status.awaits_resume || wait_ms.is_some();
+    let has_pending_work = status.waits.awaits_resume || wait_ms.is_some();
     let quiesce_note = quiesce_message(context.status, context.now).filter(|_| has_pending_work);
     // The last usage sample remains after the container's process exits, so ignore it unless the
     // workload is running.
-    let usage = usage.filter(|_| status.pid != 0);
+    let usage = usage.filter(|_| status.container.pid != 0);
     // No countdown runs while the engine is unreachable or reconciliation is paused.
     let hindrance = engine_unreachable_message(context).or_else(|| quiesce_note.clone());
     let countdown = wait_ms.filter(|_| hindrance.is_none()).map(Millis);
@@ -61,8 +61,8 @@ pub fn workload(
         source: status.source.as_str().to_owned(),
         node: context.node.to_owned(),
         engine: context.status.engine.name.clone(),
-        image: status.image.as_ref().unwrap_or(&status.manifest.spec.image).clone(),
-        image_id: status.image_id.clone(),
+        image: status.container.image.as_ref().unwrap_or(&status.manifest.spec.image).clone(),
+        image_id: status.container.image_id.clone(),
         desired_state: status.desired.into(),
         generation: status.generation,
         observed_generation: status.observed_generation,
@@ -75,37 +75,40 @@ pub fn workload(
         observed_at: observed_at(status, context.last_list)
             .map_or(0, |at| to_wall_ms(at, context.now)),
         rollout: wire::Rollout {
-            phase: status.rollout_phase.into(),
+            phase: status.rollout.phase.into(),
             generation: status.generation,
         },
         has_health_check: status.manifest.spec.check().is_some(),
         health: status.health.map(Into::into),
-        pull_progress: status.pull.map(|pull| progress(pull, stalled_ms(status, context.now))),
+        pull_progress: status
+            .pull
+            .progress
+            .map(|pull| progress(pull, stalled_ms(status, context.now))),
         pull_error: status
-            .pull_error_reason
+            .pull
+            .error_reason
             .map(|reason| reason.as_str().to_owned())
             .unwrap_or_default(),
-        container_id: status.container.as_ref().map(ToString::to_string).unwrap_or_default(),
-        pid: status.pid,
-        ip_address: status.ip.clone().unwrap_or_default(),
-        ports: status.ports.clone(),
+        container_id: status.container.id.as_ref().map(ToString::to_string).unwrap_or_default(),
+        pid: status.container.pid,
+        ip_address: status.container.ip.clone().unwrap_or_default(),
+        ports: status.container.ports.clone(),
         created_at: status.created_at_ms,
         started_at: started_at(status, context.now),
         cpu_usage: usage
             .and_then(|usage| usage.cpu_percent)
             .map(|percent| (percent * 100.0).round() / 100.0),
         memory_usage: usage.and_then(|usage| usage.memory_bytes),
-        exit_code: status.exit_code,
-        error_message: visible_text(&status.error_message, context.role),
-        last_error: visible_text(&status.last_error, context.role),
-        last_error_at: status.last_error_at_ms,
-        restart_count: status.restart_count,
-        failure_count: status.failure_count,
+        exit_code: status.container.exit_code,
+        error_message: visible_text(&status.failures.message, context.role),
+        last_error: visible_text(&status.failures.last_error, context.role),
+        last_error_at: status.failures.last_error_at_ms,
+        restart_count: status.failures.restart_count,
+        failure_count: status.failures.attempts,
         next_attempt_at: wait_ms.map_or(0, |wait| context.now.wall_ms.saturating_add(wait)),
         failed_update: failed_update(status, context.role),
-        rejected_resize: status.rejected_resize.clone().map(|resize| wire::RejectedResize {
-            generation: resize.generation,
-            message: resize.message,
+        rejected_resize: status.rollout.rejected_resize.clone().map(|resize| {
+            wire::RejectedResize { generation: resize.generation, message: resize.message }
         }),
         dependencies: context.dependency_index.dependencies(status, context.now),
         labels: status.manifest.labels.clone(),
@@ -118,36 +121,37 @@ pub fn workload(
 /// Returns when the engine last confirmed the workload's state: by reporting a change of its
 /// container, or by a container list, which the agent compares with every workload.
 fn observed_at(status: &WorkloadStatus, last_list: Option<BootInstant>) -> Option<BootInstant> {
-    Some(status.observed_at?).max(last_list.filter(|_| !status.is_unresponsive))
+    Some(status.container.observed_at?).max(last_list.filter(|_| !status.container.is_unresponsive))
 }
 
 fn failed_update(status: &WorkloadStatus, role: Role) -> Option<wire::FailedUpdate> {
-    let (generation, error) = status.failed_update.as_ref()?;
-    let output = status.failed_output.lines().filter(|_| role == Role::Admin);
+    let (generation, error) = status.rollout.failed_update.as_ref()?;
+    let output = status.rollout.failed_output.lines().filter(|_| role == Role::Admin);
     Some(wire::FailedUpdate {
         generation: *generation,
         message: visible_text(error, role),
-        will_retry: status.update_will_retry,
+        will_retry: status.rollout.will_retry,
         output: output.map(str::to_owned).collect(),
-        output_pending: status.output_pending,
+        output_pending: status.rollout.output_pending,
     })
 }
 
 /// Returns the milliseconds since an image pull last made progress, or 0 if the pause is not
 /// unusually long.
 fn stalled_ms(status: &WorkloadStatus, now: Now) -> u64 {
-    let stalled = status.pull_progress_at.map_or(0, |at| now.instant.0.saturating_sub(at.0));
+    let stalled = status.pull.progress_at.map_or(0, |at| now.instant.0.saturating_sub(at.0));
     if stalled < limits::PULL_QUIET_MS { 0 } else { stalled }
 }
 
 /// Returns the container's start time, corrected for later changes to the wall clock. A device may
 /// boot in 1970 and learn the time afterwards, and that jump must not count as uptime.
 fn started_at(status: &WorkloadStatus, now: Now) -> u64 {
-    let clock_jump_ms = status.run_observed_at.map_or(0, |seen| now.clock_jump_since(seen));
+    let clock_jump_ms =
+        status.container.run_observed_at.map_or(0, |seen| now.clock_jump_since(seen));
     if clock_jump_ms.unsigned_abs() < limits::CLOCK_JUMP_MS {
-        return status.started_at_ms;
+        return status.container.started_at_ms;
     }
-    status.started_at_ms.saturating_add_signed(clock_jump_ms)
+    status.container.started_at_ms.saturating_add_signed(clock_jump_ms)
 }
 
 /// Returns the milliseconds until the workload's next retry, or `None` if none is scheduled or it

@@ -115,7 +115,7 @@ fn start_command(
         );
         ApiError::new(Code::ExecStartTimeout, text)
     };
-    let container = workload.container.clone().ok_or_else(not_running)?;
+    let container = workload.container.id.clone().ok_or_else(not_running)?;
     let (backend, permits) = (Arc::clone(&context.state.backend), Arc::clone(context.permits));
     let (arguments, (sender, receiver)) = (request.command.clone(), crossbeam_channel::bounded(0));
     let start = move || drop((sender.send(backend.exec(&container, &arguments, attach)), permits));

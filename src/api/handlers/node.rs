@@ -70,9 +70,9 @@ fn limit_drift(
     all_cpus: &[u32],
     engine: Option<EngineKind>,
 ) -> Option<Vec<String>> {
-    let container = workload.container.as_ref().filter(|_| workload.pid != 0)?;
-    let actual = read_limits(Path::new("/proc"), container.as_str(), workload.pid)?;
-    let mut expected = workload.limits.clone();
+    let container = workload.container.id.as_ref().filter(|_| workload.container.pid != 0)?;
+    let actual = read_limits(Path::new("/proc"), container.as_str(), workload.container.pid)?;
+    let mut expected = workload.container.limits.clone();
     // Without an explicit swap limit, a container may swap as much as its memory limit, except on
     // containerd, where it may not swap.
     let factor = if engine == Some(EngineKind::Containerd) { 1 } else { 2 };

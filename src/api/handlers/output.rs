@@ -59,7 +59,9 @@ fn follow(body: &BodyWriter, uid: &Uid, one_off_only: bool) -> io::Result<()> {
         match transitions.last() {
             Some(last) => since = last.seq,
             // The container is still running although its log stream ended, so read the log again.
-            None if workload.pid != 0 && quiet_ticks >= MAX_POLLS_AFTER_LOG_END => sent = None,
+            None if workload.container.pid != 0 && quiet_ticks >= MAX_POLLS_AFTER_LOG_END => {
+                sent = None
+            }
             None => quiet_ticks += 1,
         }
     }
@@ -113,14 +115,16 @@ fn send_log(
 }
 
 fn current_run(workload: &WorkloadStatus) -> Option<Run> {
-    let container = workload.container.clone().filter(|_| workload.started_at_ms != 0)?;
-    Some(Run { container, started_at_ms: workload.started_at_ms })
+    let container =
+        workload.container.id.clone().filter(|_| workload.container.started_at_ms != 0)?;
+    Some(Run { container, started_at_ms: workload.container.started_at_ms })
 }
 
 /// Returns the final event of an output stream, with the exit code or error, or `None` if the
 /// workload has not finished.
 fn exit_event(workload: &WorkloadStatus) -> Option<OutputEvent> {
-    let (exit_code, mut error) = (workload.exit_code, workload.exit_error.clone());
+    let (exit_code, mut error) =
+        (workload.container.exit_code, workload.container.exit_error.clone());
     if exit_code.is_none() && error.is_empty() {
         error = "its container was removed or never started".to_owned();
     }
@@ -131,9 +135,9 @@ fn waiting_reason(workload: &WorkloadStatus, backend: &dyn StatusReader) -> Stri
     let status = backend.status();
     if !status.engine_up {
         format!("container engine is unreachable: {}", status.engine_error)
-    } else if workload.awaits_resume {
+    } else if workload.waits.awaits_resume {
         "reconciliation is paused; run `bargee resume` to continue".to_owned()
-    } else if workload.pid == 0 {
+    } else if workload.container.pid == 0 {
         workload.reason.to_string()
     } else {
         String::new()

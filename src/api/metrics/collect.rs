@@ -55,7 +55,8 @@ fn workload_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> 
     };
     // The last usage sample remains after the container's process exits, so ignore it unless the
     // workload is running.
-    let usage = |status: &WorkloadStatus| backend.usage(&status.uid).filter(|_| status.pid != 0);
+    let usage =
+        |status: &WorkloadStatus| backend.usage(&status.uid).filter(|_| status.container.pid != 0);
     let health_states = [Health::Unhealthy, Health::Healthy, Health::Starting];
     let states = "0 Pending, 1 Running, 2 Stopping, 3 Stopped, 4 Succeeded, 5 Failed.";
     vec![
@@ -63,10 +64,10 @@ fn workload_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> 
             Some(STATE_NAMES.iter().position(|name| *name == status.state.parts().0)? as f64)
         }),
         family("workload_restarts_total", "Restarts after an exit.", &|status| {
-            Some(status.restart_count as f64)
+            Some(status.failures.restart_count as f64)
         }),
         family("workload_last_exit_code", "Exit code of the last run.", &|status| {
-            status.exit_code.map(f64::from)
+            status.container.exit_code.map(f64::from)
         }),
         family("workload_cpu_seconds_total", "CPU time since the last start.", &|status| {
             usage(status)?.cpu_seconds

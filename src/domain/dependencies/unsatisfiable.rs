@@ -66,9 +66,9 @@ fn has_no_check(status: &WorkloadStatus) -> bool {
 /// If the agent has stopped trying to run the workload, returns the reason and the `bargee`
 /// subcommand that retries it.
 fn terminal_reason(status: &WorkloadStatus) -> Option<(&'static str, &'static str)> {
-    if status.failed_update.is_some() {
+    if status.rollout.failed_update.is_some() {
         let reason = ("its update failed and will not be retried", "rebuild");
-        return (!status.update_will_retry).then_some(reason);
+        return (!status.rollout.will_retry).then_some(reason);
     }
     let gives_up_on_crash_loop =
         status.manifest.spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;

@@ -115,7 +115,7 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
                 row.unsupported_message(inputs.to)
             ));
         }
-        if view.is_verifying_rollout || view.failed_update.is_some() {
+        if view.rollout.is_verifying || view.rollout.failed_update.is_some() {
             return MigrationDecision::Wait(format!(
                 "{key}: its update is not stable yet, and the previous revision exists only on \
                  {from}"

@@ -61,7 +61,8 @@ impl MigrationPlanner {
         now: BootInstant,
         is_alive: impl Fn(&ContainerId, u32) -> bool,
     ) -> MigrationDecision {
-        let published = workloads.iter().filter_map(|w| Some((w.container.clone()?, w.pid)));
+        let published =
+            workloads.iter().filter_map(|w| Some((w.container.id.clone()?, w.container.pid)));
         let mut processes = published.chain(self.recorded_processes.iter().cloned());
         plan_migration(&MigrationInputs {
             from: self.switch.from,

@@ -13,7 +13,10 @@ use crate::domain::status::reason::{
     Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep,
 };
 use crate::domain::status::state::{RuntimeState, State};
-use crate::domain::status::workload::{PullProgress, RolloutPhase, WorkloadStatus};
+use crate::domain::status::workload::{
+    ContainerStatus, FailureStatus, PullProgress, PullStatus, RolloutPhase, RolloutStatus,
+    WaitStatus, WorkloadStatus,
+};
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Context;
 use crate::domain::workload::{BlockedOn, Deferral, InFlightKind, PullPhase, Slot, Workload};
@@ -59,15 +62,9 @@ pub fn build_status(
         Desired::Running => summarize_desired_running(workload, context),
     };
     let record = workload.record();
-    let details = workload.details(Slot::Current);
-    let live = details.filter(|details| details.state.is_live());
-    let previous = workload.details(Slot::Previous).filter(|details| details.state.is_live());
-    let run = record.current.as_ref().and_then(|current| current.run.as_ref());
-    let status = WorkloadStatus {
+    let mut status = WorkloadStatus {
         uid: record.uid.clone(),
         manifest: record.manifest.clone(),
-        rollback_manifests: rollback_manifests(record),
-        kept_images: kept_images(record),
         source: record.source,
         is_one_off: record.one_off.is_some(),
         desired: record.desired,
@@ -76,63 +73,72 @@ pub fn build_status(
         state: summary.state,
         reason: summary.reason,
         next_attempt: summary.deadline,
-        awaits_resume: workload.is_deferred(Deferral::Quiesced),
-        unmet_dependencies: workload.dependencies().unmet.clone(),
-        blocking_dependents: workload.dependencies().blocking_dependents.clone(),
         state_since: state_since(workload, summary.state, context),
-        observed_at: None,
-        is_unresponsive: workload.calls_time_out(),
         runtime_state: summary.runtime,
         health: workload.health().map(|verdict| verdict.health),
-        pull: pull.filter(|_| is_downloading(workload)).map(|pull| pull.0),
-        pull_progress_at: pull.and_then(|(_, moved_at)| moved_at).filter(|_| workload.is_pulling()),
-        pull_error_reason: workload.pull().error_reason.filter(|_| is_failing(workload)),
-        container: record.current.as_ref().and_then(|current| current.id.clone()),
+        created_at_ms: record.created_at_ms,
+        container: container_status(workload, context),
+        pull: PullStatus {
+            progress: pull.filter(|_| is_downloading(workload)).map(|pull| pull.0),
+            progress_at: pull.and_then(|(_, moved_at)| moved_at).filter(|_| workload.is_pulling()),
+            error_reason: workload.pull().error_reason.filter(|_| is_failing(workload)),
+        },
+        waits: WaitStatus {
+            awaits_resume: workload.is_deferred(Deferral::Quiesced),
+            unmet_dependencies: workload.dependencies().unmet.clone(),
+            blocking_dependents: workload.dependencies().blocking_dependents.clone(),
+        },
+        failures: FailureStatus {
+            message: record.errors.current.clone(),
+            last_error: record.errors.last.clone(),
+            last_error_at_ms: record.errors.last_at_ms,
+            restart_count: record.runs.restart_count,
+            attempts: record.backoff.failures,
+        },
+        rollout: rollout_status(workload),
+    };
+    status.container.observed_at = observed_at(workload, &status, context.now);
+    status
+}
+
+fn container_status(workload: &Workload, context: Context) -> ContainerStatus {
+    let record = workload.record();
+    let live = workload.details(Slot::Current).filter(|details| details.state.is_live());
+    let (run, exit) = (record.current_run(), record.runs.last_exit.as_ref());
+    let live_run = run.filter(|run| live.is_some() && run.since.boot == *context.boot);
+    ContainerStatus {
+        id: workload.container_id(Slot::Current).cloned(),
+        name: workload.container(Slot::Current).map(|current| current.name.to_string()),
         limits: workload.limits(),
-        container_name: workload.container(Slot::Current).map(|current| current.name.to_string()),
+        observed_at: None,
+        is_unresponsive: workload.calls_time_out(),
         pid: live.map_or(0, |details| details.pid),
-        previous_process: previous.map(|details| (details.id.clone(), details.pid)),
         started_at_ms: run.map_or(0, |run| run.started_at_ns / 1_000_000),
-        run_observed_at: run
-            .filter(|run| live.is_some() && run.since.boot == *context.boot)
-            .and_then(first_observed_at),
+        run_observed_at: live_run.and_then(first_observed_at),
         ip: live.and_then(|details| details.ip.clone()),
         ports: live.map(|details| details.ports.clone()).unwrap_or_default(),
         image: record.current.as_ref().and_then(|current| current.image.clone()),
         image_id: run.map(|run| run.image_id.clone()).unwrap_or_default(),
-        created_at_ms: record.created_at_ms,
-        exit_code: record
-            .runs
-            .last_exit
-            .as_ref()
-            .and_then(|exit| exit.code())
-            .filter(|_| live.is_none()),
-        exit_error: record
-            .runs
-            .last_exit
-            .as_ref()
-            .map(|exit| exit.error().to_owned())
-            .unwrap_or_default(),
-        error_message: record.errors.current.clone(),
-        last_error: record.errors.last.clone(),
-        last_error_at_ms: record.errors.last_at_ms,
-        restart_count: record.runs.restart_count,
-        failure_count: record.backoff.failures,
-        is_verifying_rollout: record.previous.is_some(),
-        rollout_phase: rollout_phase(workload),
+        exit_code: exit.and_then(Exit::code).filter(|_| live.is_none()),
+        exit_error: exit.map_or("", Exit::error).to_owned(),
+    }
+}
+
+fn rollout_status(workload: &Workload) -> RolloutStatus {
+    let failed = workload.failed_update();
+    let previous = workload.details(Slot::Previous).filter(|details| details.state.is_live());
+    RolloutStatus {
+        phase: rollout_phase(workload),
+        is_verifying: workload.is_verifying_rollout(),
+        rollback_manifests: rollback_manifests(workload.record()),
+        kept_images: kept_images(workload.record()),
+        previous_process: previous.map(|details| (details.id.clone(), details.pid)),
         rejected_resize: workload.rollout().rejected_resize.clone(),
-        failed_update: workload
-            .failed_update()
-            .map(|failed| (failed.generation, failed.reason.clone())),
-        failed_output: workload
-            .failed_update()
-            .map_or_else(Arc::default, |failed| failed.output.text()),
+        failed_update: failed.map(|failed| (failed.generation, failed.reason.clone())),
+        failed_output: failed.map_or_else(Arc::default, |failed| failed.output.text()),
         output_pending: workload.pending_output_container().is_some(),
-        update_will_retry: workload
-            .failed_update()
-            .is_some_and(|failed| failed.retry != Retry::Never),
-    };
-    WorkloadStatus { observed_at: observed_at(workload, &status, context.now), ..status }
+        will_retry: failed.is_some_and(|failed| failed.retry != Retry::Never),
+    }
 }
 
 /// Returns when the workload entered `state`, which is now if its last published state was
@@ -171,12 +177,15 @@ fn observed_at(workload: &Workload, status: &WorkloadStatus, now: Now) -> Option
     if status.reason == StatusReason::NotInspected || workload.is_engine_lost() {
         return None;
     }
-    let facts = |of: &WorkloadStatus| (of.pid, of.started_at_ms, of.health, of.exit_code);
+    let facts = |of: &WorkloadStatus| {
+        (of.container.pid, of.container.started_at_ms, of.health, of.container.exit_code)
+    };
     let before = workload.status();
-    let unchanged = before
-        .filter(|before| before.container == status.container && facts(before) == facts(status));
+    let unchanged = before.filter(|before| {
+        before.container.id == status.container.id && facts(before) == facts(status)
+    });
     let is_observed = *workload.observation(Slot::Current) != Observation::Unknown;
-    unchanged.and_then(|before| before.observed_at).or(is_observed.then_some(now.instant))
+    unchanged.and_then(|before| before.container.observed_at).or(is_observed.then_some(now.instant))
 }
 
 fn summary(state: State, runtime: RuntimeState, reason: StatusReason) -> StatusSummary {

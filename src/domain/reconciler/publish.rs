@@ -74,7 +74,7 @@ impl Reconciler {
             to,
             health: status.health.filter(|_| to != State::Removed),
             message: message.truncated(TRANSITION_INFO_BYTES),
-            container: status.container.clone(),
+            container: status.container.id.clone(),
         })
     }
 

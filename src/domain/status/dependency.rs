@@ -17,7 +17,9 @@ impl Condition {
             }
             // After a failed update, the success belongs to the previous revision and does not
             // count.
-            Self::Succeeded => status.state == State::SucceededOk && status.failed_update.is_none(),
+            Self::Succeeded => {
+                status.state == State::SucceededOk && status.rollout.failed_update.is_none()
+            }
             Self::Failed => {
                 matches!(status.state, State::FailedExecFailed | State::PendingStartingFailed)
             }

@@ -14,7 +14,7 @@ pub fn workload_usage<E>(
     let name = status.manifest.key.to_string();
     let prefix = volume_prefix(&status.manifest.key.application);
     let mut all_users = Vec::new();
-    for manifest in status.rollback_manifests.iter().chain([&status.manifest]) {
+    for manifest in status.rollout.rollback_manifests.iter().chain([&status.manifest]) {
         let volumes = manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
             MountSource::Volume(volume) => Some(format!("{prefix}{volume}")),
             MountSource::Host { .. } => None,
@@ -22,7 +22,7 @@ pub fn workload_usage<E>(
         let image = image_id(&manifest.spec.image)?;
         all_users.push(ResourceUser { name: name.clone(), image, volumes: volumes.collect() });
     }
-    let kept = status.kept_images.iter().cloned();
+    let kept = status.rollout.kept_images.iter().cloned();
     all_users.extend(kept.map(|image| ResourceUser {
         name: name.clone(),
         image,

@@ -39,7 +39,8 @@ impl TransitionReason {
     /// event.
     pub(crate) fn refine(self, before: Option<&WorkloadStatus>, after: &WorkloadStatus) -> Self {
         let is_waiting_on_others = |status: &WorkloadStatus| {
-            !status.unmet_dependencies.is_empty() || !status.blocking_dependents.is_empty()
+            !status.waits.unmet_dependencies.is_empty()
+                || !status.waits.blocking_dependents.is_empty()
         };
         match before {
             _ if matches!(self, Self::AgentStart | Self::AgentStop) => self,
@@ -48,7 +49,9 @@ impl TransitionReason {
             Some(before) if before.desired != after.desired => Self::Request,
             Some(_) if self == Self::Request => self,
             Some(before) if before.state == after.state => Self::Health,
-            Some(before) if before.state == State::RunningOk && after.pid == 0 => Self::Exit,
+            Some(before) if before.state == State::RunningOk && after.container.pid == 0 => {
+                Self::Exit
+            }
             Some(_) if after.state == State::StoppingRequestedAtRuntime && after.is_updating() => {
                 Self::SpecChanged
             }

@@ -19,12 +19,6 @@ pub struct WorkloadStatus {
     pub uid: Uid,
     /// The desired manifest.
     pub manifest: Arc<WorkloadManifest>,
-    /// Manifests of older revisions that may still be needed to recreate a container, on engines
-    /// that cannot restart containers.
-    pub rollback_manifests: Vec<Arc<WorkloadManifest>>,
-    /// IDs of images that are needed to recreate a container and that no existing container may be
-    /// using.
-    pub kept_images: Vec<String>,
     /// Where the workload's manifest came from.
     pub source: Source,
     /// True if the workload was started by `bargee run` and has not been deployed since.
@@ -39,39 +33,36 @@ pub struct WorkloadStatus {
     pub reason: StatusReason,
     /// The time of the next attempt or deadline that `reason` refers to.
     pub next_attempt: Option<BootInstant>,
-    /// True if the workload has pending work that is deferred because reconciliation is paused.
-    pub awaits_resume: bool,
-    /// The unmet dependencies that keep the workload from starting.
-    pub unmet_dependencies: Vec<UnmetDependency>,
-    /// The dependents that keep the workload from being removed.
-    pub blocking_dependents: Vec<WorkloadKey>,
     /// When this agent process first saw the workload in its current state.
     pub state_since: BootInstant,
-    /// When the engine reported the last change of the container. `None` if it is not inspected yet.
-    pub observed_at: Option<BootInstant>,
-    /// True if calls for this container time out, so a container list does not confirm its state.
-    pub is_unresponsive: bool,
     pub runtime_state: RuntimeState,
     /// The running container's health, whether its check comes from the manifest or the image.
     /// `None` if it has no check.
     pub health: Option<Health>,
-    /// Progress of the image pull that the workload is waiting for.
-    pub pull: Option<PullProgress>,
-    /// When the image pull last made progress. `None` if the engine is not pulling at the moment.
-    pub pull_progress_at: Option<BootInstant>,
-    /// Why the last image pull failed, for as long as that is the workload's current error.
-    pub pull_error_reason: Option<PullErrorReason>,
+    /// When the workload was first accepted, in Unix milliseconds.
+    pub created_at_ms: u64,
+    pub container: ContainerStatus,
+    pub pull: PullStatus,
+    pub waits: WaitStatus,
+    pub failures: FailureStatus,
+    pub rollout: RolloutStatus,
+}
+
+/// The state of a workload's current container.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct ContainerStatus {
     /// ID of the current container.
-    pub container: Option<ContainerId>,
+    pub id: Option<ContainerId>,
     /// Name of the current container on the engine.
-    pub container_name: Option<String>,
+    pub name: Option<String>,
     /// The resource limits that the container should have.
     pub limits: Resources,
+    /// When the engine reported the last change of the container. `None` until it is inspected.
+    pub observed_at: Option<BootInstant>,
+    /// True if calls for this container time out, so a container list does not confirm its state.
+    pub is_unresponsive: bool,
     /// PID of the container's main process, or 0 if it is not running.
     pub pid: u32,
-    /// Container ID and PID of the rollback container, if the engine reports it as running although
-    /// it should be stopped.
-    pub previous_process: Option<(ContainerId, u32)>,
     /// When the container last started, in Unix milliseconds on the engine's clock, or 0 if it
     /// never did.
     pub started_at_ms: u64,
@@ -85,14 +76,39 @@ pub struct WorkloadStatus {
     /// The container's image reference, if it differs from the one in the desired manifest.
     pub image: Option<String>,
     pub image_id: String,
-    /// When the workload was first accepted, in Unix milliseconds.
-    pub created_at_ms: u64,
     /// Exit code of the container's last run.
     pub exit_code: Option<i32>,
     /// The error message of the container's last exit, if any.
     pub exit_error: String,
+}
+
+/// The image pull that a workload is waiting for, and why the last one failed.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct PullStatus {
+    /// Progress of the image pull that the workload is waiting for.
+    pub progress: Option<PullProgress>,
+    /// When the image pull last made progress. `None` if the engine is not pulling at the moment.
+    pub progress_at: Option<BootInstant>,
+    /// Why the last image pull failed, for as long as that is the workload's current error.
+    pub error_reason: Option<PullErrorReason>,
+}
+
+/// What a workload is waiting for, apart from the engine.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct WaitStatus {
+    /// True if the workload has pending work that is deferred because reconciliation is paused.
+    pub awaits_resume: bool,
+    /// The unmet dependencies that keep the workload from starting.
+    pub unmet_dependencies: Vec<UnmetDependency>,
+    /// The dependents that keep the workload from being removed.
+    pub blocking_dependents: Vec<WorkloadKey>,
+}
+
+/// A workload's errors, restarts and failed start attempts.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct FailureStatus {
     /// The workload's current error, empty if there is none.
-    pub error_message: Message,
+    pub message: Message,
     /// The workload's most recent error, kept after it has recovered.
     pub last_error: Message,
     /// When `last_error` occurred, in Unix milliseconds, or 0 if there was no error.
@@ -100,11 +116,25 @@ pub struct WorkloadStatus {
     /// Number of automatic restarts after an exit.
     pub restart_count: u64,
     /// Number of consecutive start attempts that did not result in a running container.
-    pub failure_count: u32,
-    /// True if an update is not stable yet, so the previous revision is kept for rollback.
-    pub is_verifying_rollout: bool,
+    pub attempts: u32,
+}
+
+/// The state of a workload's latest update, and what is kept to roll it back.
+#[derive(Clone, PartialEq, Debug)]
+pub struct RolloutStatus {
     /// How far the rollout of the desired generation has come.
-    pub rollout_phase: RolloutPhase,
+    pub phase: RolloutPhase,
+    /// True if an update is not stable yet, so the previous revision is kept for rollback.
+    pub is_verifying: bool,
+    /// Manifests of older revisions that may still be needed to recreate a container, on engines
+    /// that cannot restart containers.
+    pub rollback_manifests: Vec<Arc<WorkloadManifest>>,
+    /// IDs of images that are needed to recreate a container and that no existing container may be
+    /// using.
+    pub kept_images: Vec<String>,
+    /// Container ID and PID of the rollback container, if the engine reports it as running although
+    /// it should be stopped.
+    pub previous_process: Option<(ContainerId, u32)>,
     /// The last resize that the engine rejected since the agent started.
     pub rejected_resize: Option<RejectedResize>,
     /// The generation and error message of a failed update.
@@ -114,15 +144,15 @@ pub struct WorkloadStatus {
     /// True if the output of the failed update's container has not been read yet.
     pub output_pending: bool,
     /// True if the failed update will be retried automatically.
-    pub update_will_retry: bool,
+    pub will_retry: bool,
 }
 
 impl WorkloadStatus {
     /// Returns the container ID and PID of each process that the engine reports as running for this
     /// workload.
     pub fn processes(&self) -> impl Iterator<Item = (&ContainerId, u32)> {
-        let current = self.container.as_ref().map(|id| (id, self.pid));
-        let previous = self.previous_process.as_ref().map(|(id, pid)| (id, *pid));
+        let current = self.container.id.as_ref().map(|id| (id, self.container.pid));
+        let previous = self.rollout.previous_process.as_ref().map(|(id, pid)| (id, *pid));
         current.into_iter().chain(previous).filter(|(_, pid)| *pid != 0)
     }
 
@@ -137,7 +167,7 @@ impl WorkloadStatus {
     pub fn is_updating(&self) -> bool {
         self.desired == Desired::Running
             && self.observed_generation < self.generation
-            && self.failed_update.is_none()
+            && self.rollout.failed_update.is_none()
     }
 
     /// Returns true if the desired generation is still being started, or if the workload is an
@@ -146,7 +176,8 @@ impl WorkloadStatus {
         if self.is_one_off {
             // Just after the agent starts, a finished run is still `Pending(Initial)` because it
             // has not been inspected yet.
-            let had_ended = self.state == State::PendingInitial && self.exit_code.is_some();
+            let had_ended =
+                self.state == State::PendingInitial && self.container.exit_code.is_some();
             return self.desired == Desired::Running && !had_ended && !self.has_ended();
         }
         self.is_updating() && self.state != State::PendingStartingFailed

@@ -1,12 +1,12 @@
 //! Tests API authentication and authorization on the Unix socket and over TCP.
 
-use crate::support::fake_backend::DB;
+use crate::support::fake_backend::{DB, modified};
 use bargee::api::backend::role::Role;
 use bargee::domain::runtime::health::failure_message;
 use bargee::domain::spec::dependency::{Condition, UnmetDependency};
 use bargee::domain::status::reason::StatusReason;
 use bargee::domain::status::state::State;
-use bargee::domain::status::workload::WorkloadStatus;
+
 use bargee::limits;
 
 use crate::api::http::{Connection, HttpResponse};
@@ -148,22 +148,23 @@ fn read_only_token_sees_no_manifest() {
 #[test]
 fn no_read_only_route_shows_probe_or_container_output() {
     let error = failure_message(1, "secret");
-    let web = WorkloadStatus {
-        reason: StatusReason::RolledBack {
+    let web = modified(view("shop", "web", WEB), |status| {
+        status.reason = StatusReason::RolledBack {
             generation: 2,
             error: error.clone(),
             next_attempt: Some(2),
             unhealthy: Some(error.clone()),
-        },
-        error_message: error.clone(),
-        last_error: error.clone(),
-        failed_update: Some((2, error.clone())),
-        failed_output: "secret".into(),
-        ..view("shop", "web", WEB)
-    };
+        };
+        status.failures.message = error.clone();
+        status.failures.last_error = error.clone();
+        status.rollout.failed_update = Some((2, error.clone()));
+        status.rollout.failed_output = "secret".into();
+    });
     let (key, condition) = (web.manifest.key.clone(), Condition::Healthy);
     let unmet_dependencies = vec![UnmetDependency { key, condition, is_being_replaced: false }];
-    let dependent = WorkloadStatus { unmet_dependencies, ..view("shop", "db", DB) };
+    let dependent = modified(view("shop", "db", DB), |status| {
+        status.waits.unmet_dependencies = unmet_dependencies
+    });
     let test_server = serve(FakeBackend::new().with([web, dependent]));
     test_server.fake.set(|state| {
         state.transitions.push(transition(None, State::RunningOk, &error));

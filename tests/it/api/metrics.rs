@@ -4,10 +4,9 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use bargee::domain::runtime::health::Health;
-use bargee::domain::status::workload::WorkloadStatus;
 
 use crate::api::http::get;
-use crate::support::fake_backend::{FakeBackend, WEB, serve, view};
+use crate::support::fake_backend::{FakeBackend, WEB, modified, serve, view};
 
 const NAMES: &str = "workload_state workload_restarts_total workload_last_exit_code \
     workload_cpu_seconds_total workload_memory_bytes workload_health deploys_total \
@@ -21,12 +20,11 @@ const NAMES: &str = "workload_state workload_restarts_total workload_last_exit_c
 fn scrape(workloads: usize) -> String {
     let workload = |number| {
         let plain = view("shop", &format!("w{number}"), WEB);
-        WorkloadStatus {
-            exit_code: Some(137),
-            restart_count: 2,
-            health: Some(Health::Healthy),
-            ..plain
-        }
+        modified(plain, |status| {
+            status.container.exit_code = Some(137);
+            status.failures.restart_count = 2;
+            status.health = Some(Health::Healthy);
+        })
     };
     get(&serve(FakeBackend::new().with((0..workloads).map(workload))).socket, "/metrics").body
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::support::fake_backend::restarting;
+use crate::support::fake_backend::{modified, restarting};
 use bargee::api::backend::BackendError;
 use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
 use bargee::domain::protocol::request::WorkloadAction;
@@ -68,17 +68,17 @@ fn running_workload_has_expected_json_fields() {
 #[test]
 fn start_time_is_corrected_after_clock_jump_from_1970() {
     let seen = Now { instant: BootInstant(NOW.instant.0 - 61_000), wall_ms: 6_000 };
-    let old = WorkloadStatus {
-        started_at_ms: 5_000,
-        run_observed_at: Some(seen),
-        ..view("shop", "web", WEB)
-    };
+    let old = modified(view("shop", "web", WEB), |status| {
+        status.container.started_at_ms = 5_000;
+        status.container.run_observed_at = Some(seen);
+    });
     let test_server = serve(FakeBackend::new().with([old]));
     let started = || get(&test_server.socket, "/v1/ms/web").json()["startedAt"].as_u64().unwrap();
     assert_eq!(started(), NOW.wall_ms - 61_000 - 1_000);
     // A small clock adjustment, such as NTP slewing, does not change the reported start time.
     let seen = Now { wall_ms: NOW.wall_ms - 61_000 + 29_000, ..seen };
-    let view = WorkloadStatus { run_observed_at: Some(seen), ..view("shop", "web", WEB) };
+    let view =
+        modified(view("shop", "web", WEB), |status| status.container.run_observed_at = Some(seen));
     test_server.fake.set(|state| state.views = vec![Arc::new(view)]);
     assert_eq!(started(), NOW.wall_ms - 61_000);
 }
@@ -97,24 +97,23 @@ fn state_info_reports_how_long_engine_is_unreachable() {
 
 #[test]
 fn failing_workload_has_error_and_retry_fields() {
-    let failing = WorkloadStatus {
-        state: State::PendingStarting,
-        runtime_state: RuntimeState::Exiting,
-        reason: restarting(3),
-        next_attempt: Some(NOW.instant + bargee::domain::time::Millis(31_001)),
-        pull: Some(PullProgress { done_bytes: 1, total_bytes: 2 }),
-        exit_code: Some(0),
-        error_message: "boom".into(),
-        last_error: "boom".into(),
-        last_error_at_ms: 5,
-        restart_count: 2,
-        failure_count: 3,
-        failed_update: Some((4, "no image".into())),
-        failed_output: "one\ntwo\n".into(),
-        output_pending: true,
-        update_will_retry: true,
-        ..stopped("shop", "db", DB)
-    };
+    let failing = modified(stopped("shop", "db", DB), |status| {
+        status.state = State::PendingStarting;
+        status.runtime_state = RuntimeState::Exiting;
+        status.reason = restarting(3);
+        status.next_attempt = Some(NOW.instant + bargee::domain::time::Millis(31_001));
+        status.pull.progress = Some(PullProgress { done_bytes: 1, total_bytes: 2 });
+        status.container.exit_code = Some(0);
+        status.failures.message = "boom".into();
+        status.failures.last_error = "boom".into();
+        status.failures.last_error_at_ms = 5;
+        status.failures.restart_count = 2;
+        status.failures.attempts = 3;
+        status.rollout.failed_update = Some((4, "no image".into()));
+        status.rollout.failed_output = "one\ntwo\n".into();
+        status.rollout.output_pending = true;
+        status.rollout.will_retry = true;
+    });
     let test_server = serve(FakeBackend::new().with([failing]));
     let workload = get(&test_server.socket, "/v1/ms/db").json();
     let expected = json!({
@@ -144,7 +143,10 @@ fn observed_at_is_the_latest_confirmation_by_the_engine() {
         (None, false, None),
     ] {
         let observed_at = changed.map(seconds_ago);
-        let web = WorkloadStatus { observed_at, is_unresponsive, ..view("shop", "web", WEB) };
+        let web = modified(view("shop", "web", WEB), |status| {
+            status.container.observed_at = observed_at;
+            status.container.is_unresponsive = is_unresponsive;
+        });
         let test_server = serve(FakeBackend::new().with([web]));
         test_server.fake.set(|state| state.last_list = Some(seconds_ago(20)));
         let workload = get(&test_server.socket, "/v1/ms/web").json();

@@ -20,7 +20,7 @@ use serde_json::json;
 use crate::api::http::get;
 use crate::cli::terminal::Terminal;
 use crate::support::fake_backend::{
-    DB, FakeBackend, JOB, NOW, TestServer, WEB, serve, stopped, view,
+    DB, FakeBackend, JOB, NOW, TestServer, WEB, modified, serve, stopped, view,
 };
 
 fn shop(name: &str) -> WorkloadKey {
@@ -52,7 +52,13 @@ fn waiting(view: WorkloadStatus, dependencies: &[(&str, Condition)]) -> Workload
     let state = State::PendingWaitingToStart;
     let reason = StatusReason::WaitingForDependencies(unmet_dependencies.clone());
     with_dependencies(
-        WorkloadStatus { state, unmet_dependencies, reason, container: None, pid: 0, ..view },
+        modified(view, |status| {
+            status.state = state;
+            status.waits.unmet_dependencies = unmet_dependencies;
+            status.reason = reason;
+            status.container.id = None;
+            status.container.pid = 0;
+        }),
         dependencies,
     )
 }
@@ -127,10 +133,11 @@ fn status_message_names_all_awaited_dependencies() {
 
 #[test]
 fn status_message_names_dependents_that_block_a_removal() {
-    let blocked_by = |names: &[&str]| WorkloadStatus {
-        desired: Desired::Deleted,
-        blocking_dependents: names.iter().map(|name| shop(name)).collect(),
-        ..in_state("web", WEB, State::StoppingWaitingToStop)
+    let blocked_by = |names: &[&str]| {
+        modified(in_state("web", WEB, State::StoppingWaitingToStop), |status| {
+            status.desired = Desired::Deleted;
+            status.waits.blocking_dependents = names.iter().map(|name| shop(name)).collect();
+        })
     };
     let single = status_message([blocked_by(&["a"])]);
     let many = status_message([blocked_by(&["a", "b", "c", "d", "e", "f", "g"])]);
@@ -163,11 +170,10 @@ fn graph_terminates_on_a_cycle() {
 
 /// Serves shop/db, whose removal is blocked by shop/web with the given desired state.
 fn blocked_removal(web: Desired) -> TestServer {
-    let db = WorkloadStatus {
-        desired: Desired::Deleted,
-        blocking_dependents: vec![shop("web")],
-        ..in_state("db", DB, State::StoppingWaitingToStop)
-    };
+    let db = modified(in_state("db", DB, State::StoppingWaitingToStop), |status| {
+        status.desired = Desired::Deleted;
+        status.waits.blocking_dependents = vec![shop("web")];
+    });
     let server = serve(
         FakeBackend::new().with([db, WorkloadStatus { desired: web, ..view("shop", "web", WEB) }]),
     );

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use crate::support::fake_backend::downloading;
+use crate::support::fake_backend::{downloading, modified};
 use bargee::api::backend::BackendError;
 use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
 use bargee::domain::protocol::response::{Applied, Change};
@@ -163,14 +163,13 @@ fn running() -> WorkloadStatus {
 }
 
 fn pulling(done_bytes: u64) -> WorkloadStatus {
-    WorkloadStatus {
-        state: State::PendingStarting,
-        runtime_state: RuntimeState::Pulling,
-        reason: downloading(1),
-        pull: Some(PullProgress { done_bytes, total_bytes: 4 << 20 }),
-        observed_generation: 1,
-        ..running()
-    }
+    modified(running(), |status| {
+        status.state = State::PendingStarting;
+        status.runtime_state = RuntimeState::Pulling;
+        status.reason = downloading(1);
+        status.pull.progress = Some(PullProgress { done_bytes, total_bytes: 4 << 20 });
+        status.observed_generation = 1;
+    })
 }
 
 #[test]
@@ -184,13 +183,14 @@ fn wait_prints_each_stage_once() {
 #[test]
 fn wait_prints_a_pull_error_once_across_retries() {
     let error = "pull nginx:1.27: access denied";
-    let failing = |reason| WorkloadStatus {
-        reason,
-        pull: None,
-        pull_error_reason: Some(PullErrorReason::Auth),
-        error_message: error.into(),
-        failure_count: 1,
-        ..pulling(0)
+    let failing = |reason| {
+        modified(pulling(0), |status| {
+            status.reason = reason;
+            status.pull.progress = None;
+            status.pull.error_reason = Some(PullErrorReason::Auth);
+            status.failures.message = error.into();
+            status.failures.attempts = 1;
+        })
     };
     assert_snapshot!(deploy_web("deploy -f - --wait", |now| match now {
         0..500 => failing(StatusReason::StartBackOff { error: error.into(), next_attempt: 2 }),
@@ -216,38 +216,35 @@ fn wait_draws_a_progress_bar_on_a_terminal() {
 
 #[test]
 fn wait_fails_early_when_the_workload_fails() {
-    assert_snapshot!(deploy_web("deploy -f - --wait", |_| WorkloadStatus {
-        state: State::FailedExecFailed,
-        runtime_state: RuntimeState::Failed,
-        error_message: "exitCode=3".into(),
-        ..running()
-    }));
+    assert_snapshot!(deploy_web("deploy -f - --wait", |_| modified(running(), |status| {
+        status.state = State::FailedExecFailed;
+        status.runtime_state = RuntimeState::Failed;
+        status.failures.message = "exitCode=3".into();
+    })));
 }
 
 #[test]
 fn wait_shows_the_output_of_a_failed_update() {
-    assert_snapshot!(deploy_web("deploy -f - --wait", |_| WorkloadStatus {
-        failed_update: Some((2, "exitCode=3".into())),
-        rollout_phase: RolloutPhase::RolledBack,
-        failed_output: "one\n\ttwo\x1b".into(),
-        ..running()
-    }));
+    assert_snapshot!(deploy_web("deploy -f - --wait", |_| modified(running(), |status| {
+        status.rollout.failed_update = Some((2, "exitCode=3".into()));
+        status.rollout.phase = RolloutPhase::RolledBack;
+        status.rollout.failed_output = "one\n\ttwo\x1b".into();
+    })));
 }
 
 fn verifying() -> WorkloadStatus {
-    WorkloadStatus { rollout_phase: RolloutPhase::Verifying, ..running() }
+    modified(running(), |status| status.rollout.phase = RolloutPhase::Verifying)
 }
 
 /// The statuses of an update to `sh -c 'sleep 12; exit 1'`.
 fn crashing_after_12_seconds(now_ms: u64) -> WorkloadStatus {
     match now_ms {
         0..12_000 => verifying(),
-        _ => WorkloadStatus {
-            rollout_phase: RolloutPhase::RolledBack,
-            failed_update: Some((2, "exitCode=1 oomKilled=false".into())),
-            observed_generation: 1,
-            ..running()
-        },
+        _ => modified(running(), |status| {
+            status.rollout.phase = RolloutPhase::RolledBack;
+            status.rollout.failed_update = Some((2, "exitCode=1 oomKilled=false".into()));
+            status.observed_generation = 1;
+        }),
     }
 }
 

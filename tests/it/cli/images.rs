@@ -216,7 +216,7 @@ fn rollback_target_keeps_its_image_and_volumes_in_use() {
     previous.spec.image = "nginx:1.26".into();
     let source = MountSource::Volume("old".into());
     previous.spec.mounts = vec![Mount { source, target: "/data".into(), read_only: false }];
-    web.rollback_manifests = vec![previous.into()];
+    web.rollout.rollback_manifests = vec![previous.into()];
     let usage = workload_usage(&web, |image| Ok::<_, ()>(format!("id of {image}"))).unwrap();
     for image in ["id of nginx:1.26", "id of nginx:1.27"] {
         assert_eq!(users_of_image(image, &usage), users(&["shop/web"]));

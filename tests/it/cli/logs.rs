@@ -11,7 +11,7 @@ use insta::assert_snapshot;
 use crate::api::http::Connection;
 use crate::cli::terminal::{CommandOutput, Terminal};
 use crate::support::fake_backend::{
-    DB, FakeBackend, FakeState, NOW, TestServer, WEB, serve, stopped, transition, view,
+    DB, FakeBackend, FakeState, NOW, TestServer, WEB, modified, serve, stopped, transition, view,
 };
 
 fn append_log(state: &mut FakeState, container: &str, lines: &[(u64, &str)]) {
@@ -22,10 +22,14 @@ fn append_log(state: &mut FakeState, container: &str, lines: &[(u64, &str)]) {
 /// Starts a new run of shop/web in `container`.
 fn start_run(state: &mut FakeState, container: &str) {
     let before = WorkloadStatus::clone(&state.views[0]);
-    let (container, started_at_ms) = (Some(ContainerId::new(container)), before.started_at_ms + 1);
+    let (container, started_at_ms) =
+        (Some(ContainerId::new(container)), before.container.started_at_ms + 1);
     let started = Transition::clone(&transition(None, State::RunningOk, ""));
     state.transitions.push(Arc::new(Transition { container: container.clone(), ..started }));
-    state.views[0] = Arc::new(WorkloadStatus { container, started_at_ms, ..before });
+    state.views[0] = Arc::new(modified(before, |status| {
+        status.container.id = container;
+        status.container.started_at_ms = started_at_ms;
+    }));
 }
 
 fn follow(query: &str, lines: &[(u64, &str)]) -> (TestServer, Connection) {
@@ -56,11 +60,10 @@ fn follow_resumes_by_position_not_by_timestamp() {
     server.fake.set(|state| {
         state.streams.logs_break = false;
         append_log(state, "c-web", &[(2, "last")]);
-        state.views[0] = Arc::new(WorkloadStatus {
-            state: State::StoppedOk,
-            pid: 0,
-            ..WorkloadStatus::clone(&state.views[0])
-        });
+        state.views[0] = Arc::new(modified(WorkloadStatus::clone(&state.views[0]), |status| {
+            status.state = State::StoppedOk;
+            status.container.pid = 0;
+        }));
         start_run(state, "c-web");
     });
     expect(&mut client, &["last"]);
@@ -120,8 +123,11 @@ fn follow_shows_the_output_of_a_missed_failed_update() {
     server.fake.set(|state| {
         let (failed_update, failed_output) = (Some((2, "".into())), "no config".into());
         let before = WorkloadStatus::clone(&state.views[0]);
-        state.views[0] =
-            Arc::new(WorkloadStatus { generation: 2, failed_update, failed_output, ..before });
+        state.views[0] = Arc::new(modified(before, |status| {
+            status.generation = 2;
+            status.rollout.failed_update = failed_update;
+            status.rollout.failed_output = failed_output;
+        }));
     });
     expect(&mut client, &["[bargee: output of failed generation 2: no config]"]);
     server.fake.set(|state| append_log(state, "c-web", &[(3, "again")]));

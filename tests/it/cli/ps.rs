@@ -1,6 +1,6 @@
 //! `bargee ps` and `bargee inspect`.
 
-use crate::support::fake_backend::{downloading, restarting};
+use crate::support::fake_backend::{downloading, modified, restarting};
 use bargee::domain::record::Desired;
 use bargee::domain::runtime::health::Health;
 use bargee::domain::status::reason::StatusReason;
@@ -16,16 +16,15 @@ use crate::support::fake_backend::{
 
 /// Serves one running, one stopped and one pulling workload.
 fn agent() -> TestServer {
-    let pulling = WorkloadStatus {
-        state: State::PendingStarting,
-        runtime_state: RuntimeState::Pulling,
-        reason: downloading(1),
-        pull: Some(PullProgress { done_bytes: 1_536 << 10, total_bytes: 4 << 20 }),
-        pull_progress_at: Some(BootInstant(NOW.instant.0 - 25_000)),
-        desired: Desired::Running,
-        restart_count: 4,
-        ..stopped("shop", "job", JOB)
-    };
+    let pulling = modified(stopped("shop", "job", JOB), |status| {
+        status.state = State::PendingStarting;
+        status.runtime_state = RuntimeState::Pulling;
+        status.reason = downloading(1);
+        status.pull.progress = Some(PullProgress { done_bytes: 1_536 << 10, total_bytes: 4 << 20 });
+        status.pull.progress_at = Some(BootInstant(NOW.instant.0 - 25_000));
+        status.desired = Desired::Running;
+        status.failures.restart_count = 4;
+    });
     serve(FakeBackend::new().with([view("shop", "web", WEB), stopped("shop", "db", DB), pulling]))
 }
 

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::support::fake_backend::restarting;
+use crate::support::fake_backend::{modified, restarting};
 use bargee::domain::ids::{BootId, Uid};
 use bargee::domain::protocol::request::Request;
 use bargee::domain::protocol::response::{Applied, Change};
 use bargee::domain::record::quiesce::Quiesce;
 use bargee::domain::status::state::{RuntimeState, State};
 use bargee::domain::status::task::TaskState;
-use bargee::domain::status::workload::WorkloadStatus;
+
 use bargee::domain::time::{BootInstant, Millis};
 use insta::assert_snapshot;
 use serde_json::json;
@@ -20,13 +20,12 @@ use crate::support::fake_backend::{DB, FakeBackend, NOW, TestServer, WEB, serve,
 
 /// Serves one crashed and one running workload, with 14 minutes of the pause left.
 fn quiesced_agent() -> TestServer {
-    let crashed = WorkloadStatus {
-        state: State::PendingStarting,
-        runtime_state: RuntimeState::Exiting,
-        reason: restarting(1),
-        awaits_resume: true,
-        ..view("shop", "web", WEB)
-    };
+    let crashed = modified(view("shop", "web", WEB), |status| {
+        status.state = State::PendingStarting;
+        status.runtime_state = RuntimeState::Exiting;
+        status.reason = restarting(1);
+        status.waits.awaits_resume = true;
+    });
     let server = serve(FakeBackend::new().with([crashed, view("shop", "db", DB)]));
     server.fake.set(|state| {
         let (since, until) = (NOW.instant - Millis(60_000), NOW.instant + Millis(840_000));
@@ -94,7 +93,7 @@ fn workload_in_backoff_shows_the_pause() {
     let server = quiesced_agent();
     server.fake.set(|state| {
         let web = Arc::make_mut(&mut state.views[0]);
-        web.awaits_resume = false;
+        web.waits.awaits_resume = false;
         web.next_attempt = Some(BootInstant(NOW.instant.0 + 5_000));
     });
     let web = get(&server.socket, "/v1/ms/web").json();

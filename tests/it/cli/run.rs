@@ -20,20 +20,19 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 
 use crate::cli::terminal::{ClosedPipe, CommandOutput, Terminal};
-use crate::support::fake_backend::{FakeBackend, JOB, TestServer, serve, view};
+use crate::support::fake_backend::{FakeBackend, JOB, TestServer, modified, serve, view};
 
 /// Returns a one-off workload that has exited.
 fn job(exit_code: i32, exit_error: &str) -> WorkloadStatus {
     let state = if exit_code == 0 { State::SucceededOk } else { State::FailedExecFailed };
     let (exit_code, exit_error) = (Some(exit_code), exit_error.to_owned());
-    WorkloadStatus {
-        state,
-        exit_code,
-        exit_error,
-        pid: 0,
-        is_one_off: true,
-        ..view("default", "job", JOB)
-    }
+    modified(view("default", "job", JOB), |status| {
+        status.state = state;
+        status.container.exit_code = exit_code;
+        status.container.exit_error = exit_error;
+        status.container.pid = 0;
+        status.is_one_off = true;
+    })
 }
 
 fn frame(stream: u8, text: &str) -> Vec<u8> {
@@ -109,8 +108,10 @@ fn reconnect_does_not_repeat_output() {
 
 #[test]
 fn reports_why_the_command_could_not_run() {
-    let not_found =
-        WorkloadStatus { started_at_ms: 0, container: None, ..job(127, "no such command") };
+    let not_found = modified(job(127, "no such command"), |status| {
+        status.container.started_at_ms = 0;
+        status.container.id = None;
+    });
     let output = Terminal::of(&agent(not_found, &[])).run("run busybox:1 ls");
     assert_eq!(output, CommandOutput::new(127, "", "error: no such command\n"));
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::cli::terminal::Terminal;
-use crate::support::fake_backend::{FakeBackend, WEB, serve, view};
+use crate::support::fake_backend::{FakeBackend, WEB, modified, serve, view};
 use bargee::domain::protocol::response::{Applied, Change};
 use bargee::domain::status::workload::{RejectedResize, WorkloadStatus};
 
@@ -22,7 +22,10 @@ fn reports_a_rejection_only_for_its_own_generation() {
     for (generation, expected) in [(2, "failed to set limits: too small"), (1, "concurrently")] {
         // The agent undoes the resize of generation 2 by creating generation 3.
         let rejected_resize = Some(RejectedResize { generation, message: "too small".into() });
-        let web = WorkloadStatus { generation: 2, rejected_resize, ..view("shop", "web", WEB) };
+        let web = modified(view("shop", "web", WEB), |status| {
+            status.generation = 2;
+            status.rollout.rejected_resize = rejected_resize;
+        });
         let (key, uid) = (web.manifest.key.clone(), web.uid.clone());
         let applied = Applied { key, uid, generation: 2, change: Change::UpdatedInPlace };
         let undone = Arc::new(WorkloadStatus { generation: 3, ..web.clone() });

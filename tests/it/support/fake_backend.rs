@@ -40,7 +40,7 @@ use bargee::domain::time::{BootInstant, Millis, Now};
 use crossbeam_channel::Receiver;
 use parking_lot::{Condvar, Mutex};
 
-pub use statuses::{downloading, restarting, stopped, transition, view};
+pub use statuses::{downloading, modified, restarting, stopped, transition, view};
 
 /// The fake backend's fixed time, on both the boot clock and the wall clock.
 pub const NOW: Now = Now { instant: BootInstant(100_000), wall_ms: 1_796_040_184_000 };

@@ -213,10 +213,10 @@ impl World {
         match effect {
             Effect::Publish(_, Some(status)) if status.state == State::RunningOk => {
                 let container =
-                    status.container.as_ref().and_then(|id| self.engine.model.find(id.as_str()));
+                    status.container.id.as_ref().and_then(|id| self.engine.model.find(id.as_str()));
                 let has_health_check =
                     container.is_some_and(|container| container.health.is_some());
-                let run = status.container.as_ref().and_then(|id| self.engine.runs.get_mut(id));
+                let run = status.container.id.as_ref().and_then(|id| self.engine.runs.get_mut(id));
                 if let Some(run) = run.filter(|run| run.exit.is_none()) {
                     if run.stop_requested_at.take().is_some() {
                         // The container keeps running although it was signaled to stop, so the
@@ -306,7 +306,7 @@ impl World {
                 let container = self.engine.model.find(target.as_str())?;
                 let record = self.store.durable.records.get(container.owner()?)?;
                 let status = self.agent.as_ref()?.statuses.get(container.owner()?)?;
-                let is_current = status.container.as_ref() == Some(target);
+                let is_current = status.container.id.as_ref() == Some(target);
                 let recorded =
                     record.requests.stop.as_ref().is_some_and(|stop| stop.container == *target);
                 (is_current && !recorded).then(|| {

@@ -111,7 +111,7 @@ impl World {
         // container either. In both cases, consider all runs of the workload.
         let runs = self.engine.runs.iter();
         let is_owned = |id: &ContainerId| self.engine.owners.get(id) == Some(&status.uid);
-        let owned = runs.filter(|(id, _)| match &status.container {
+        let owned = runs.filter(|(id, _)| match &status.container.id {
             _ if self.engine.has_swapped_data_root() => is_owned(id),
             Some(container) => *id == container,
             None => self.engine.model.behavior.recreate_on_restart && is_owned(id),
@@ -145,13 +145,13 @@ impl World {
     /// retried and succeeded, because images no longer crash after the faults end. An update that
     /// the engine rejected as invalid is not retried.
     fn check_running(&self, status: &WorkloadStatus, container: &FakeContainer) -> Option<String> {
-        if status.state != State::RunningOk || status.container.as_ref() != Some(&container.id) {
+        if status.state != State::RunningOk || status.container.id.as_ref() != Some(&container.id) {
             return Some(format!("{} is running but not published as running", container.name));
         }
         let image = &status.manifest.spec.image;
         if *container.image != **image {
             let failed =
-                status.failed_update.as_ref().is_some_and(|(g, _)| *g == status.generation);
+                status.rollout.failed_update.as_ref().is_some_and(|(g, _)| *g == status.generation);
             let is_explained =
                 failed && self.may_have_been_rejected(image) || self.update_is_blocked(status);
             return (!is_explained).then(|| format!("runs {} instead of {image}", container.image));
@@ -208,7 +208,7 @@ impl World {
     /// Returns a violation for each container of this store that no workload needs.
     fn check_no_leftovers(&self, agent: &Agent) -> Vec<Violation> {
         let mut known: BTreeSet<_> =
-            agent.statuses.values().filter_map(|v| v.container.as_ref()).collect();
+            agent.statuses.values().filter_map(|v| v.container.id.as_ref()).collect();
         // The old container is kept for a rollback until the new one has run long enough to be
         // stable.
         let not_running = agent.statuses.values().filter(|status| status.state != State::RunningOk);

@@ -325,7 +325,7 @@ impl World {
         let agent = self.agent.as_ref()?;
         let status = agent.statuses.get(container.owner()?)?;
         let key = &status.manifest.key;
-        if status.container.as_ref() != Some(id) {
+        if status.container.id.as_ref() != Some(id) {
             // This is an extra container, not the workload's current one, so no dependent relies on
             // it.
             return None;
@@ -350,7 +350,7 @@ impl World {
     /// Returns true if the workload is running, is published as running, and has not been signaled
     /// to stop.
     fn keeps_running(&self, status: &WorkloadStatus) -> bool {
-        let run = status.container.as_ref().and_then(|id| self.engine.runs.get(id));
+        let run = status.container.id.as_ref().and_then(|id| self.engine.runs.get(id));
         let is_unsignaled =
             run.is_some_and(|run| run.exit.is_none() && run.stop_requested_at.is_none());
         status.state == State::RunningOk && is_unsignaled
@@ -390,12 +390,12 @@ pub fn keys_blocked_by_cycles<'a>(
 
 /// Returns true if the workload has reached its desired generation without a failed update.
 pub fn is_up_to_date(status: &WorkloadStatus) -> bool {
-    status.observed_generation == status.generation && status.failed_update.is_none()
+    status.observed_generation == status.generation && status.rollout.failed_update.is_none()
 }
 
 /// Returns true if the workload has an update that has neither completed nor failed.
 pub fn has_pending_update(status: &WorkloadStatus) -> bool {
-    status.observed_generation < status.generation && status.failed_update.is_none()
+    status.observed_generation < status.generation && status.rollout.failed_update.is_none()
 }
 
 fn is_task_finished(state: bargee::domain::status::task::TaskState) -> bool {

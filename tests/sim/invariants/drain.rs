@@ -67,8 +67,9 @@ impl World {
     /// because their old container cannot be recreated if its network is gone.
     fn restart_counts(&self) -> Vec<(Uid, u64)> {
         let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
-        let running = statuses
-            .filter(|status| status.state == State::RunningOk && status.failed_update.is_none());
-        running.map(|status| (status.uid.clone(), status.restart_count)).collect()
+        let running = statuses.filter(|status| {
+            status.state == State::RunningOk && status.rollout.failed_update.is_none()
+        });
+        running.map(|status| (status.uid.clone(), status.failures.restart_count)).collect()
     }
 }

@@ -45,14 +45,14 @@ impl World {
         // instead of restarting it.
         let up_to_date = statuses.filter(|v| v.state == State::RunningOk && is_up_to_date(v));
         let all = up_to_date.filter_map(|status| {
-            let container = status.container.clone()?;
+            let container = status.container.id.clone()?;
             self.engine.model.find(container.as_str())?.health?;
             let spec = &status.manifest.spec;
             let restarts = spec.check()?.on_unhealthy == OnUnhealthy::Restart;
             Some(CheckedWorkload {
                 uid: status.uid.clone(),
                 container,
-                restarts: status.restart_count,
+                restarts: status.failures.restart_count,
                 expects_restart: restarts && spec.restart.policy != RestartPolicy::Never,
             })
         });
@@ -62,7 +62,8 @@ impl World {
     fn compare_after_unhealthy(&self, before: &CheckedWorkload) -> Option<String> {
         let CheckedWorkload { uid, restarts, expects_restart, .. } = before;
         let status = self.agent.as_ref()?.statuses.get(uid);
-        let actual = status.map(|status| (status.state, status.restart_count, status.health));
+        let actual =
+            status.map(|status| (status.state, status.failures.restart_count, status.health));
         let health = if *expects_restart { Health::Healthy } else { Health::Unhealthy };
         let expected = (State::RunningOk, restarts + u64::from(*expects_restart), Some(health));
         (actual != Some(expected))

@@ -38,9 +38,9 @@ impl World {
         let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
         // Skip rolled-back workloads, because their old container cannot be recreated if its
         // network is gone.
-        let not_rolled_back = statuses.filter(|status| status.failed_update.is_none());
+        let not_rolled_back = statuses.filter(|status| status.rollout.failed_update.is_none());
         let all = not_rolled_back.filter_map(|status| {
-            status.container.as_ref()?;
+            status.container.id.as_ref()?;
             // Skip records without a boot ID: the agent cannot tell that the exit of such a run
             // happened in an earlier boot.
             self.store.durable.records.get(&status.uid)?.runs.boot.as_ref()?;
@@ -48,7 +48,7 @@ impl World {
                 uid: status.uid.clone(),
                 runs: self.total_runs(&status.uid),
                 state: status.state,
-                restarts: status.restart_count,
+                restarts: status.failures.restart_count,
                 rerun: status.manifest.spec.rerun,
             })
         });
@@ -67,7 +67,7 @@ impl World {
     fn compare_after_reboot(&self, before: &BeforeReboot) -> Option<String> {
         let BeforeReboot { uid, runs, state, restarts, rerun } = before;
         let status = self.agent.as_ref()?.statuses.get(uid);
-        let published = status.map(|status| (status.state, status.restart_count));
+        let published = status.map(|status| (status.state, status.failures.restart_count));
         if self.is_blocked_after_restart(uid) {
             return None;
         }

@@ -33,17 +33,17 @@ pub fn send(context: &RequestContext, query: &LogsQuery) -> ApiResult<()> {
     // between is not missed.
     let since = context.backend().last_transition();
     let workload = find(context.backend(), &query.name)?;
-    if query.follow && (workload.container.is_some() || !has_finished(&workload)) {
+    if query.follow && (workload.container.id.is_some() || !has_finished(&workload)) {
         context.stream_response(TEXT_CONTENT_TYPE, |body| {
             let (printer, positions) = (Printer::new(body, query), Vec::new());
             let failed_generation =
-                workload.failed_update.as_ref().map(|(generation, _)| *generation);
+                workload.rollout.failed_update.as_ref().map(|(generation, _)| *generation);
             Follower { context, printer, tail: query.tail, positions, since, failed_generation }
                 .follow(&workload.uid)
         });
         return Ok(());
     }
-    let Some(container) = &workload.container else {
+    let Some(container) = &workload.container.id else {
         let message = format!("{} has no container, so it has no log yet", workload.manifest.key);
         return Err(ApiError::conflict(message));
     };
@@ -63,7 +63,7 @@ pub fn send(context: &RequestContext, query: &LogsQuery) -> ApiResult<()> {
 fn has_finished(workload: &WorkloadStatus) -> bool {
     match workload.state {
         State::SucceededOk | State::StoppedOk | State::FailedLost => true,
-        State::FailedExecFailed => workload.next_attempt.is_none() && workload.pid == 0,
+        State::FailedExecFailed => workload.next_attempt.is_none() && workload.container.pid == 0,
         _ => false,
     }
 }
@@ -115,17 +115,17 @@ impl Follower<'_> {
             self.printer.body.check_not_canceled()?;
             self.catch_up(uid, std::mem::replace(&mut wait, POLL_INTERVAL))?;
             let Some(workload) = self.context.backend().workload(uid) else { return self.finish() };
-            if let Some(container) = &workload.container {
+            if let Some(container) = &workload.container.id {
                 self.switch_to(container, workload.generation)?;
             }
             self.print_failed_update_output(&workload)?;
-            let WorkloadStatus { started_at_ms, restart_count, .. } = *workload;
-            let run = Some(Run { started_at_ms, restart_count });
-            let position = self.positions.last().filter(|_| workload.container.is_some());
+            let started_at_ms = workload.container.started_at_ms;
+            let run = Some(Run { started_at_ms, restart_count: workload.failures.restart_count });
+            let position = self.positions.last().filter(|_| workload.container.id.is_some());
             // Keep reading while the container is reported as running, even if its log appeared to
             // end.
-            let Some(position) =
-                position.filter(|position| position.completed_run != run || workload.pid != 0)
+            let Some(position) = position
+                .filter(|position| position.completed_run != run || workload.container.pid != 0)
             else {
                 if has_finished(&workload) {
                     return self.finish();
@@ -143,7 +143,7 @@ impl Follower<'_> {
             let before = position.last;
             // Do not follow the log while a failed update's output is pending: following could
             // block forever, and that output would never be sent.
-            let read_result = self.read(!workload.output_pending)?;
+            let read_result = self.read(!workload.rollout.output_pending)?;
             let Some(position) = self.positions.last_mut() else { continue };
             (empty_reads, failed_reads) =
                 if position.last == before { (empty_reads + 1, failed_reads) } else { (0, 0) };
@@ -186,7 +186,8 @@ impl Follower<'_> {
     /// Sends the saved last output lines of a failed update. A container that fails immediately is
     /// never reported as running, so its log would otherwise be missed.
     fn print_failed_update_output(&mut self, workload: &WorkloadStatus) -> io::Result<()> {
-        let failed = workload.failed_update.as_ref().filter(|_| !workload.output_pending);
+        let failed =
+            workload.rollout.failed_update.as_ref().filter(|_| !workload.rollout.output_pending);
         let Some(&(generation, _)) = failed else { return Ok(()) };
         let was_read =
             |position: &LogPosition| position.generation == generation && position.last.is_some();
@@ -195,7 +196,7 @@ impl Follower<'_> {
         {
             return Ok(());
         }
-        for line in workload.failed_output.lines() {
+        for line in workload.rollout.failed_output.lines() {
             self.printer.note(&format!("output of failed generation {generation}: {line}"))?;
         }
         Ok(())

@@ -32,7 +32,10 @@ fn succeeded_job_with_rerun_boot_runs_once_per_boot() {
         world.advance(120_000);
         assert_eq!(world.state("each"), State::SucceededOk);
         assert_eq!(
-            (world.status_of("each").restart_count, world.status_of("each").failure_count),
+            (
+                world.status_of("each").failures.restart_count,
+                world.status_of("each").failures.attempts
+            ),
             (0, 0)
         );
     }
@@ -99,11 +102,11 @@ fn b37_reboot_clears_restart_backoff() {
     world.exit("web", 1);
     world.advance(6_000);
     assert!(world.status_of("web").next_attempt.is_some());
-    let count = world.status_of("web").restart_count;
+    let count = world.status_of("web").failures.restart_count;
     reboot(&mut world);
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(
-        world.status_of("web").restart_count,
+        world.status_of("web").failures.restart_count,
         count + 1,
         "the crash before the reboot should be counted"
     );
@@ -117,8 +120,14 @@ fn run_after_earlier_clean_exit_is_resumed_after_reboot() {
     world.exit("web", 0);
     world.advance(40_000);
     world.apply(&[&workload_with_policy("web", RestartPolicy::Never)]);
-    assert_eq!((world.state("web"), world.status_of("web").restart_count), (State::RunningOk, 1));
+    assert_eq!(
+        (world.state("web"), world.status_of("web").failures.restart_count),
+        (State::RunningOk, 1)
+    );
     reboot(&mut world);
-    assert_eq!((world.state("web"), world.status_of("web").restart_count), (State::RunningOk, 1));
-    assert_eq!(world.status_of("web").last_error, "");
+    assert_eq!(
+        (world.state("web"), world.status_of("web").failures.restart_count),
+        (State::RunningOk, 1)
+    );
+    assert_eq!(world.status_of("web").failures.last_error, "");
 }

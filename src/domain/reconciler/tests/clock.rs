@@ -56,7 +56,7 @@ fn b77_clock_jump_does_not_move_deadlines() {
             }
         });
         let status = world.status_of("web");
-        (times, status.restart_count, status.runtime_state, status.next_attempt)
+        (times, status.failures.restart_count, status.runtime_state, status.next_attempt)
     };
     let baseline = crash_loop(0);
     assert!(baseline.0.len() > 10, "{baseline:?}");
@@ -83,12 +83,12 @@ fn clock_jump_does_not_affect_grace_stability_or_idling() {
         assert_eq!(world.call_count("SIGKILL"), 1);
         world.advance(19_999);
         assert_ne!(
-            world.status_of("web").error_message,
+            world.status_of("web").failures.message,
             "",
             "the error should remain after 29.999 s of running"
         );
         world.advance(1);
-        assert_eq!(world.status_of("web").error_message, "");
+        assert_eq!(world.status_of("web").failures.message, "");
         world.engine.calls.clear();
         let commits = world.store.commits;
         jump_clock(&mut world, -jump_ms);
@@ -97,7 +97,10 @@ fn clock_jump_does_not_affect_grace_stability_or_idling() {
         jump_clock(&mut world, jump_ms);
         world.advance(3_594_000);
         assert_eq!(world.engine.calls.len(), 60, "expected one list call per minute");
-        assert_eq!((&world.store.durable.rows, world.status_of("web").restart_count), (&rows, 1));
+        assert_eq!(
+            (&world.store.durable.rows, world.status_of("web").failures.restart_count),
+            (&rows, 1)
+        );
         assert!(world.store.commits <= commits + 1);
     }
 }
@@ -112,20 +115,20 @@ fn runs_are_identified_correctly_across_clock_jumps() {
         let mut world = world.restart_agent(BOOT);
         assert_eq!(world.engine.calls, ["list"], "the running container should not be inspected");
         assert_eq!(
-            (world.state("web"), world.status_of("web").restart_count),
+            (world.state("web"), world.status_of("web").failures.restart_count),
             (State::RunningOk, 0)
         );
         world.advance(120_000);
         // After a backward clock jump, the new run has an earlier start time than the previous run.
         world.exit("web", 1);
         assert_eq!(
-            (world.state("web"), world.status_of("web").restart_count),
+            (world.state("web"), world.status_of("web").failures.restart_count),
             (State::RunningOk, 1)
         );
         world.exit("web", 1);
         world.advance(10_000);
         assert_eq!(
-            (world.state("web"), world.status_of("web").restart_count),
+            (world.state("web"), world.status_of("web").failures.restart_count),
             (State::RunningOk, 2)
         );
     }
@@ -170,5 +173,5 @@ fn b76_pull_that_failed_in_1970_is_retried_when_clock_is_set() {
     jump_clock(&mut world, FIFTY_SIX_YEARS_MS);
     world.advance(60_000);
     assert_eq!((world.call_count("pull"), world.state("web")), (attempts + 1, State::RunningOk));
-    assert_eq!(world.status_of("web").restart_count, 0);
+    assert_eq!(world.status_of("web").failures.restart_count, 0);
 }

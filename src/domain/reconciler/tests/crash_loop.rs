@@ -54,7 +54,7 @@ const FIRST_NINE_RESTARTS: [u64; 9] = [1, 3, 7, 15, 31, 61, 91, 121, 151];
 fn restarted_ten_times(loop_policy: CrashLoopPolicy) -> World {
     let mut world = World::new();
     world.apply(&[&with_restart_delays(1, 30, loop_policy)]);
-    while world.status_of("web").restart_count < 10 {
+    while world.status_of("web").failures.restart_count < 10 {
         assert!(!world.stored_record("web").runs.crash_looping);
         world.exit("web", 1);
         let next = world.status_of("web").next_attempt.expect("a restart should be scheduled");
@@ -119,7 +119,7 @@ fn short_delays_reach_crash_loop_limit_at_tenth_restart() {
     let rest: Vec<u64> = (211..=3_600).step_by(30).collect();
     assert_eq!(crash_until(&mut world, begin, 3_600), rest);
     assert!(is_stuck(&world));
-    assert_eq!(world.status_of("web").restart_count, 10 + rest.len() as u64);
+    assert_eq!(world.status_of("web").failures.restart_count, 10 + rest.len() as u64);
     assert_eq!(crash_loop_logs(&world), [line], "the crash loop should be logged only once");
 }
 
@@ -132,7 +132,7 @@ fn give_up_policy_stops_after_tenth_restart() {
     assert!(!is_stuck(&world));
     assert_eq!(crash_until(&mut world, begin, 3_600), [181]);
     assert!(is_stuck(&world));
-    assert_eq!(world.status_of("web").restart_count, 10);
+    assert_eq!(world.status_of("web").failures.restart_count, 10);
     let line = "default/web: STUCK_IN_RESTART, restarted 10 times in 10 minutes; it will not be \
              restarted after its next exit";
     assert_eq!(crash_loop_logs(&world), [line]);
@@ -148,7 +148,7 @@ fn crash_loop_restarts_wait_for_max_delay() {
         // Run long enough for the restart to skip the backoff.
         world.advance(40_000);
         world.exit("web", 1);
-        assert_eq!(world.status_of("web").restart_count, restarts);
+        assert_eq!(world.status_of("web").failures.restart_count, restarts);
         assert_eq!(world.state("web"), State::RunningOk);
         assert_eq!(world.stored_record("web").runs.crash_looping, restarts == 10);
     }
@@ -241,8 +241,8 @@ fn user_action_or_new_generation_clears_crash_loop() {
             assert_eq!(world.container_id("web") == id, name != "rebuild");
             let count = if name == "rebuild" { 0 } else { 10 };
             let counted = u64::from(name == "generation");
-            assert_eq!(world.status_of("web").restart_count, count + counted, "{name}");
-            assert_eq!(world.status_of("web").last_error, "exitCode=1 oomKilled=false");
+            assert_eq!(world.status_of("web").failures.restart_count, count + counted, "{name}");
+            assert_eq!(world.status_of("web").failures.last_error, "exitCode=1 oomKilled=false");
             assert_eq!(next_restart_delays(&mut world), [1, 2, 4, 8], "{name} {loop_policy:?}");
         }
     }
@@ -347,7 +347,7 @@ fn clean_exits_count_toward_crash_loop_without_error() {
     }
     world.exit("web", 0);
     assert!(is_stuck(&world));
-    assert_eq!(world.status_of("web").error_message, "");
+    assert_eq!(world.status_of("web").failures.message, "");
     assert_reason!(
         world.status_of("web"),
         StatusReason::CrashLoop { ref exit, .. } if exit.code() == Some(0)

@@ -66,7 +66,7 @@ fn late_exit_event_restores_crash_loop_backoff() {
         let event = world.exit_silently("web", 1);
         world.advance(40_000);
         assert_eq!(
-            (world.state("web"), &*world.status_of("web").error_message),
+            (world.state("web"), &*world.status_of("web").failures.message),
             (State::RunningOk, "")
         );
         assert!(
@@ -98,7 +98,7 @@ fn exit_while_agent_is_down_uses_actual_run_duration() {
         world.exit_silently("web", 1);
         world.now += 10 * MINUTE;
         let world = world.restart_agent(BOOT);
-        assert_eq!(world.status_of("web").last_error, "exitCode=1 oomKilled=false");
+        assert_eq!(world.status_of("web").failures.last_error, "exitCode=1 oomKilled=false");
         assert_eq!(restart_delay(&world), delay, "{ran_ms}");
     }
 }

@@ -355,7 +355,7 @@ fn rollout_verification_resumes_after_drain() {
     world.shut_down_agent();
     let mut world = world.restart_agent(BOOT);
     assert_eq!(
-        (world.state("a"), world.status_of("a").failed_update.clone()),
+        (world.state("a"), world.status_of("a").rollout.failed_update.clone()),
         (State::RunningOk, None)
     );
     world.advance(60_000);

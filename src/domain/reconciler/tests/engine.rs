@@ -53,7 +53,7 @@ fn restarted_agent_lists_once_and_changes_nothing() {
     }
     assert!(world.workload_statuses.values().all(|view| view.state == State::RunningOk));
     assert!(
-        world.workload_statuses.values().all(|view| view.pid == 1),
+        world.workload_statuses.values().all(|view| view.container.pid == 1),
         "PIDs should be known without an inspect call"
     );
 }
@@ -71,9 +71,9 @@ fn restart_just_before_agent_crash_is_observed_and_counted() {
     let world = world.restart_agent(BOOT);
     let status = world.status_of("web");
     let container = world.engine.find(world.container_id("web").as_str()).unwrap();
-    assert_eq!(status.started_at_ms, container.started_at_ns / 1_000_000);
-    assert_eq!((status.state, status.restart_count), (State::RunningOk, 1));
-    assert_eq!(status.last_error, "exitCode=1 oomKilled=false");
+    assert_eq!(status.container.started_at_ms, container.started_at_ns / 1_000_000);
+    assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 1));
+    assert_eq!(status.failures.last_error, "exitCode=1 oomKilled=false");
 }
 
 #[test]
@@ -89,8 +89,8 @@ fn restarted_agent_distinguishes_new_run_from_recorded_run() {
     assert_eq!(world.engine.calls, ["list", "inspect"]);
     let started_at_ns =
         world.engine.find(world.container_id("web").as_str()).unwrap().started_at_ns;
-    assert_eq!(world.status_of("web").started_at_ms, started_at_ns / 1_000_000);
-    assert_eq!(world.status_of("web").restart_count, 0);
+    assert_eq!(world.status_of("web").container.started_at_ms, started_at_ns / 1_000_000);
+    assert_eq!(world.status_of("web").failures.restart_count, 0);
 }
 
 #[test]
@@ -108,8 +108,8 @@ fn engine_restart_counts_as_interruption_for_every_policy() {
     revive_engine(&mut world);
     for name in ["always", "on-failure", "never"] {
         assert_eq!(world.state(name), State::RunningOk, "{name}");
-        assert_eq!(world.status_of(name).restart_count, 0, "{name}");
-        assert_eq!(world.status_of(name).last_error, "", "{name}");
+        assert_eq!(world.status_of(name).failures.restart_count, 0, "{name}");
+        assert_eq!(world.status_of(name).failures.last_error, "", "{name}");
     }
     assert_eq!(world.container_count(), 3);
     let lines: Vec<_> = world.logs.iter().filter(|l| l.contains("container engine")).collect();
@@ -143,7 +143,7 @@ fn exit_inspected_across_engine_restart_is_an_interruption() {
             revive_engine(&mut world);
         }
         assert_eq!(world.state("job"), State::RunningOk, "listed before: {listed_before}");
-        assert_eq!(world.status_of("job").last_error, "");
+        assert_eq!(world.status_of("job").failures.last_error, "");
     }
 }
 
@@ -156,7 +156,7 @@ fn engine_unreachable_at_agent_start_counts_as_interruption() {
     let mut world = world.restart_agent(BOOT);
     revive_engine(&mut world);
     assert_eq!(world.state("never"), State::RunningOk);
-    assert_eq!(world.status_of("never").last_error, "");
+    assert_eq!(world.status_of("never").failures.last_error, "");
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn failed_inspect_is_treated_as_unknown_not_absent() {
     assert_eq!(world.state("web"), State::RunningOk, "the last observed state should be kept");
     world.advance(15_000);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.status_of("web").restart_count, 1);
+    assert_eq!(world.status_of("web").failures.restart_count, 1);
     assert_eq!(world.container_count(), 1);
 }
 
@@ -288,7 +288,7 @@ fn container_missing_from_list_is_verified_by_inspect() {
     world.feed(world.stream_up_event());
     world.engine.quirks.returns_empty_list = false;
     world.exit("web", 1);
-    assert_eq!(world.status_of("web").last_error, "exitCode=1 oomKilled=false");
+    assert_eq!(world.status_of("web").failures.last_error, "exitCode=1 oomKilled=false");
 }
 
 #[test]
@@ -425,9 +425,9 @@ fn exit_while_only_stream_is_down_is_a_normal_exit() {
     )));
     world.feed(world.stream_up_event());
     assert_eq!(world.state("done"), State::SucceededOk);
-    assert_eq!(world.status_of("failed").error_message, "exitCode=1 oomKilled=false");
+    assert_eq!(world.status_of("failed").failures.message, "exitCode=1 oomKilled=false");
     world.advance(10_000);
-    assert_eq!(world.status_of("failed").restart_count, 1);
+    assert_eq!(world.status_of("failed").failures.restart_count, 1);
 }
 
 /// A container list requested before the event stream was lost must not count as the first list

@@ -97,7 +97,7 @@ fn b65_containers_are_not_recreated_while_old_engine_may_return() {
     for (name, state) in [("web", State::PendingWaitingToStart), ("off", State::StoppedOk)] {
         let status = world.status_of(name);
         assert_reason!(status, StatusReason::EngineLost { .. });
-        assert_eq!((status.state, status.pid), (state, 0), "{name}");
+        assert_eq!((status.state, status.container.pid), (state, 0), "{name}");
     }
     assert_eq!(
         world.status_of("web").next_attempt,
@@ -142,7 +142,10 @@ fn recreates_after_timeout_but_needs_confirmation_for_volumes() {
     assert_eq!(world.state("job"), State::SucceededOk, "a finished job should stay finished");
     assert_eq!(world.state("db"), State::PendingWaitingToStart);
     assert_eq!(
-        (world.status_of("web").restart_count, world.status_of("web").last_error.full()),
+        (
+            world.status_of("web").failures.restart_count,
+            world.status_of("web").failures.last_error.full()
+        ),
         (0, "")
     );
     assert_eq!(
@@ -168,7 +171,11 @@ fn recreates_after_timeout_but_needs_confirmation_for_volumes() {
     assert!(confirm(&mut world).starts_with("nothing is waiting"));
     for name in ["db", "web"] {
         let status = world.status_of(name);
-        assert_eq!((status.restart_count, status.last_error.full()), (0, ""), "{name}");
+        assert_eq!(
+            (status.failures.restart_count, status.failures.last_error.full()),
+            (0, ""),
+            "{name}"
+        );
     }
 }
 
@@ -236,7 +243,7 @@ fn accepts_changes_and_starts_new_workloads_on_replaced_engine() {
         2,
         "the workload removed in the meantime should not run on the original engine"
     );
-    assert_eq!(world.status_of("new").restart_count, 0);
+    assert_eq!(world.status_of("new").failures.restart_count, 0);
 }
 
 #[test]
@@ -374,7 +381,7 @@ fn original_engine_is_recognized_after_replacement_was_confirmed() {
     reconnect(&mut world);
     world.advance(31_000);
     assert_eq!((replaced_condition(&world), world.running_count()), (None, 2));
-    assert_eq!(world.status_of("web").restart_count, 0);
+    assert_eq!(world.status_of("web").failures.restart_count, 0);
     assert_eq!(world.store.durable.engine, engine_id("A"));
     assert!(world.live_duplicates.is_empty(), "{:?}", world.live_duplicates);
 }
@@ -459,7 +466,7 @@ fn drain_skips_workloads_on_lost_engine() {
     assert_eq!((world.running_count(), world.finished_drains), (0, 1), "{:?}", world.engine.calls);
     let world = world.restart_agent(BOOT);
     assert!(replaced_condition(&world).is_some());
-    assert_eq!(world.status_of("new").restart_count, 0);
+    assert_eq!(world.status_of("new").failures.restart_count, 0);
 }
 
 /// The wait for the old engine must be persisted first. After a power cut, containers created in

@@ -253,7 +253,7 @@ fn volumes_need_confirmation_even_without_a_container() {
     world.advance(10 * MINUTE);
     world.engine.model.containers.clear();
     world.advance(10 * MINUTE);
-    assert_eq!(world.status_of("a").container, None);
+    assert_eq!(world.status_of("a").container.id, None);
     assert_eq!(report_pending_volumes(&mut world), 1);
 }
 

@@ -34,15 +34,15 @@ fn b05_container_stuck_in_removal_is_replaced_after_a_minute() {
         world.advance(limits::RESTART_DELAY_MS + limits::TRANSITIONAL_STATE_POLL_INTERVAL_MS);
         assert_eq!((world.state(name), world.running_count()), (State::RunningOk, 2));
         assert_ne!(world.container_id(name), hanging);
-        assert_eq!(world.status_of(name).restart_count, 1);
-        assert_eq!(world.status_of(name).last_error, "exitCode=137 oomKilled=false");
+        assert_eq!(world.status_of(name).failures.restart_count, 1);
+        assert_eq!(world.status_of(name).failures.last_error, "exitCode=137 oomKilled=false");
         let errors: Vec<_> = world.entries.values().map(|entry| entry.error.as_str()).collect();
         assert!(errors.len() == 1 && errors[0].contains("device busy"), "{errors:?}");
         // The stuck container is removed as soon as the engine allows it.
         world.engine.unremovable.clear();
         world.advance(60_000);
         assert_eq!((world.running_count(), world.container_count()), (2, 2));
-        assert_eq!(world.status_of(name).restart_count, 1, "{name}");
+        assert_eq!(world.status_of(name).failures.restart_count, 1, "{name}");
     }
 }
 
@@ -58,8 +58,11 @@ fn b05_slow_external_removal_counts_as_vanished_container() {
     world.advance(limits::EXTERNAL_REMOVAL_TIMEOUT_MS - 1_000);
     world.engine.model.containers.clear();
     world.advance(limits::TRANSITIONAL_STATE_POLL_INTERVAL_MS);
-    assert_eq!((world.state("web"), world.status_of("web").restart_count), (State::RunningOk, 1));
-    assert_eq!(world.status_of("web").last_error, "the container vanished");
+    assert_eq!(
+        (world.state("web"), world.status_of("web").failures.restart_count),
+        (State::RunningOk, 1)
+    );
+    assert_eq!(world.status_of("web").failures.last_error, "the container vanished");
 }
 
 #[test]
@@ -69,20 +72,23 @@ fn b10_restart_count_survives_engine_and_agent_restarts() {
     for count in 1..=3 {
         world.exit("web", 1);
         world.advance(300_000);
-        assert_eq!(world.status_of("web").restart_count, count);
+        assert_eq!(world.status_of("web").failures.restart_count, count);
     }
     kill_engine(&mut world);
     world.advance(60_000);
     revive_engine(&mut world);
     assert_eq!(
-        world.status_of("web").restart_count,
+        world.status_of("web").failures.restart_count,
         3,
         "an engine crash should not count as a restart"
     );
     let mut world = world.restart_agent(BOOT);
     world.exit("web", 1);
     world.advance(300_000);
-    assert_eq!((world.state("web"), world.status_of("web").restart_count), (State::RunningOk, 4));
+    assert_eq!(
+        (world.state("web"), world.status_of("web").failures.restart_count),
+        (State::RunningOk, 4)
+    );
 }
 
 /// The container exits, dies or vanishes while the agent is down.
@@ -129,7 +135,7 @@ fn b34_restart_count_survives_container_recreation() {
             world.exit("web", 1);
         }
         world.advance(300_000);
-        assert_eq!(world.status_of("web").restart_count, count);
+        assert_eq!(world.status_of("web").failures.restart_count, count);
         assert_eq!(world.container_id("web") == id, count % 2 == 1);
     }
     assert_eq!(world.call_count("create"), 4);
@@ -153,7 +159,7 @@ fn b35_repeated_exit_events_cause_one_restart() {
     trigger_full_compare(&mut world);
     world.advance(60_000);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!((world.call_count("start"), world.status_of("web").restart_count), (2, 1));
+    assert_eq!((world.call_count("start"), world.status_of("web").failures.restart_count), (2, 1));
 }
 
 /// The device boots without any network access, so no registry can be reached.

@@ -48,7 +48,7 @@ fn begin_unhealthy_stop(mut world: World) -> World {
 }
 
 fn restart_count(world: &World) -> u64 {
-    world.status_of("web").restart_count
+    world.status_of("web").failures.restart_count
 }
 
 fn assert_running(world: &World, health: Health) {
@@ -75,19 +75,19 @@ fn b41_unhealthy_workload_restarts_in_place_and_counts_once() {
     assert_eq!((restart_count(&world), world.container_id("web")), (1, id));
     let status = world.status_of("web");
     assert_eq!(
-        (&*status.error_message, &*status.last_error),
+        (&*status.failures.message, &*status.failures.last_error),
         (UNHEALTHY_MESSAGE, UNHEALTHY_MESSAGE)
     );
-    assert_eq!(status.last_error_at_ms, world.now);
+    assert_eq!(status.failures.last_error_at_ms, world.now);
     // As with any failure, the error message stays until the container has been healthy for 30 s.
     world.advance(40_000);
-    assert_eq!(world.status_of("web").error_message, UNHEALTHY_MESSAGE);
+    assert_eq!(world.status_of("web").failures.message, UNHEALTHY_MESSAGE);
     world.set_health("web", Healthy);
     world.advance(29_999);
-    assert_eq!(world.status_of("web").error_message, UNHEALTHY_MESSAGE);
+    assert_eq!(world.status_of("web").failures.message, UNHEALTHY_MESSAGE);
     world.advance(1);
     let status = world.status_of("web");
-    assert_eq!((&*status.error_message, &*status.last_error), ("", UNHEALTHY_MESSAGE));
+    assert_eq!((&*status.failures.message, &*status.failures.last_error), ("", UNHEALTHY_MESSAGE));
 }
 
 #[test]
@@ -118,10 +118,10 @@ fn never_healthy_container_restarts_with_backoff() {
         assert_reason!(
             status,
             StatusReason::Restarting { ref exit, restart }
-                if exit.unhealthy && restart == status.restart_count + 1
+                if exit.unhealthy && restart == status.failures.restart_count + 1
         );
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + delay)));
-        assert_eq!(status.error_message, UNHEALTHY_MESSAGE);
+        assert_eq!(status.failures.message, UNHEALTHY_MESSAGE);
         world.advance(delay);
         assert_running(&world, Starting);
     }
@@ -196,16 +196,16 @@ fn b41_on_unhealthy_none_reports_without_restarting() {
         status.reason,
         StatusReason::Running { unhealthy: Some(unhealthy_error()), crash_looping: false }
     );
-    assert_eq!(status.error_message, UNHEALTHY_MESSAGE);
+    assert_eq!(status.failures.message, UNHEALTHY_MESSAGE);
     assert_eq!((world.call_count("SIG"), restart_count(&world)), (0, 0));
     // Repeated unhealthy events count as a single failure.
-    let at = status.last_error_at_ms;
+    let at = status.failures.last_error_at_ms;
     world.set_health("web", Unhealthy);
-    assert_eq!(world.status_of("web").last_error_at_ms, at);
+    assert_eq!(world.status_of("web").failures.last_error_at_ms, at);
     world.set_health("web", Healthy);
     assert_eq!(world.status_of("web").reason, RUNS_NORMALLY);
     world.advance(30_000);
-    assert_eq!(world.status_of("web").error_message, "");
+    assert_eq!(world.status_of("web").failures.message, "");
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn image_health_check_is_reported_but_not_acted_on() {
             status.reason,
             StatusReason::Running { unhealthy: Some(unhealthy_error()), crash_looping: false }
         );
-        assert_eq!(status.error_message, "");
+        assert_eq!(status.failures.message, "");
         assert_eq!((world.call_count("SIG"), world.call_count("start")), (0, 1));
         // A failing health check that comes from the image does not prevent the run from becoming
         // stable.
@@ -291,7 +291,7 @@ fn ignores_health_events_of_previous_run() {
     world.engine.find_mut(event.id.as_str()).health = Some(Unhealthy);
     world.feed(Event::Container(event));
     assert_eq!((world.state("web"), world.status_of("web").health), (State::PendingStarting, None));
-    assert_eq!(world.status_of("web").error_message, "exitCode=1 oomKilled=false");
+    assert_eq!(world.status_of("web").failures.message, "exitCode=1 oomKilled=false");
     assert_eq!((world.call_count("SIG"), restart_count(&world)), (0, 1));
 }
 
@@ -301,12 +301,12 @@ fn unhealthy_result_of_new_run_is_a_new_failure() {
     let mut world = started_world(OnUnhealthy::Report, |_| {});
     world.set_health("web", Unhealthy);
     world.advance(10_000);
-    let before = world.status_of("web").last_error_at_ms;
+    let before = world.status_of("web").failures.last_error_at_ms;
     let id = world.container_id("web");
     world.engine.find_mut(id.as_str()).started_at_ns += 1;
     let world = world.restart_agent(BOOT);
     assert_running(&world, Unhealthy);
-    assert_eq!(world.status_of("web").last_error_at_ms, before + 10_000);
+    assert_eq!(world.status_of("web").failures.last_error_at_ms, before + 10_000);
 }
 
 #[test]
@@ -345,8 +345,8 @@ fn ignores_unhealthy_result_during_requested_stop() {
         world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
         world.request_action("web", action.clone());
         world.set_health("web", Unhealthy);
-        assert_eq!(world.status_of("web").error_message, "", "{action:?}");
-        assert_eq!(world.status_of("web").last_error, "", "{action:?}");
+        assert_eq!(world.status_of("web").failures.message, "", "{action:?}");
+        assert_eq!(world.status_of("web").failures.last_error, "", "{action:?}");
         world.advance(10_000);
         match action {
             WorkloadAction::Stop => assert_eq!(world.state("web"), State::StoppedOk),
@@ -451,7 +451,7 @@ fn b41_agent_crash_during_unhealthy_restart_restarts_exactly_once() {
         let mut world = world.restart_agent(BOOT);
         assert_eq!((restart_count(&world), world.running_count()), (1, 1), "{crash_during}");
         assert_running(&world, Starting);
-        assert_eq!(world.status_of("web").last_error, UNHEALTHY_MESSAGE, "{crash_during}");
+        assert_eq!(world.status_of("web").failures.last_error, UNHEALTHY_MESSAGE, "{crash_during}");
         world.advance(10 * MINUTE);
         assert_eq!((restart_count(&world), world.call_count("start")), (1, 1), "{crash_during}");
     }
@@ -540,9 +540,12 @@ fn detects_health_change_that_happened_while_agent_was_down() {
         world.status_of("web").reason,
         StatusReason::Running { unhealthy: Some(unhealthy_error()), crash_looping: false }
     );
-    let at = world.status_of("web").last_error_at_ms;
+    let at = world.status_of("web").failures.last_error_at_ms;
     world.advance(10 * MINUTE);
-    assert_eq!((world.call_count("inspect"), world.status_of("web").last_error_at_ms), (1, at));
+    assert_eq!(
+        (world.call_count("inspect"), world.status_of("web").failures.last_error_at_ms),
+        (1, at)
+    );
 }
 
 #[test]

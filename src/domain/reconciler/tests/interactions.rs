@@ -45,7 +45,7 @@ fn rolls_back_before_running_overdue_update_retry() {
     start_failing_update(&mut world);
     world.quiesce(limits::QUIESCE_MS);
     world.advance(limits::QUIESCE_MS - 1);
-    assert_eq!((world.running_count(), world.status_of("web").awaits_resume), (0, true));
+    assert_eq!((world.running_count(), world.status_of("web").waits.awaits_resume), (0, true));
     world.engine.calls.clear();
     world.advance(1);
     assert_eq!(mutating_calls(&world)[..4], expected_calls);
@@ -89,11 +89,11 @@ fn update_is_retried_when_old_revision_cannot_start() {
     start_failing_update(&mut world);
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient; 100]);
     world.advance(10_000);
-    assert_eq!((world.running_count(), world.status_of("web").failure_count), (0, 1));
+    assert_eq!((world.running_count(), world.status_of("web").failures.attempts), (0, 1));
     world.advance(4 * MINUTE);
     world.engine.faults.clear();
     world.engine.exiting_images.clear();
-    let failed = world.status_of("web").failed_update.clone();
+    let failed = world.status_of("web").rollout.failed_update.clone();
     assert_eq!(failed.map(|(generation, _)| generation), Some(2));
     world.advance(2 * MINUTE);
     assert_eq!((world.status_of("web").observed_generation, world.running_count()), (2, 1));
@@ -185,7 +185,7 @@ fn exit_after_inspect_during_drain_does_not_fail_update() {
     world.advance(MINUTE);
     world.shut_down_agent();
     let world = world.restart_agent(BOOT);
-    assert_eq!(world.status_of("a").failed_update, None);
+    assert_eq!(world.status_of("a").rollout.failed_update, None);
     assert_eq!(world.status_of("a").observed_generation, 2);
 }
 
@@ -288,7 +288,10 @@ fn container_that_recovers_before_stop_is_persisted_keeps_running() {
     world.store.fails = false;
     world.engine.calls.clear();
     world.advance(MINUTE);
-    assert_eq!((mutating_calls(&world), world.status_of("web").restart_count), (vec![], 0));
+    assert_eq!(
+        (mutating_calls(&world), world.status_of("web").failures.restart_count),
+        (vec![], 0)
+    );
 }
 
 /// The previous agent may already have sent the stop signal, so the container's exit is not a crash
@@ -304,7 +307,10 @@ fn exit_after_unpersistable_repeated_stop_is_not_a_crash() {
     world.advance(1_000);
     world.exit("job", 143);
     world.advance(10_000);
-    assert_eq!((world.state("job"), &*world.status_of("job").last_error), (State::RunningOk, ""));
+    assert_eq!(
+        (world.state("job"), &*world.status_of("job").failures.last_error),
+        (State::RunningOk, "")
+    );
 }
 
 /// Health failures are not recorded while a stop is pending. If the stop is canceled, the failure
@@ -322,8 +328,8 @@ fn reports_health_failure_that_began_while_stop_was_pending() {
     world.request_action("web", WorkloadAction::Start);
     world.resume();
     let cause = "unhealthy: exitCode=1 output=bad";
-    assert_eq!(world.status_of("web").failed_update, Some((2, unhealthy_error())));
-    assert_eq!(world.status_of("web").last_error, cause);
+    assert_eq!(world.status_of("web").rollout.failed_update, Some((2, unhealthy_error())));
+    assert_eq!(world.status_of("web").failures.last_error, cause);
 }
 
 /// Once the old revision is stable again after a crash, `error_message` shows the cause of the
@@ -335,15 +341,15 @@ fn error_message_returns_to_update_failure_after_crash_recovery() {
     world.apply(&[&web_manifest(1)]);
     world.advance(MINUTE);
     world.apply(&[&web_manifest(2)]);
-    let cause = world.status_of("web").failed_update.clone().unwrap().1;
-    assert_eq!(world.status_of("web").error_message, cause);
+    let cause = world.status_of("web").rollout.failed_update.clone().unwrap().1;
+    assert_eq!(world.status_of("web").failures.message, cause);
     world.exit("web", 9);
     world.advance(limits::MIN_STABLE_MS - 1);
     let crash = "exitCode=9 oomKilled=false";
-    assert_eq!(world.status_of("web").error_message, crash);
+    assert_eq!(world.status_of("web").failures.message, crash);
     world.advance(1);
     let status = world.status_of("web");
-    assert_eq!((&*status.error_message, &*status.last_error), (&*cause, crash));
+    assert_eq!((&*status.failures.message, &*status.failures.last_error), (&*cause, crash));
     let commits = world.store.commits;
     world.advance(10 * MINUTE);
     assert!(world.store.commits <= commits + 1, "the error message should be persisted only once");

@@ -44,8 +44,12 @@ fn assert_exits_follow_policy(world: &World) {
     assert_eq!(world.state("job"), State::SucceededOk);
     for name in ["always", "on-failure"] {
         assert_eq!(world.state(name), State::RunningOk, "{name}");
-        assert_eq!(world.status_of(name).restart_count, 1, "{name}");
-        assert_eq!(world.status_of(name).last_error, "exitCode=1 oomKilled=false", "{name}");
+        assert_eq!(world.status_of(name).failures.restart_count, 1, "{name}");
+        assert_eq!(
+            world.status_of(name).failures.last_error,
+            "exitCode=1 oomKilled=false",
+            "{name}"
+        );
     }
 }
 
@@ -86,6 +90,6 @@ fn exit_across_reboot_is_still_an_interruption() {
     world.advance(1_000);
     for name in ["always", "on-failure", "never", "job"] {
         assert_eq!(world.state(name), State::RunningOk, "{name}");
-        assert_eq!(world.status_of(name).restart_count, 0, "{name}");
+        assert_eq!(world.status_of(name).failures.restart_count, 0, "{name}");
     }
 }

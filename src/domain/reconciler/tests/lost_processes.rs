@@ -41,12 +41,16 @@ fn b131_recreates_container_whose_process_is_lost() {
         // The old container is removed last, because its removal may take a long time.
         assert_eq!(world.engine.calls, ["inspect", "create image:1", "start", "remove"]);
         let status = world.status_of("web");
-        assert_eq!((status.state, status.restart_count), (State::RunningOk, 1));
-        assert_eq!(status.last_error, PROCESS_LOST_MESSAGE);
+        assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 1));
+        assert_eq!(status.failures.last_error, PROCESS_LOST_MESSAGE);
         assert_ne!(world.container_id("web"), before);
         assert_eq!((world.running_count(), world.container_count()), (2, 2));
         world.advance(120_000);
-        assert_eq!(world.status_of("web").restart_count, 1, "the restart should be counted once");
+        assert_eq!(
+            world.status_of("web").failures.restart_count,
+            1,
+            "the restart should be counted once"
+        );
     }
 }
 
@@ -64,8 +68,8 @@ fn recreates_stopping_container_whose_process_is_lost() {
     // A container in a transitional state is inspected again after a polling interval.
     world.advance(crate::limits::TRANSITIONAL_STATE_POLL_INTERVAL_MS);
     let status = world.status_of("web");
-    assert_eq!((status.state, status.restart_count), (State::RunningOk, 1));
-    assert_eq!(status.last_error, PROCESS_LOST_MESSAGE);
+    assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 1));
+    assert_eq!(status.failures.last_error, PROCESS_LOST_MESSAGE);
     assert_ne!(world.container_id("web"), id);
 }
 
@@ -105,7 +109,7 @@ fn recreate_on_restart_waits_for_removal_only_with_ports() {
         );
         world.release_responses();
         assert_eq!(
-            (world.state("web"), world.status_of("web").restart_count),
+            (world.state("web"), world.status_of("web").failures.restart_count),
             (State::RunningOk, 1)
         );
         assert_ne!(world.container_id("web"), before);
@@ -120,7 +124,7 @@ fn lost_process_with_policy_never_is_reported_as_lost() {
     let status = world.status_of("web");
     assert_eq!(status.state, State::FailedLost);
     assert_reason!(status, StatusReason::Failed(ref exit) if exit.error() == PROCESS_LOST_MESSAGE);
-    assert_eq!(status.exit_code, None);
+    assert_eq!(status.container.exit_code, None);
     assert_eq!(
         world.engine.calls,
         ["inspect", "list", "list"],
@@ -152,7 +156,7 @@ fn lost_process_report_for_exited_container_is_a_normal_exit() {
     report_lost_process(&mut world, 1);
     assert_eq!(world.engine.calls, ["inspect", "start"]);
     assert_eq!(
-        (world.status_of("web").last_error.full(), world.container_id("web")),
+        (world.status_of("web").failures.last_error.full(), world.container_id("web")),
         ("exitCode=3 oomKilled=false", before)
     );
 }
@@ -197,7 +201,7 @@ fn unremovable_lost_container_does_not_block_recreation() {
         2,
         "the old container should be removed once that is possible"
     );
-    assert_eq!(world.status_of("web").restart_count, 1);
+    assert_eq!(world.status_of("web").failures.restart_count, 1);
 }
 
 #[test]

@@ -42,7 +42,10 @@ fn auto_remove_deletes_run_after_retention_period() {
         world.advance(200_000);
         world.exit("job", code);
         world.advance(ONE_OFF_RETENTION_MS - 1);
-        assert_eq!((world.status_of("job").exit_code, world.call_count("start")), (Some(code), 1));
+        assert_eq!(
+            (world.status_of("job").container.exit_code, world.call_count("start")),
+            (Some(code), 1)
+        );
         world.advance(1);
         assert!(world.workload_statuses.is_empty() && world.store.durable.rows.is_empty());
         assert!(world.engine.model.containers.is_empty(), "{:?}", world.engine.model.containers);
@@ -66,7 +69,7 @@ fn run_without_auto_remove_is_kept() {
     world.exit("job", 7);
     world.advance(10 * ONE_OFF_RETENTION_MS);
     assert_eq!(
-        (world.state("job"), world.status_of("job").exit_code),
+        (world.state("job"), world.status_of("job").container.exit_code),
         (State::FailedExecFailed, Some(7))
     );
 }
@@ -79,7 +82,7 @@ fn agent_restart_resets_retention_period() {
     world.advance(ONE_OFF_RETENTION_MS - 1);
     world.crash_and_restart();
     world.advance(ONE_OFF_RETENTION_MS - 1);
-    assert_eq!(world.status_of("job").exit_code, Some(7));
+    assert_eq!(world.status_of("job").container.exit_code, Some(7));
     world.advance(1);
     assert!(world.workload_statuses.is_empty() && world.engine.model.containers.is_empty());
 }
@@ -121,8 +124,8 @@ fn run_exceeding_timeout_is_stopped_with_exit_code_124() {
     world.advance(1);
     assert_eq!(world.state("job"), State::FailedExecFailed);
     let status = world.status_of("job");
-    assert_eq!(status.exit_code, Some(124));
-    assert_eq!(status.exit_error, "timed out after 60s and was stopped");
+    assert_eq!(status.container.exit_code, Some(124));
+    assert_eq!(status.container.exit_error, "timed out after 60s and was stopped");
     world.advance(600_000);
     assert_eq!(world.call_count("start"), 1);
     // Starting the timed-out run again gives it the full timeout.
@@ -130,7 +133,7 @@ fn run_exceeding_timeout_is_stopped_with_exit_code_124() {
     world.advance(59_999);
     assert_eq!(world.state("job"), State::RunningOk);
     world.exit("job", 3);
-    assert_eq!(world.status_of("job").exit_code, Some(3));
+    assert_eq!(world.status_of("job").container.exit_code, Some(3));
 }
 
 #[test]
@@ -142,7 +145,7 @@ fn run_timeout_survives_agent_crash() {
     world.advance(29_999);
     assert_eq!(world.state("job"), State::RunningOk);
     world.advance(1);
-    assert_eq!(world.status_of("job").exit_code, Some(124));
+    assert_eq!(world.status_of("job").container.exit_code, Some(124));
 }
 
 #[test]
@@ -161,11 +164,15 @@ fn permanent_start_failure_ends_run_with_exit_code() {
         world.fail_next(call, &[kind]);
         run(&mut world, "job", AUTO_REMOVE);
         let (state, status) = (world.state("job"), world.status_of("job"));
-        assert_eq!((state, status.exit_code), (State::FailedExecFailed, Some(code)), "{call:?}");
-        assert!(!status.exit_error.is_empty());
+        assert_eq!(
+            (state, status.container.exit_code),
+            (State::FailedExecFailed, Some(code)),
+            "{call:?}"
+        );
+        assert!(!status.container.exit_error.is_empty());
         world.cut_power();
         world.crash_and_restart();
-        assert_eq!(world.status_of("job").exit_code, Some(code), "{call:?}");
+        assert_eq!(world.status_of("job").container.exit_code, Some(code), "{call:?}");
         world.advance(ONE_OFF_RETENTION_MS - 1);
         assert_eq!(world.running_count(), 0, "{call:?}");
         world.advance(1);
@@ -189,7 +196,7 @@ fn transient_start_failure_is_retried_a_limited_number_of_times() {
     world.fail_next(FaultPoint::Start, &errors);
     run(&mut world, "job", OneOffRun::default());
     world.advance(600_000);
-    assert_eq!(world.status_of("job").exit_code, Some(125));
+    assert_eq!(world.status_of("job").container.exit_code, Some(125));
 }
 
 #[test]
@@ -201,7 +208,7 @@ fn run_restarts_after_power_cut() {
     world.crash_and_restart();
     assert_eq!(world.state("job"), State::RunningOk);
     world.exit("job", 7);
-    assert_eq!(world.status_of("job").exit_code, Some(7));
+    assert_eq!(world.status_of("job").container.exit_code, Some(7));
 }
 
 #[test]
@@ -216,7 +223,7 @@ fn run_waits_for_missing_mount_after_power_cut() {
     world.advance(60_000);
     assert_eq!(world.state("job"), State::RunningOk);
     world.exit("job", 7);
-    assert_eq!(world.status_of("job").exit_code, Some(7));
+    assert_eq!(world.status_of("job").container.exit_code, Some(7));
 }
 
 #[test]
@@ -234,7 +241,7 @@ fn rebuild_resets_run_timeout() {
         world.advance(50_000);
         assert_eq!(world.state("job"), State::RunningOk);
         world.exit("job", 3);
-        assert_eq!(world.status_of("job").exit_code, Some(3));
+        assert_eq!(world.status_of("job").container.exit_code, Some(3));
     }
 }
 

@@ -108,12 +108,15 @@ fn probe_result_is_handled_like_engine_health_result() {
     report_health(&mut world, Unhealthy);
     assert_eq!(world.engine.calls, ["inspect", "SIGTERM", "inspect", "start"]);
     let status = world.status_of("web");
-    assert_eq!((status.restart_count, &*status.last_error), (1, "unhealthy: exitCode=1"));
+    assert_eq!(
+        (status.failures.restart_count, &*status.failures.last_error),
+        (1, "unhealthy: exitCode=1")
+    );
     assert_eq!(status.health, Some(Starting));
     // A probe result for the previous run of the container is ignored.
     report_health_for(&mut world, &before, Unhealthy);
     assert_eq!(
-        (world.status_of("web").restart_count, world.status_of("web").health),
+        (world.status_of("web").failures.restart_count, world.status_of("web").health),
         (1, Some(Starting))
     );
 }
@@ -134,7 +137,7 @@ fn new_agent_adopts_healthy_container_and_keeps_probing() {
     report_health(&mut world, Healthy);
     assert_eq!(world.engine.calls, ["list"]);
     report_health(&mut world, Unhealthy);
-    assert_eq!(world.status_of("web").restart_count, 1);
+    assert_eq!(world.status_of("web").failures.restart_count, 1);
 }
 
 /// The stored health of a revision under verification dates from before the agent's downtime, so

@@ -125,7 +125,7 @@ fn unneeded_pull_is_canceled_and_frees_its_slot() {
         assert_eq!(world.status_of("b").runtime_state, RuntimeState::Pulling);
         finish_oldest_pull(&mut world);
         assert_eq!(world.state("b"), State::RunningOk);
-        assert_eq!(world.status_of("b").last_error, "");
+        assert_eq!(world.status_of("b").failures.last_error, "");
     }
 }
 
@@ -187,12 +187,16 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     world.advance(1);
     assert_eq!((cancels(&world), pulls(&world)), (vec!["1"], vec!["r1:5000/a", "r1:5000/b"]));
     let status = world.status_of("a");
-    assert!(status.last_error.ends_with(" (stalled for 60 s)"), "{:?}", status.last_error);
-    assert_eq!(status.pull_error_reason, Some(PullErrorReason::Stalled));
-    assert_eq!((status.state, status.failure_count), (State::PendingStarting, 1));
+    assert!(
+        status.failures.last_error.ends_with(" (stalled for 60 s)"),
+        "{:?}",
+        status.failures.last_error
+    );
+    assert_eq!(status.pull.error_reason, Some(PullErrorReason::Stalled));
+    assert_eq!((status.state, status.failures.attempts), (State::PendingStarting, 1));
     // The late result of the canceled pull must not be taken for the result of the next attempt.
     finish_oldest_pull(&mut world);
-    assert_eq!(world.status_of("a").failure_count, 1);
+    assert_eq!(world.status_of("a").failures.attempts, 1);
     finish_oldest_pull(&mut world);
     world.engine.missing_images.push("r1:5000/a".to_owned());
     world.advance(10_000);
@@ -200,10 +204,10 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     let (status, now) = (world.status_of("a"), BootInstant(world.now));
     let stage = PullStage::Downloading { attempt: 2, last_failure: Some(PullErrorReason::Stalled) };
     assert_eq!(status.reason, StatusReason::Pulling(Pull { image: "r1:5000/a".into(), stage }));
-    assert_eq!(status.pull_progress_at, Some(now));
+    assert_eq!(status.pull.progress_at, Some(now));
     world.release_responses();
-    assert_eq!((world.running_count(), world.status_of("a").restart_count), (2, 0));
-    assert_eq!(world.status_of("a").pull_error_reason, None);
+    assert_eq!((world.running_count(), world.status_of("a").failures.restart_count), (2, 0));
+    assert_eq!(world.status_of("a").pull.error_reason, None);
 }
 
 /// Engines report the progress of a slow pull so rarely that it can look stalled.
@@ -218,7 +222,13 @@ fn stall_timeout_grows_after_each_stalled_pull() {
         assert_eq!(world.call_count("cancel"), before, "{seconds}");
         world.advance(1);
         assert_eq!(world.call_count("cancel"), before + 1, "{seconds}");
-        assert!(world.status_of("a").last_error.ends_with(&format!("(stalled for {seconds} s)")));
+        assert!(
+            world
+                .status_of("a")
+                .failures
+                .last_error
+                .ends_with(&format!("(stalled for {seconds} s)"))
+        );
         let attempts = world.call_count("pull");
         while world.call_count("pull") == attempts {
             world.advance(10_000);
@@ -230,7 +240,7 @@ fn stall_timeout_grows_after_each_stalled_pull() {
     world.faults.hanging_calls.push("pull");
     apply_with_missing_image(&mut world, "a", "r1:5000/b");
     world.advance(PULL_STALL_MS);
-    let failed = world.status_of("a").failed_update.as_ref().unwrap();
+    let failed = world.status_of("a").rollout.failed_update.as_ref().unwrap();
     assert!(failed.1.ends_with("(stalled for 60 s)"), "{failed:?}");
 }
 

@@ -62,13 +62,16 @@ fn crash_while_quiesced_is_restarted_and_counted_on_resume() {
     world.advance(5 * MINUTE);
     assert_eq!(world.engine.calls, ["inspect", "list", "list", "list", "list", "list"]);
     let status = world.status_of("a");
-    assert!(status.awaits_resume, "{status:?}");
-    assert_eq!((status.state, status.exit_code), (State::PendingStarting, Some(1)));
-    assert_eq!(status.restart_count, 0);
-    assert!(!world.status_of("b").awaits_resume);
+    assert!(status.waits.awaits_resume, "{status:?}");
+    assert_eq!((status.state, status.container.exit_code), (State::PendingStarting, Some(1)));
+    assert_eq!(status.failures.restart_count, 0);
+    assert!(!world.status_of("b").waits.awaits_resume);
     world.resume();
-    assert_eq!((world.state("a"), world.status_of("a").restart_count), (State::RunningOk, 1));
-    assert!(!world.status_of("a").awaits_resume);
+    assert_eq!(
+        (world.state("a"), world.status_of("a").failures.restart_count),
+        (State::RunningOk, 1)
+    );
+    assert!(!world.status_of("a").waits.awaits_resume);
     assert_eq!(world.call_count("list"), 6, "resuming should trigger a full compare");
 }
 
@@ -87,7 +90,7 @@ fn requests_while_quiesced_are_persisted_and_run_on_resume() {
     assert_eq!(world.stored_record("c").desired, Desired::Deleted);
     assert_eq!(tasks.map(|task| world.task_state(task)), [TaskState::Pending; 2]);
     for name in ["a", "b", "c", "d"] {
-        assert!(world.status_of(name).awaits_resume, "{name}");
+        assert!(world.status_of(name).waits.awaits_resume, "{name}");
     }
     assert_eq!(world.running_count(), 3);
     world.resume();
@@ -263,7 +266,7 @@ fn directory_change_while_quiesced_takes_effect_on_resume() {
     world.scan_files(&[("d.yaml", valid_file(&[&workload("d", |_| {})]))]);
     world.advance(MINUTE);
     world.assert_only_read_calls();
-    assert!(world.status_of("d").awaits_resume);
+    assert!(world.status_of("d").waits.awaits_resume);
     world.resume();
     assert_eq!(world.state("d"), State::RunningOk);
 }
@@ -296,7 +299,7 @@ fn engine_restart_while_quiesced_is_handled_on_resume() {
     world.resume();
     assert_eq!(world.running_count(), 3);
     assert_eq!(
-        world.status_of("a").restart_count,
+        world.status_of("a").failures.restart_count,
         0,
         "an interruption should not count as a restart"
     );
@@ -407,7 +410,7 @@ fn update_failing_while_quiesced_rolls_back_on_resume() {
     assert_eq!(world.running_count(), 0);
     world.resume();
     assert_eq!((world.state("a"), world.status_of("a").observed_generation), (State::RunningOk, 1));
-    assert!(world.status_of("a").failed_update.is_some());
+    assert!(world.status_of("a").rollout.failed_update.is_some());
 }
 
 #[test]
@@ -423,7 +426,7 @@ fn unhealthy_workload_restarts_on_resume() {
     world.set_health("a", Health::Unhealthy);
     world.advance(MINUTE);
     world.assert_only_read_calls();
-    assert_eq!((world.running_count(), world.status_of("a").awaits_resume), (1, true));
+    assert_eq!((world.running_count(), world.status_of("a").waits.awaits_resume), (1, true));
     world.resume();
-    assert_eq!((world.running_count(), world.status_of("a").restart_count), (1, 1));
+    assert_eq!((world.running_count(), world.status_of("a").failures.restart_count), (1, 1));
 }

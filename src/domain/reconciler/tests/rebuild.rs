@@ -59,7 +59,7 @@ fn rebuild_pulls_recreates_and_removes_old_container_once_stable() {
             (world.status_of("web").generation, world.status_of("web").observed_generation),
             (1, 1)
         );
-        assert_eq!(world.status_of("web").error_message, "");
+        assert_eq!(world.status_of("web").failures.message, "");
         assert_rebuild_complete(world);
     }
 }
@@ -73,7 +73,7 @@ fn status_shows_rebuild_in_progress() {
     let status = world.status_of("web");
     assert_eq!((status.state, status.runtime_state), (State::RunningOk, RuntimeState::Updating));
     assert_reason!(status, StatusReason::Updating(Replacement::Rebuild, UpdateStep::Creating));
-    assert_eq!(status.rollout_phase, RolloutPhase::Progressing);
+    assert_eq!(status.rollout.phase, RolloutPhase::Progressing);
 }
 
 #[test]
@@ -85,14 +85,14 @@ fn rebuild_resets_counters_and_backoff_but_keeps_last_error() {
         world.advance(60_000);
     }
     world.exit("web", 1);
-    assert_eq!(world.status_of("web").restart_count, 4);
+    assert_eq!(world.status_of("web").failures.restart_count, 4);
     world.exit("web", 1);
-    let at = world.status_of("web").last_error_at_ms;
+    let at = world.status_of("web").failures.last_error_at_ms;
     assert_eq!(rebuild(&mut world).0, TaskState::Done);
     let status = world.status_of("web");
-    assert_eq!((status.state, status.restart_count), (State::RunningOk, 0));
+    assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 0));
     assert_eq!(
-        (status.last_error.full(), status.last_error_at_ms),
+        (status.failures.last_error.full(), status.failures.last_error_at_ms),
         ("exitCode=1 oomKilled=false", at)
     );
     world.advance(limits::MIN_STABLE_MS);
@@ -185,7 +185,7 @@ fn old_container_is_supervised_during_rebuild_pull() {
     world.exit("web", 1);
     world.advance(10_000);
     let status = world.status_of("web");
-    assert_eq!((status.state, status.restart_count), (State::RunningOk, 1));
+    assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 1));
     assert_reason!(status, StatusReason::Updating(Replacement::Rebuild, UpdateStep::Pulling(_)));
 }
 
@@ -196,14 +196,14 @@ fn rebuild_retries_generation_of_failed_update() {
     world.fail_next(FaultPoint::Create, &[EngineErrorKind::InvalidSpec; 2]);
     world.apply(&[&web_manifest(2)]);
     assert_eq!(rebuild(&mut world).0, TaskState::Failed);
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
     assert_eq!(
         (world.state("web"), world.status_of("web").observed_generation),
         (State::RunningOk, 1)
     );
     assert_eq!(rebuild(&mut world).0, TaskState::Done);
     let status = world.status_of("web");
-    assert_eq!((status.observed_generation, status.failed_update.as_ref()), (2, None));
+    assert_eq!((status.observed_generation, status.rollout.failed_update.as_ref()), (2, None));
     assert_rebuild_complete(world);
 }
 
@@ -223,7 +223,7 @@ fn rebuild_uses_local_image_when_pull_fails() {
     assert!(message.starts_with("rebuilt from the local image because"), "{message:?}");
     assert_eq!((world.call_count("pull"), world.call_count("create")), (1, 1));
     assert_ne!(world.container_id("web"), old);
-    assert_eq!(world.status_of("web").last_error, "");
+    assert_eq!(world.status_of("web").failures.last_error, "");
     assert_rebuild_complete(world);
 }
 
@@ -259,8 +259,11 @@ fn failed_rebuild_keeps_old_container_running_and_reports_error() {
         assert_eq!(world.task_state(task), TaskState::Failed, "{call:?}");
         assert!(world.tasks[&task].message.contains("Transient"), "{:?}", world.tasks[&task]);
         let status = world.status_of("web");
-        assert_eq!((status.state, status.container.as_ref()), (State::RunningOk, Some(&old)));
-        assert_eq!((status.failed_update.as_ref(), status.restart_count), (None, 0));
+        assert_eq!((status.state, status.container.id.as_ref()), (State::RunningOk, Some(&old)));
+        assert_eq!(
+            (status.rollout.failed_update.as_ref(), status.failures.restart_count),
+            (None, 0)
+        );
         assert_eq!(world.call_count("SIG"), usize::from(call == FaultPoint::Start), "{call:?}");
         assert_rebuild_complete(world);
     }

@@ -61,7 +61,7 @@ fn auth_failed_world() -> World {
         world.engine.missing_images.push(image.to_owned());
         world.feed(Event::PullDone(PullId(pull), Err(error)));
     }
-    assert_eq!(world.status_of("a").pull_error_reason, Some(PullErrorReason::Auth));
+    assert_eq!(world.status_of("a").pull.error_reason, Some(PullErrorReason::Auth));
     assert_eq!((world.call_count("pull"), last_pull_result(&world)), (2, Some("auth")));
     world
 }
@@ -101,7 +101,7 @@ fn new_credentials_retry_failed_update_immediately() {
     world.engine.missing_images.push("r1:5000/a".to_owned());
     world.feed(Event::PullDone(PullId(1), Err(error)));
     assert_eq!((world.state("a"), world.call_count("pull")), (State::RunningOk, 1));
-    assert_eq!(world.status_of("a").pull_error_reason, Some(PullErrorReason::Auth));
+    assert_eq!(world.status_of("a").pull.error_reason, Some(PullErrorReason::Auth));
     apply_registries(&mut world, vec![registry("corp", "r1:5000", "new")]).unwrap();
     assert_eq!(world.call_count("pull"), 2);
 }

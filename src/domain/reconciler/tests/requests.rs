@@ -12,14 +12,18 @@ fn stopped_workload_stays_stopped_until_started() {
     let stop = world.request_action("web", WorkloadAction::Stop);
     assert_eq!(world.task_state(stop), TaskState::Done);
     assert_eq!(world.state("web"), State::StoppedOk);
-    assert_eq!(world.status_of("web").error_message, "", "a requested stop should not be an error");
+    assert_eq!(
+        world.status_of("web").failures.message,
+        "",
+        "a requested stop should not be an error"
+    );
     let mut world = world.restart_agent(BOOT);
     world.advance(600_000);
     assert_eq!(world.state("web"), State::StoppedOk);
     let start = world.request_action("web", WorkloadAction::Start);
     assert_eq!(world.task_state(start), TaskState::Done);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.status_of("web").restart_count, 0);
+    assert_eq!(world.status_of("web").failures.restart_count, 0);
 }
 
 #[test]
@@ -58,7 +62,7 @@ fn requested_restart_is_persisted_and_not_in_restart_count() {
     assert_eq!(world.call_count("start"), starts + 1);
     assert_eq!(world.container_id("web"), id);
     assert_eq!(world.stored_record("web").requests.restart.requested, 1);
-    assert_eq!(world.status_of("web").restart_count, 0);
+    assert_eq!(world.status_of("web").failures.restart_count, 0);
 }
 
 #[test]
@@ -68,9 +72,9 @@ fn exit_after_kill_request_counts_as_crash() {
     let task = world.request_action("web", WorkloadAction::Kill("SIGUSR1".to_owned()));
     assert_eq!(world.task_state(task), TaskState::Done);
     assert_eq!(world.call_count("SIGUSR1"), 1);
-    assert_eq!(world.status_of("web").error_message, "exitCode=143 oomKilled=false");
+    assert_eq!(world.status_of("web").failures.message, "exitCode=143 oomKilled=false");
     world.advance(10_000);
-    assert_eq!(world.status_of("web").restart_count, 1);
+    assert_eq!(world.status_of("web").failures.restart_count, 1);
     world.exit("web", 1);
     let task = world.request_action("web", WorkloadAction::Kill("SIGKILL".to_owned()));
     assert_eq!(
@@ -178,7 +182,7 @@ fn stop_is_delayed_until_its_commit_succeeds() {
     world.store.status_writes_fail = false;
     world.advance(limits::ENGINE_POLL_INTERVAL_MS);
     assert_eq!(world.state("web"), State::StoppedOk);
-    assert_eq!(world.status_of("web").restart_count, 0);
+    assert_eq!(world.status_of("web").failures.restart_count, 0);
 }
 
 #[test]
@@ -190,7 +194,7 @@ fn next_agent_completes_interrupted_stop() {
     let mut world = world.restart_agent(BOOT);
     world.advance(1_000);
     assert_eq!(world.state("web"), State::StoppedOk);
-    assert_eq!(world.status_of("web").restart_count, 0);
+    assert_eq!(world.status_of("web").failures.restart_count, 0);
 }
 
 #[test]

@@ -69,8 +69,12 @@ fn rejected_set_restores_record_and_leaves_container_unchanged() {
         assert!(matches!(set_memory_limit(&mut world, 1), Response::Applied(..)));
         let status = world.status_of("web");
         assert_eq!((status.generation, status.observed_generation), (3, 3), "{kind:?}");
-        assert_eq!((&status.failed_update, &*status.error_message), (&None, ""));
-        assert!(status.last_error.contains(&format!("{kind:?}")), "{:?}", status.last_error);
+        assert_eq!((&status.rollout.failed_update, &*status.failures.message), (&None, ""));
+        assert!(
+            status.failures.last_error.contains(&format!("{kind:?}")),
+            "{:?}",
+            status.failures.last_error
+        );
         assert_eq!(world.stored_record("web").manifest, with_memory_limit(64));
         assert_eq!(world.stored_record("web").pre_resize_manifest, None);
         assert_eq!((world.container_id("web"), memory_limit_mib(&world)), (original_id, 64));
@@ -91,8 +95,8 @@ fn manifest_with_rejected_limits_is_kept_and_retried() {
     assert_eq!((memory_limit_mib(&world), world.state("web")), (64, State::RunningOk));
     world.advance(UPDATE_RETRY_DELAYS_MS[0]);
     assert_eq!((memory_limit_mib(&world), world.status_of("web").observed_generation), (1, 2));
-    assert_eq!(world.status_of("web").failed_update, None);
-    assert_eq!(world.status_of("web").error_message, "");
+    assert_eq!(world.status_of("web").rollout.failed_update, None);
+    assert_eq!(world.status_of("web").failures.message, "");
 }
 
 /// The resize call times out, so its result is unknown, and the agent may crash before it retries.
@@ -173,7 +177,7 @@ fn backs_off_when_engine_rejects_all_limits() {
     })]);
     world.advance(120_000);
     assert_eq!(world.call_count("limit"), 1);
-    assert_eq!(world.status_of("web").failed_update, None);
+    assert_eq!(world.status_of("web").rollout.failed_update, None);
 }
 
 #[test]
@@ -182,7 +186,7 @@ fn set_skips_resize_backoff() {
     world.apply(&[&with_memory_limit(64)]);
     world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec]);
     set_memory_limit(&mut world, 1);
-    assert_eq!(world.status_of("web").rejected_resize.as_ref().unwrap().generation, 2);
+    assert_eq!(world.status_of("web").rollout.rejected_resize.as_ref().unwrap().generation, 2);
     // This time the engine also rejects restoring the previous limits.
     world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec; 2]);
     set_memory_limit(&mut world, 1);

@@ -24,13 +24,13 @@ fn b25_restart_delay_doubles_from_10s_up_to_300s() {
         let starts = world.call_count("start");
         assert_eq!(world.state("web"), State::PendingStarting);
         assert_eq!(world.status_of("web").runtime_state, RuntimeState::Exiting);
-        assert_eq!(world.status_of("web").error_message, "exitCode=1 oomKilled=false");
+        assert_eq!(world.status_of("web").failures.message, "exitCode=1 oomKilled=false");
         assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + delay)));
         world.advance(delay - 1);
         assert_eq!(world.call_count("start"), starts, "restarted too early");
         world.advance(1);
         assert_eq!(world.call_count("start"), starts + 1, "not restarted on time");
-        assert_eq!(world.status_of("web").restart_count, restarts as u64 + 1);
+        assert_eq!(world.status_of("web").failures.restart_count, restarts as u64 + 1);
         assert_eq!(world.container_id("web"), id, "the container should be restarted in place");
     }
 }
@@ -45,14 +45,14 @@ fn b26_crash_after_30s_restarts_immediately() {
     world.advance(10_000);
     world.advance(30_000);
     assert_eq!(
-        world.status_of("web").error_message,
+        world.status_of("web").failures.message,
         "",
         "the error should be cleared after a stable run"
     );
-    assert_eq!(world.status_of("web").last_error, "exitCode=1 oomKilled=false");
+    assert_eq!(world.status_of("web").failures.last_error, "exitCode=1 oomKilled=false");
     world.exit("web", 1);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.status_of("web").restart_count, 2);
+    assert_eq!(world.status_of("web").failures.restart_count, 2);
     // After a stable run, the next short run starts the backoff from its first delay.
     world.exit("web", 1);
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 10_000)));
@@ -70,7 +70,11 @@ fn clean_exit_follows_restart_policy() {
         world.exit(name, 0);
     }
     assert_eq!(world.state("always"), State::PendingStarting);
-    assert_eq!(world.status_of("always").error_message, "", "a clean exit should not be an error");
+    assert_eq!(
+        world.status_of("always").failures.message,
+        "",
+        "a clean exit should not be an error"
+    );
     assert_eq!(world.state("on-failure"), State::SucceededOk);
     assert_eq!(world.state("never"), State::SucceededOk);
     world.advance(600_000);
@@ -88,10 +92,10 @@ fn failed_exit_follows_restart_policy() {
     world.exit("on-failure", 3);
     world.exit("never", 3);
     assert_eq!(world.state("never"), State::FailedExecFailed);
-    assert_eq!(world.status_of("never").exit_code, Some(3));
+    assert_eq!(world.status_of("never").container.exit_code, Some(3));
     world.advance(10_000);
     assert_eq!(world.state("on-failure"), State::RunningOk);
-    assert_eq!(world.status_of("on-failure").restart_count, 1);
+    assert_eq!(world.status_of("on-failure").failures.restart_count, 1);
 }
 
 #[test]
@@ -107,7 +111,7 @@ fn externally_removed_container_is_recreated_per_policy() {
         world.feed(Event::Container(ContainerEvent { id, uid, action }));
     }
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.status_of("web").restart_count, 1);
+    assert_eq!(world.status_of("web").failures.restart_count, 1);
     assert_eq!(world.state("job"), State::FailedLost);
     world.advance(600_000);
     assert_eq!(world.running_count(), 1);
@@ -123,7 +127,7 @@ fn rejected_start_gives_up_after_five_attempts() {
     assert_eq!(world.call_count("start"), 5);
     assert_eq!(world.status_of("web").runtime_state, RuntimeState::Failed);
     assert_eq!(world.state("web"), State::PendingStartingFailed);
-    assert_eq!(world.status_of("web").restart_count, 0);
+    assert_eq!(world.status_of("web").failures.restart_count, 0);
     // A new generation gets fresh attempts. The failed container is not kept for rollback.
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
     assert_eq!(world.state("web"), State::RunningOk);
@@ -140,7 +144,7 @@ fn b29_transient_start_error_retries_forever_without_restart_count() {
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(world.call_count("start"), 13);
     let status = world.status_of("web");
-    assert_eq!((status.restart_count, status.failure_count), (0, 0));
+    assert_eq!((status.failures.restart_count, status.failures.attempts), (0, 0));
 }
 
 #[test]
@@ -154,9 +158,9 @@ fn restart_count_and_backoff_survive_agent_restart() {
     let next = world.status_of("web").next_attempt;
     let mut world = world.restart_agent(BOOT);
     assert_eq!(world.status_of("web").next_attempt, next);
-    assert_eq!(world.status_of("web").restart_count, 1);
+    assert_eq!(world.status_of("web").failures.restart_count, 1);
     world.advance(14_000);
-    assert_eq!(world.status_of("web").restart_count, 2);
+    assert_eq!(world.status_of("web").failures.restart_count, 2);
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
@@ -180,12 +184,12 @@ fn reboot_starts_workloads_immediately_without_counting_restarts() {
     let world = world.restart_agent("boot-2");
     for name in ["web", "cut", "looping"] {
         assert_eq!(world.state(name), State::RunningOk, "{name}");
-        assert!(!world.status_of(name).last_error.contains("255"), "{name}");
+        assert!(!world.status_of(name).failures.last_error.contains("255"), "{name}");
     }
     assert_eq!(world.state("done"), State::SucceededOk);
-    assert_eq!(world.status_of("web").restart_count, 0);
+    assert_eq!(world.status_of("web").failures.restart_count, 0);
     assert_eq!(
-        world.status_of("looping").restart_count,
+        world.status_of("looping").failures.restart_count,
         1,
         "the crash before the reboot should be counted"
     );
@@ -221,8 +225,8 @@ fn container_lost_before_start_is_recreated_with_backoff() {
         "expected retries after 10, 20, 40, 80, 160 and 300 s"
     );
     let status = world.status_of("web");
-    assert_eq!((status.state, status.restart_count), (State::PendingStarting, 0));
-    assert!(status.error_message.contains("vanished"), "{:?}", status.error_message);
+    assert_eq!((status.state, status.failures.restart_count), (State::PendingStarting, 0));
+    assert!(status.failures.message.contains("vanished"), "{:?}", status.failures.message);
     world.engine.quirks.loses_created_containers = false;
     world.advance(300_000);
     assert_eq!(world.state("web"), State::RunningOk);
@@ -252,7 +256,7 @@ fn missing_network_is_reported_and_retried_with_backoff() {
     let mut world = World::new();
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::NetworkNotFound; 4]);
     world.apply(&[&workload("web", |_| {})]);
-    assert!(world.status_of("web").error_message.contains("NetworkNotFound"));
+    assert!(world.status_of("web").failures.message.contains("NetworkNotFound"));
     world.advance(70_000);
     assert_eq!((world.call_count("create"), world.call_count("start")), (4, 4));
     world.advance(80_000);

@@ -151,7 +151,7 @@ fn update_interrupted_by_shutdown_is_not_failed() {
         (world.state("web"), world.status_of("web").observed_generation),
         (State::RunningOk, 2)
     );
-    assert_eq!(world.status_of("web").failed_update, None);
+    assert_eq!(world.status_of("web").rollout.failed_update, None);
 }
 
 /// A retry of a failed update that is interrupted by a shutdown does not count as a failed attempt,

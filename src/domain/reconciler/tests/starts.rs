@@ -171,7 +171,7 @@ fn hanging_starts_do_not_block_stops_removals_or_inspects() {
     assert_eq!(world.workload_statuses.len(), 9);
     world.exit("c", 0);
     assert_eq!(
-        world.status_of("c").exit_code,
+        world.status_of("c").container.exit_code,
         Some(0),
         "the exited container should have been inspected"
     );

@@ -43,10 +43,14 @@ fn failure_of_superseded_call_does_not_fail_new_generation() {
                 world.release_responses();
                 let context = format!("{call:?} {kind:?} {update}");
                 let status = world.status_of("web");
-                assert_eq!(status.failed_update, None, "{context}");
+                assert_eq!(status.rollout.failed_update, None, "{context}");
                 assert_eq!(status.state, State::RunningOk, "{context}: {}", status.reason);
                 assert_eq!(status.observed_generation, status.generation, "{context}");
-                assert_eq!((status.failure_count, &*status.last_error), (0, ""), "{context}");
+                assert_eq!(
+                    (status.failures.attempts, &*status.failures.last_error),
+                    (0, ""),
+                    "{context}"
+                );
                 world.advance(30_000);
                 assert_eq!(world.container_count(), 1, "{context}");
             }
@@ -79,7 +83,7 @@ fn crash_of_superseded_container_does_not_fail_new_generation() {
     };
     (details.state, details.exit_code) = (ContainerState::Exited, 1);
     world.release_responses();
-    assert_eq!(world.status_of("web").failed_update, None);
+    assert_eq!(world.status_of("web").rollout.failed_update, None);
     assert_eq!(world.status_of("web").observed_generation, 3);
     assert_eq!(world.state("web"), State::RunningOk);
 }
@@ -114,7 +118,7 @@ fn does_not_pull_image_of_superseded_generation() {
     world.release_responses();
     assert_eq!(world.call_count("pull"), 0);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.status_of("web").last_error, "");
+    assert_eq!(world.status_of("web").failures.last_error, "");
 }
 
 /// Pulling the image of an update may take hours, so the old container must still be restarted when
@@ -129,8 +133,8 @@ fn old_container_is_supervised_while_update_is_pulling() {
     world.apply(&[&web_manifest(2)]);
     let old = world.container_id("web");
     world.exit("web", 1);
-    assert_eq!(world.status_of("web").last_error, "exitCode=1 oomKilled=false");
-    assert_eq!((world.running_count(), world.status_of("web").restart_count), (1, 1));
+    assert_eq!(world.status_of("web").failures.last_error, "exitCode=1 oomKilled=false");
+    assert_eq!((world.running_count(), world.status_of("web").failures.restart_count), (1, 1));
     // A second crash and a failed start of the old container back off as usual and do not fail the
     // update.
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
@@ -138,7 +142,7 @@ fn old_container_is_supervised_while_update_is_pulling() {
     world.advance(10_000);
     assert_eq!(world.call_count("start"), 3, "the second attempt should wait for the backoff");
     world.advance(20_000);
-    assert_eq!((world.running_count(), world.status_of("web").restart_count), (1, 2));
+    assert_eq!((world.running_count(), world.status_of("web").failures.restart_count), (1, 2));
     assert_eq!(world.call_count("start"), 4);
     // The old container vanishes. No rollback target remains, and the workload waits for the pull
     // that is already running.
@@ -149,7 +153,7 @@ fn old_container_is_supervised_while_update_is_pulling() {
     assert_eq!(world.call_count("pull"), 1);
     world.release_responses();
     world.advance(30_000);
-    assert_eq!(world.status_of("web").failed_update, None);
+    assert_eq!(world.status_of("web").rollout.failed_update, None);
     assert_eq!(
         (world.state("web"), world.status_of("web").observed_generation),
         (State::RunningOk, 2)

@@ -24,8 +24,8 @@ fn update_creates_then_stops_and_removes_old_container_once_stable() {
     assert_ne!(world.container_id("web"), old);
     let status = world.status_of("web");
     assert_eq!((status.generation, status.observed_generation), (2, 2));
-    assert_eq!(status.restart_count, 0);
-    assert_eq!(status.error_message, "");
+    assert_eq!(status.failures.restart_count, 0);
+    assert_eq!(status.failures.message, "");
     world.engine.calls.clear();
     world.advance(limits::MIN_STABLE_MS - 1);
     assert_eq!(world.container_count(), 2);
@@ -69,14 +69,14 @@ fn failed_pull_during_update_leaves_old_container_running() {
     assert_eq!(world.call_count("SIG"), 0, "the old container should never be stopped");
     assert_eq!(world.container_id("web"), old);
     assert_eq!(world.state("web"), State::RunningOk);
-    let (generation, cause) = world.status_of("web").failed_update.clone().unwrap();
+    let (generation, cause) = world.status_of("web").rollout.failed_update.clone().unwrap();
     assert_eq!(generation, 2);
     assert!(cause.contains("Transient"), "{cause:?}");
     assert_eq!(world.status_of("web").observed_generation, 1);
     world.apply(&[&web_manifest(3)]);
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(world.status_of("web").observed_generation, 3);
-    assert_eq!(world.status_of("web").failed_update, None);
+    assert_eq!(world.status_of("web").rollout.failed_update, None);
 }
 
 #[test]
@@ -89,14 +89,14 @@ fn rolls_back_when_new_container_cannot_start() {
         world.apply(&[&web_manifest(2)]);
         assert_eq!(world.container_id("web"), old);
         assert_eq!(world.state("web"), State::RunningOk);
-        assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+        assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
         assert_eq!(
-            world.status_of("web").restart_count,
+            world.status_of("web").failures.restart_count,
             0,
             "a rollback should not count as a restart"
         );
         assert_eq!(world.container_count(), 1, "the failed container should be removed");
-        assert!(world.status_of("web").error_message.contains(&format!("{kind:?}")));
+        assert!(world.status_of("web").failures.message.contains(&format!("{kind:?}")));
     }
 }
 
@@ -111,7 +111,7 @@ fn reapplying_old_manifest_keeps_old_container() {
     assert_eq!(world.container_id("web"), old);
     let status = world.status_of("web");
     assert_eq!((status.generation, status.observed_generation), (3, 3));
-    assert_eq!(status.failed_update, None);
+    assert_eq!(status.rollout.failed_update, None);
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn old_container_restarts_without_mounts_of_new_revision() {
     world.engine.host.missing_paths.push("/mnt/disk");
     world.apply(&[&web_manifest(1)]);
     world.apply(&[&mounted]);
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
     world.exit("web", 1);
     world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);
@@ -224,7 +224,7 @@ fn rolls_back_when_network_is_missing() {
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::NetworkNotFound]);
     world.apply(&[&web_manifest(2)]);
     assert_eq!((world.container_id("web"), world.state("web")), (old, State::RunningOk));
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
     assert_eq!(world.container_count(), 1);
 }
 
@@ -251,7 +251,7 @@ fn rolls_back_when_new_container_start_conflicts() {
     world.advance(30_000);
     assert_eq!(world.container_id("web"), old);
     assert_eq!(world.state("web"), State::RunningOk);
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
 }
 
 /// The create call of an update returned an error, but the engine creates the container later
@@ -303,7 +303,7 @@ fn rollout_phase_and_observation_time_follow_the_container() {
     world.apply(&[&workload("web", |_| {})]);
     let progress = |world: &World| {
         let status = world.status_of("web");
-        (status.rollout_phase, status.observed_at.map(|at| at.0))
+        (status.rollout.phase, status.container.observed_at.map(|at| at.0))
     };
     let started_at = world.now;
     world.advance(120_000);

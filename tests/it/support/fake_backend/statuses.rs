@@ -11,7 +11,10 @@ use bargee::domain::spec::workload::{Spec, WorkloadManifest};
 use bargee::domain::status::reason::{Pull, PullStage, StatusReason};
 use bargee::domain::status::state::{RuntimeState, State};
 use bargee::domain::status::transition::{Transition, TransitionReason};
-use bargee::domain::status::workload::{RolloutPhase, WorkloadStatus};
+use bargee::domain::status::workload::{
+    ContainerStatus, FailureStatus, PullStatus, RolloutPhase, RolloutStatus, WaitStatus,
+    WorkloadStatus,
+};
 use bargee::domain::time::BootInstant;
 
 use super::{NOW, WEB};
@@ -22,7 +25,6 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
     let key = WorkloadKey { application: label(application), name: label(name) };
     let manifest = format!(r#"{{"kind":"Workload","metadata":{{"name":"{name}"}}}}"#);
     WorkloadStatus {
-        limits: Default::default(),
         uid: Uid::new(uid),
         manifest: Arc::new(WorkloadManifest {
             key,
@@ -30,13 +32,6 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
             spec: Spec::new("nginx:1.27"),
             json: manifest.into(),
         }),
-        rollback_manifests: Vec::new(),
-        kept_images: Vec::new(),
-        is_verifying_rollout: false,
-        rollout_phase: RolloutPhase::Complete,
-        rejected_resize: None,
-        observed_at: Some(BootInstant(0)),
-        is_unresponsive: false,
         source: Source::Local,
         is_one_off: false,
         desired: Desired::Running,
@@ -45,59 +40,81 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
         state: State::RunningOk,
         reason: StatusReason::Running { unhealthy: None, crash_looping: false },
         next_attempt: None,
-        awaits_resume: false,
-        unmet_dependencies: Vec::new(),
-        blocking_dependents: Vec::new(),
         state_since: BootInstant(0),
         runtime_state: RuntimeState::Running,
         health: None,
-        pull: None,
-        pull_progress_at: None,
-        pull_error_reason: None,
-        container: Some(ContainerId::new(format!("c-{name}"))),
-        container_name: Some(format!("bargee-{name}-00000001")),
-        pid: 77,
-        started_at_ms: NOW.wall_ms - 61_000,
-        previous_process: None,
-        run_observed_at: None,
-        ip: Some("10.0.0.2".into()),
-        ports: vec!["0.0.0.0:8080->80/tcp".into()],
-        image: None,
-        image_id: "sha256:abc".into(),
         created_at_ms: NOW.wall_ms - 90_000,
-        exit_code: None,
-        exit_error: String::new(),
-        error_message: Message::default(),
-        last_error: Message::default(),
-        last_error_at_ms: 0,
-        restart_count: 0,
-        failure_count: 0,
-        failed_update: None,
-        failed_output: Arc::default(),
-        output_pending: false,
-        update_will_retry: false,
+        container: ContainerStatus {
+            limits: Default::default(),
+            observed_at: Some(BootInstant(0)),
+            is_unresponsive: false,
+            id: Some(ContainerId::new(format!("c-{name}"))),
+            name: Some(format!("bargee-{name}-00000001")),
+            pid: 77,
+            started_at_ms: NOW.wall_ms - 61_000,
+            run_observed_at: None,
+            ip: Some("10.0.0.2".into()),
+            ports: vec!["0.0.0.0:8080->80/tcp".into()],
+            image: None,
+            image_id: "sha256:abc".into(),
+            exit_code: None,
+            exit_error: String::new(),
+        },
+        pull: PullStatus { progress: None, progress_at: None, error_reason: None },
+        waits: WaitStatus {
+            awaits_resume: false,
+            unmet_dependencies: Vec::new(),
+            blocking_dependents: Vec::new(),
+        },
+        failures: FailureStatus {
+            message: Message::default(),
+            last_error: Message::default(),
+            last_error_at_ms: 0,
+            restart_count: 0,
+            attempts: 0,
+        },
+        rollout: RolloutStatus {
+            rollback_manifests: Vec::new(),
+            kept_images: Vec::new(),
+            is_verifying: false,
+            phase: RolloutPhase::Complete,
+            rejected_resize: None,
+            previous_process: None,
+            failed_update: None,
+            failed_output: Arc::default(),
+            output_pending: false,
+            will_retry: false,
+        },
     }
+}
+
+/// Returns `status` after applying `change` to it.
+pub fn modified(
+    mut status: WorkloadStatus,
+    change: impl FnOnce(&mut WorkloadStatus),
+) -> WorkloadStatus {
+    change(&mut status);
+    status
 }
 
 /// Returns the status of a stopped workload that has never run.
 pub fn stopped(application: &str, name: &str, uid: &str) -> WorkloadStatus {
-    WorkloadStatus {
-        desired: Desired::Stopped,
-        state: State::StoppedOk,
-        reason: StatusReason::Stopped,
-        runtime_state: RuntimeState::Stopped,
-        container: None,
-        container_name: None,
-        pid: 0,
-        started_at_ms: 0,
-        previous_process: None,
-        run_observed_at: None,
-        ip: None,
-        ports: Vec::new(),
-        image_id: String::new(),
-        observed_generation: 0,
-        ..view(application, name, uid)
-    }
+    modified(view(application, name, uid), |status| {
+        status.desired = Desired::Stopped;
+        status.state = State::StoppedOk;
+        status.reason = StatusReason::Stopped;
+        status.runtime_state = RuntimeState::Stopped;
+        status.container.id = None;
+        status.container.name = None;
+        status.container.pid = 0;
+        status.container.started_at_ms = 0;
+        status.rollout.previous_process = None;
+        status.container.run_observed_at = None;
+        status.container.ip = None;
+        status.container.ports = Vec::new();
+        status.container.image_id = String::new();
+        status.observed_generation = 0;
+    })
 }
 
 /// Returns a state transition of the workload `shop/web`.

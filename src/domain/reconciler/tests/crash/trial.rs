@@ -234,8 +234,10 @@ impl Trial {
         let mut violations = find_violations(world, acceptable);
         if self.expects_no_restarts() {
             let counted =
-                world.workload_statuses.values().filter(|status| status.restart_count > 0);
-            violations.extend(counted.map(|status| format!("{} restarts", status.restart_count)));
+                world.workload_statuses.values().filter(|status| status.failures.restart_count > 0);
+            violations.extend(
+                counted.map(|status| format!("{} restarts", status.failures.restart_count)),
+            );
         }
         if self.scenario.has_no_orphans() {
             // Late creates must be found through the journal. The orphan sweep is only for

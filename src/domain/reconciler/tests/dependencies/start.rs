@@ -28,7 +28,7 @@ fn dependents_start_after_their_dependencies() {
         assert_eq!(awaited("b"), ["a"]);
         world.apply(&[&standalone("a")]);
         assert_eq!(start_order(&world), ["a", "b", "c", "d"]);
-        assert!(world.status_of("d").unmet_dependencies.is_empty());
+        assert!(world.status_of("d").waits.unmet_dependencies.is_empty());
     }
 }
 

@@ -44,7 +44,7 @@ fn dependents_stop_before_update_and_start_after_it() {
         assert_eq!(starts_and_stops(&world), expected);
         assert_eq!(world.status_of("a").observed_generation, 2);
         let restarts: u64 =
-            world.workload_statuses.values().map(|status| status.restart_count).sum();
+            world.workload_statuses.values().map(|status| status.failures.restart_count).sum();
         assert_eq!(restarts, 0);
     }
 }
@@ -78,7 +78,7 @@ fn dependents_run_again_after_dependency_rolls_back() {
         world.apply(&[&with_image(&standalone("a"), 2)]);
         world.advance(MINUTE);
         assert_eq!(world.running_count(), 4, "{:?}", starts_and_stops(&world));
-        assert!(world.status_of("a").failed_update.is_some());
+        assert!(world.status_of("a").rollout.failed_update.is_some());
     }
 }
 
@@ -161,7 +161,7 @@ fn on_update_setting_overrides_default_behavior() {
     assert_eq!(starts_and_stops(&world(OnUpdate::Ignore)), ["db stops", "db runs"]);
     let mut waits = world(OnUpdate::Wait);
     assert_eq!(starts_and_stops(&waits), [""; 0]);
-    assert_eq!(waits.status_of("db").blocking_dependents, [key("web")]);
+    assert_eq!(waits.status_of("db").waits.blocking_dependents, [key("web")]);
     waits.request_action("web", WorkloadAction::Stop);
     waits.advance(MINUTE);
     assert_eq!(waits.status_of("db").observed_generation, 2);
@@ -253,7 +253,7 @@ fn old_revision_restarts_while_update_waits_for_dependency() {
         world.advance(MINUTE);
         let web = world.status_of("web");
         assert_eq!((web.state, web.observed_generation), (State::RunningOk, 1), "{}", web.reason);
-        assert_eq!(web.restart_count, 1);
+        assert_eq!(web.failures.restart_count, 1);
     }
 }
 

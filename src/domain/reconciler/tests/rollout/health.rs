@@ -38,13 +38,13 @@ fn assert_rolled_back(world: &World, context: &str) {
     );
     let status = world.status_of("web");
     assert_eq!((status.state, status.observed_generation), (State::RunningOk, 1), "{context}");
-    assert_eq!(status.failed_update, Some((2, unhealthy_error())), "{context}");
+    assert_eq!(status.rollout.failed_update, Some((2, unhealthy_error())), "{context}");
     assert_eq!(
-        (&*status.error_message, &*status.last_error),
+        (&*status.failures.message, &*status.failures.last_error),
         (UNHEALTHY_MESSAGE, UNHEALTHY_MESSAGE),
         "{context}"
     );
-    assert_eq!((status.restart_count, &*world.live_duplicates), (0, &[][..]), "{context}");
+    assert_eq!((status.failures.restart_count, &*world.live_duplicates), (0, &[][..]), "{context}");
 }
 
 #[test]
@@ -74,8 +74,8 @@ fn revision_becomes_stable_after_30s_healthy() {
     // rollback.
     world.set_health("web", Unhealthy);
     let status = world.status_of("web");
-    assert_eq!((running_image(&world), status.restart_count), ("image:2", 1));
-    assert_eq!((status.failed_update.as_ref(), status.observed_generation), (None, 2));
+    assert_eq!((running_image(&world), status.failures.restart_count), ("image:2", 1));
+    assert_eq!((status.rollout.failed_update.as_ref(), status.observed_generation), (None, 2));
 }
 
 /// The known health may be stale after 30 s, so the agent inspects the new container before it
@@ -146,7 +146,7 @@ fn image_health_check_does_not_affect_verification() {
     world.set_health("web", Unhealthy);
     world.advance(30_000);
     assert_eq!(
-        (container_images(&world), world.status_of("web").failed_update.as_ref()),
+        (container_images(&world), world.status_of("web").rollout.failed_update.as_ref()),
         (vec!["image:2"], None)
     );
 }
@@ -163,7 +163,7 @@ fn user_request_overrides_unhealthy_rollback_in_progress() {
     world.request_action("web", WorkloadAction::Stop);
     world.advance(10_000);
     assert_eq!(
-        (world.state("web"), &world.status_of("web").failed_update),
+        (world.state("web"), &world.status_of("web").rollout.failed_update),
         (State::StoppedOk, &None)
     );
     let mut world = stopping_world();
@@ -173,7 +173,10 @@ fn user_request_overrides_unhealthy_rollback_in_progress() {
     let mut world = stopping_world();
     world.apply(&[&with_health_check(3, |_| {})]);
     world.advance(10_000);
-    assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:3", &None));
+    assert_eq!(
+        (running_image(&world), &world.status_of("web").rollout.failed_update),
+        ("image:3", &None)
+    );
     assert!(
         container_images(&world).contains(&"image:1"),
         "the last stable container should be kept"

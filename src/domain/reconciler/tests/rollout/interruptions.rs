@@ -17,7 +17,7 @@ fn newer_generation_replaces_unverified_and_keeps_stable_container() {
     assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));
     let status = world.status_of("web");
     assert_eq!((status.generation, status.observed_generation), (3, 1));
-    assert_eq!(status.failed_update.as_ref().unwrap().0, 3);
+    assert_eq!(status.rollout.failed_update.as_ref().unwrap().0, 3);
 }
 
 /// Revision 3 cannot be created while revision 2 is still being verified, so revision 2 keeps
@@ -35,7 +35,7 @@ fn failed_create_of_newer_generation_keeps_unverified_one_running() {
         ["image:2"],
         "revision 2 should become stable although it is superseded"
     );
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 3);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 3);
 
     let mut world = stable_world(3_000, 1);
     world.apply(&[&web_manifest(2)]);
@@ -43,7 +43,7 @@ fn failed_create_of_newer_generation_keeps_unverified_one_running() {
     world.apply(&[&web_manifest(3)]);
     world.advance(3_000);
     assert_eq!(container_images(&world), ["image:1"]);
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 3);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 3);
 }
 
 #[test]
@@ -68,7 +68,10 @@ fn reapplying_previous_revision_reuses_its_container() {
     assert_eq!(world.engine.calls, ["SIGTERM", "inspect", "start", "remove"]);
     let status = world.status_of("web");
     assert_eq!((status.observed_generation, status.generation), (3, 3));
-    assert_eq!((status.failed_update.as_ref(), status.last_error.full()), (None, ""));
+    assert_eq!(
+        (status.rollout.failed_update.as_ref(), status.failures.last_error.full()),
+        (None, "")
+    );
 }
 
 /// Revision 2 crashes during rollout verification while the image of revision 3 is being pulled.
@@ -81,7 +84,7 @@ fn crash_while_pulling_newer_generation_rolls_back_to_stable() {
     world.apply(&[&web_manifest(3)]);
     world.advance(3_000);
     assert_eq!(
-        (running_image(&world), world.status_of("web").failed_update.as_ref()),
+        (running_image(&world), world.status_of("web").rollout.failed_update.as_ref()),
         ("image:1", None)
     );
     world.release_responses();
@@ -104,7 +107,7 @@ fn stop_keeps_both_containers_and_start_resumes_verification() {
     assert_eq!((world.state("web"), world.running_count()), (State::StoppedOk, 0));
     world.advance(60 * MINUTE);
     assert_eq!(container_images(&world), ["image:1", "image:2"]);
-    assert_eq!(world.status_of("web").failed_update, None);
+    assert_eq!(world.status_of("web").rollout.failed_update, None);
     world.request_action("web", WorkloadAction::Start);
     assert_eq!(running_image(&world), "image:2");
     world.advance(20_000);
@@ -124,7 +127,7 @@ fn restart_resets_verification_period() {
     );
     world.advance(1);
     assert_eq!(container_images(&world), ["image:2"]);
-    assert_eq!(world.status_of("web").restart_count, 0);
+    assert_eq!(world.status_of("web").failures.restart_count, 0);
 }
 
 #[test]
@@ -146,7 +149,7 @@ fn engine_restart_does_not_fail_update() {
     kill_engine(&mut world);
     revive_engine(&mut world);
     assert_eq!(
-        (running_image(&world), world.status_of("web").failed_update.as_ref()),
+        (running_image(&world), world.status_of("web").rollout.failed_update.as_ref()),
         ("image:2", None)
     );
     world.advance(29_999);
@@ -170,7 +173,7 @@ fn reboot_does_not_fail_update() {
     world.now = 1_000;
     let mut world = world.restart_agent("boot-2");
     assert_eq!(
-        (running_image(&world), world.status_of("web").failed_update.as_ref()),
+        (running_image(&world), world.status_of("web").rollout.failed_update.as_ref()),
         ("image:2", None)
     );
     world.advance(30_000);
@@ -210,7 +213,7 @@ fn exit_while_agent_is_down_does_not_fail_update() {
     for call in [None, Some("start")] {
         let mut world = exit_unobserved(call);
         assert_eq!(
-            (running_image(&world), world.status_of("web").failed_update.as_ref()),
+            (running_image(&world), world.status_of("web").rollout.failed_update.as_ref()),
             ("image:2", None)
         );
         world.advance(30_000);
@@ -243,7 +246,7 @@ fn unpersisted_rollback_is_adopted_after_agent_crash() {
         started,
         "the old container should not be restarted"
     );
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
 }
 
 #[test]
@@ -265,7 +268,7 @@ fn failed_start_during_verification_rolls_back() {
             ("image:1", vec!["image:1"]),
             "{kind:?}"
         );
-        assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+        assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
     }
 }
 
@@ -289,8 +292,8 @@ fn rollback_stops_running_container_before_starting_old_one() {
     assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));
     assert_eq!(world.engine.calls, ["SIGTERM", "inspect", "start", "read output", "remove"]);
     let status = world.status_of("web");
-    assert_eq!(status.failed_update, Some((2, "check failed".into())));
-    assert_eq!((status.restart_count, world.live_duplicates.len()), (0, 0));
+    assert_eq!(status.rollout.failed_update, Some((2, "check failed".into())));
+    assert_eq!((status.failures.restart_count, world.live_duplicates.len()), (0, 0));
 }
 
 /// If the rollback container is started outside the agent, the agent stops it but keeps it, so that

@@ -79,7 +79,7 @@ fn update_attempt_times(world: &mut World, within: u64) -> Vec<u64> {
 #[test]
 fn status_shows_image_of_running_container() {
     let mut world = stable_world(3_000, 1);
-    let status_image = |world: &World| world.status_of("web").image.clone();
+    let status_image = |world: &World| world.status_of("web").container.image.clone();
     world.apply(&[&web_manifest(2)]);
     assert_eq!(
         status_image(&world),
@@ -110,7 +110,7 @@ fn b106_rolls_back_immediately_when_new_revision_exits_within_30s() {
         let old = world.container_id("web");
         world.apply(&[&web_manifest(2)]);
         assert_eq!(running_image(&world), "image:2");
-        assert_eq!(world.status_of("web").rollout_phase, RolloutPhase::Verifying);
+        assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::Verifying);
         assert_reason!(
             world.status_of("web"),
             StatusReason::Verifying { replacement: Replacement::Update(2), .. }
@@ -133,17 +133,20 @@ fn b106_rolls_back_immediately_when_new_revision_exits_within_30s() {
         assert_eq!(container_images(&world), ["image:1"], "the failed container should be removed");
         let status = world.status_of("web");
         assert_eq!((status.generation, status.observed_generation), (2, 1));
-        assert_eq!((status.state, status.restart_count), (State::RunningOk, 0));
+        assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 0));
         let cause = "exitCode=1 oomKilled=false";
-        assert_eq!(status.failed_update, Some((2, cause.into())));
-        assert_eq!((status.error_message.full(), status.last_error.full()), (cause, cause));
+        assert_eq!(status.rollout.failed_update, Some((2, cause.into())));
+        assert_eq!(
+            (status.failures.message.full(), status.failures.last_error.full()),
+            (cause, cause)
+        );
         assert_eq!(status.next_attempt, Some(BootInstant(exited_at + 5 * MINUTE)));
         assert_reason!(
             status,
             StatusReason::RolledBack { generation: 2, ref error, next_attempt: Some(2), .. }
                 if *error == cause
         );
-        assert_eq!(status.rollout_phase, RolloutPhase::RolledBack);
+        assert_eq!(status.rollout.phase, RolloutPhase::RolledBack);
     }
 }
 
@@ -155,9 +158,12 @@ fn exit_after_30s_restarts_new_revision_without_rollback() {
     world.advance(30_000);
     assert_eq!(container_images(&world), ["image:2"]);
     world.advance(1_000);
-    assert_eq!((world.container_id("web"), world.status_of("web").restart_count), (new, 1));
+    assert_eq!(
+        (world.container_id("web"), world.status_of("web").failures.restart_count),
+        (new, 1)
+    );
     let status = world.status_of("web");
-    assert_eq!((status.failed_update.as_ref(), status.observed_generation), (None, 2));
+    assert_eq!((status.rollout.failed_update.as_ref(), status.observed_generation), (None, 2));
 }
 
 /// The agent's information may be stale after 30 s, so it inspects the new container before it
@@ -172,7 +178,7 @@ fn rolls_back_when_exit_event_was_missed() {
     (container.state, container.exit_code) = (ContainerState::Exited, 1);
     world.advance(1_000);
     assert_eq!(running_image(&world), "image:1");
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
 }
 
 #[test]
@@ -182,7 +188,7 @@ fn rolls_back_when_new_service_exits_with_code_0() {
     world.advance(3_000);
     assert_eq!(running_image(&world), "image:1");
     let cause = "exitCode=0 before it had run for 30s";
-    assert_eq!(world.status_of("web").failed_update, Some((2, cause.into())));
+    assert_eq!(world.status_of("web").rollout.failed_update, Some((2, cause.into())));
 }
 
 #[test]
@@ -191,7 +197,7 @@ fn rolls_back_when_new_container_is_killed_by_request() {
     world.apply(&[&web_manifest(2)]);
     world.request_action("web", WorkloadAction::Kill("SIGKILL".to_owned()));
     assert_eq!(running_image(&world), "image:1");
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
 }
 
 #[test]
@@ -204,7 +210,7 @@ fn rolls_back_when_new_container_vanishes() {
     assert_eq!(container_images(&world), ["image:1"]);
     assert_eq!(running_image(&world), "image:1");
     let cause = "the container vanished".to_owned();
-    assert_eq!(world.status_of("web").failed_update, Some((2, cause.into())));
+    assert_eq!(world.status_of("web").rollout.failed_update, Some((2, cause.into())));
 }
 
 // --- Updates of jobs ---
@@ -239,7 +245,7 @@ fn failed_job_update_does_not_rerun_old_job() {
     world.apply(&[&job_manifest(2)]);
     world.advance(3_000);
     assert_eq!((world.container_id("web"), world.state("web")), (old, State::SucceededOk));
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
     assert_eq!((world.running_count(), world.call_count("start")), (0, 2));
     world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 0));
     world.advance(6 * MINUTE);
@@ -247,7 +253,7 @@ fn failed_job_update_does_not_rerun_old_job() {
         (container_images(&world), world.state("web")),
         (vec!["image:2"], State::SucceededOk)
     );
-    assert_eq!(world.status_of("web").error_message, "");
+    assert_eq!(world.status_of("web").failures.message, "");
 }
 
 /// The new job has already exited by the time its start call returns.
@@ -286,7 +292,7 @@ fn does_not_roll_back_to_revision_that_was_never_stable() {
     world.apply(&[&web_manifest(2)]);
     world.advance(3_000);
     assert_eq!(
-        (container_images(&world), world.status_of("web").failed_update.as_ref()),
+        (container_images(&world), world.status_of("web").rollout.failed_update.as_ref()),
         (vec!["image:2"], None)
     );
     assert_eq!(
@@ -306,6 +312,6 @@ fn restarts_new_revision_when_rollback_container_is_gone() {
     let action = ContainerAction::Removed;
     world.feed(Event::Container(ContainerEvent { id: old, uid, action }));
     world.advance(20_000);
-    assert_eq!(world.status_of("web").failed_update, None);
+    assert_eq!(world.status_of("web").rollout.failed_update, None);
     assert_reason!(world.status_of("web"), StatusReason::Restarting { restart: 1, .. });
 }

@@ -6,7 +6,7 @@ use crate::limits;
 
 fn failed_output(world: &World) -> (&str, bool) {
     let status = world.status_of("web");
-    (&status.failed_output, status.output_pending)
+    (&status.rollout.failed_output, status.rollout.output_pending)
 }
 
 fn relevant_calls(world: &World) -> Vec<&str> {

@@ -30,11 +30,11 @@ fn failed_rebuild_rolls_back_and_is_not_retried() {
         (old.clone(), vec!["image:1"])
     );
     let status = world.status_of("web");
-    assert_eq!((status.failed_update.as_ref(), status.restart_count), (None, 0));
-    assert_eq!(status.error_message, "exitCode=1 oomKilled=false");
+    assert_eq!((status.rollout.failed_update.as_ref(), status.failures.restart_count), (None, 0));
+    assert_eq!(status.failures.message, "exitCode=1 oomKilled=false");
     assert_eq!((status.next_attempt, &status.reason), (None, &RUNS_NORMALLY));
     world.advance(30_000);
-    assert_eq!(world.status_of("web").error_message, "");
+    assert_eq!(world.status_of("web").failures.message, "");
     world.engine.calls.clear();
     world.advance(24 * 60 * MINUTE);
     assert_eq!((world.call_count("create"), world.container_id("web")), (0, old));
@@ -47,7 +47,10 @@ fn stable_rebuild_replaces_old_container() {
     world.advance(30_000);
     assert_eq!(container_images(&world), ["image:1"]);
     world.advance(1_000);
-    assert_eq!((world.container_id("web"), world.status_of("web").restart_count), (new, 1));
+    assert_eq!(
+        (world.container_id("web"), world.status_of("web").failures.restart_count),
+        (new, 1)
+    );
 }
 
 /// A rebuild resets the attempt count, and with it the retry backoff, of a failed update.
@@ -59,7 +62,10 @@ fn rebuild_retries_failed_update_immediately_and_resets_attempts() {
     update_attempt_times(&mut world, 16 * MINUTE);
     assert_eq!(world.stored_record("web").errors.failed_update.as_ref().unwrap().attempts, 3);
     world.request_action("web", WorkloadAction::Rebuild);
-    assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:2", &None));
+    assert_eq!(
+        (running_image(&world), &world.status_of("web").rollout.failed_update),
+        ("image:2", &None)
+    );
     world.advance(3_000);
     assert_eq!(running_image(&world), "image:1");
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 5 * MINUTE)));
@@ -75,7 +81,10 @@ fn rebuild_retries_rejected_update_once() {
     assert_eq!((world.task_state(task), running_image(&world)), (TaskState::Failed, "image:1"));
     assert_eq!(update_attempt_times(&mut world, 60 * MINUTE), [0; 0]);
     world.request_action("web", WorkloadAction::Rebuild);
-    assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:2", &None));
+    assert_eq!(
+        (running_image(&world), &world.status_of("web").rollout.failed_update),
+        ("image:2", &None)
+    );
 }
 
 /// A container that is still being verified is discarded when it is replaced, whether by an update
@@ -92,7 +101,7 @@ fn rebuild_during_verification_keeps_stable_rollback_target() {
     assert_eq!(container_images(&world), ["image:1", "image:2"]);
     world.advance(20_000);
     assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
 }
 
 /// With `pull: always`, applying the previous revision again must not reuse its container, because

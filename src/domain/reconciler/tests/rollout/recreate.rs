@@ -46,7 +46,7 @@ fn exited_container_is_kept_until_backoff_ends_then_recreated() {
         world.advance(1);
         assert_eq!(take_calls(&mut world), ["remove", "create image:1", "start"]);
         assert_ne!(world.container_id("web"), old);
-        assert_eq!(world.status_of("web").restart_count, restarts as u64 + 1);
+        assert_eq!(world.status_of("web").failures.restart_count, restarts as u64 + 1);
         assert_eq!(world.container_count(), 1);
     }
     assert!(world.store.durable.entries.is_empty());
@@ -61,13 +61,16 @@ fn failed_start_recreates_container_and_counts_as_failure() {
     assert_eq!(take_calls(&mut world), ["create image:1", "start"]);
     world.advance(10_000);
     assert_eq!(take_calls(&mut world), ["remove", "create image:1", "start"]);
-    assert_eq!(world.status_of("web").failure_count, 2);
+    assert_eq!(world.status_of("web").failures.attempts, 2);
     world.advance(10 * MINUTE);
     let status = world.status_of("web");
-    assert_eq!((status.runtime_state, status.failure_count), (RuntimeState::Failed, 5));
+    assert_eq!((status.runtime_state, status.failures.attempts), (RuntimeState::Failed, 5));
     assert_eq!(world.call_count("create"), 3);
     world.request_action("web", WorkloadAction::Restart);
-    assert_eq!((world.state("web"), world.status_of("web").restart_count), (State::RunningOk, 0));
+    assert_eq!(
+        (world.state("web"), world.status_of("web").failures.restart_count),
+        (State::RunningOk, 0)
+    );
 }
 
 #[test]
@@ -84,7 +87,10 @@ fn stopped_or_finished_workload_keeps_container_until_next_start() {
     assert_eq!(take_calls(&mut world), ["remove", "create image:1", "start"]);
     world.request_action("web", WorkloadAction::Restart);
     assert_eq!(take_calls(&mut world), ["SIGTERM", "inspect", "remove", "create image:1", "start"]);
-    assert_eq!((world.state("web"), world.status_of("web").restart_count), (State::RunningOk, 0));
+    assert_eq!(
+        (world.state("web"), world.status_of("web").failures.restart_count),
+        (State::RunningOk, 0)
+    );
 
     let mut world = World::with_recreate_on_restart();
     world.engine.exiting_images.insert("image:2".to_owned(), (1_000, 0));
@@ -92,7 +98,7 @@ fn stopped_or_finished_workload_keeps_container_until_next_start() {
     world.advance(10 * MINUTE);
     assert_eq!(world.state("web"), State::SucceededOk);
     assert_eq!((world.call_count("create"), world.container_count()), (1, 1));
-    assert_eq!(world.status_of("web").exit_code, Some(0));
+    assert_eq!(world.status_of("web").container.exit_code, Some(0));
 }
 
 #[test]
@@ -141,9 +147,9 @@ fn rollback_recreates_container_of_old_revision() {
         assert_eq!((running_image(&world), running_revision(&world)), ("image:1", before.clone()));
         let status = world.status_of("web");
         assert_eq!((status.generation, status.observed_generation), (2, 1));
-        assert_eq!((status.state, status.restart_count), (State::RunningOk, 0));
+        assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 0));
         let cause = "exitCode=1 oomKilled=false";
-        assert_eq!(status.failed_update, Some((2, cause.into())));
+        assert_eq!(status.rollout.failed_update, Some((2, cause.into())));
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + 5 * MINUTE)));
         // After the rollback, each exit recreates the old revision again, even after an agent
         // restart.
@@ -158,7 +164,7 @@ fn rollback_recreates_container_of_old_revision() {
         world.engine.exiting_images.clear();
         world.advance(6 * MINUTE);
         assert_eq!((running_image(&world), running_revision(&world).0), ("image:2", 2));
-        assert_eq!(world.status_of("web").failed_update, None);
+        assert_eq!(world.status_of("web").rollout.failed_update, None);
     }
 }
 
@@ -169,8 +175,8 @@ fn rolls_back_when_create_or_start_is_rejected() {
         world.fail_next(call, &[EngineErrorKind::InvalidSpec]);
         world.apply(&[&web_manifest(2)]);
         assert_eq!(running_image(&world), "image:1", "{call:?}");
-        assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
-        assert!(!world.status_of("web").update_will_retry);
+        assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
+        assert!(!world.status_of("web").rollout.will_retry);
         assert_eq!(world.container_count(), 1);
     }
 }
@@ -213,7 +219,7 @@ fn failed_preflight_leaves_old_container_running() {
     };
     world.apply(&[&workload("web", |spec| spec.ports = vec![port])]);
     assert_eq!((running_image(&world), world.call_count("SIGTERM")), ("image:1", 0));
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
 }
 
 #[test]
@@ -252,7 +258,10 @@ fn crashing_rebuild_rolls_back_and_is_not_retried() {
     assert_eq!(take_calls(&mut world)[..5], expected_calls);
     world.engine.exiting_images.clear();
     world.advance(3_000);
-    assert_eq!((running_image(&world), world.status_of("web").restart_count), ("image:1", 0));
+    assert_eq!(
+        (running_image(&world), world.status_of("web").failures.restart_count),
+        ("image:1", 0)
+    );
     world.advance(24 * 60 * MINUTE);
     assert_eq!(world.call_count("pull"), 0);
 

@@ -20,7 +20,7 @@ fn b106_failed_update_retries_after_5_10_20_40_then_60_minutes() {
     // After every attempt the old container is started again, which is the only downtime and is not
     // counted as a restart.
     assert_eq!(running_image(&world), "image:1");
-    assert_eq!(world.status_of("web").restart_count, 0);
+    assert_eq!(world.status_of("web").failures.restart_count, 0);
 }
 
 #[test]
@@ -32,11 +32,11 @@ fn stable_retry_clears_failed_update() {
     world.advance(5 * MINUTE);
     // The update is still reported as failed until the retried revision has become stable.
     assert_eq!((running_image(&world), world.status_of("web").observed_generation), ("image:2", 2));
-    assert_eq!(world.status_of("web").failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
     world.advance(30_000);
     let status = world.status_of("web");
-    assert_eq!((status.failed_update.as_ref(), status.error_message.full()), (None, ""));
-    assert_eq!(status.last_error, "exitCode=1 oomKilled=false");
+    assert_eq!((status.rollout.failed_update.as_ref(), status.failures.message.full()), (None, ""));
+    assert_eq!(status.failures.last_error, "exitCode=1 oomKilled=false");
     assert_eq!(container_images(&world), ["image:2"]);
 }
 
@@ -54,7 +54,7 @@ fn rejected_update_is_not_retried_until_new_generation() {
         assert_eq!(update_attempt_times(&mut world, 60 * MINUTE), [0; 0]);
         world.apply(&[&web_manifest(3)]);
         assert_eq!(
-            (running_image(&world), &world.status_of("web").failed_update),
+            (running_image(&world), &world.status_of("web").rollout.failed_update),
             ("image:3", &None)
         );
     }
@@ -130,7 +130,10 @@ fn service_stays_up_through_repeated_update_failures() {
         assert_eq!((world.container_id("web"), running_image(&world)), (old, "image:1"), "{case}");
         let attempts = world.stored_record("web").errors.failed_update.as_ref().unwrap().attempts;
         assert_eq!(attempts, if case == "is rejected" { 1 } else { 5 }, "{case}");
-        assert_eq!((world.status_of("web").restart_count, world.container_count()), (0, 1));
+        assert_eq!(
+            (world.status_of("web").failures.restart_count, world.container_count()),
+            (0, 1)
+        );
     }
 }
 
@@ -168,13 +171,16 @@ fn port_conflict_fails_update_without_stopping_old_container() {
     world.apply(&[&published(&[80, 443], 2)]);
     assert_eq!((world.call_count("SIG"), running_image(&world)), (0, "image:1"));
     let cause = "check port 443: taken".to_owned();
-    assert_eq!(world.status_of("web").failed_update, Some((2, cause.into())));
+    assert_eq!(world.status_of("web").rollout.failed_update, Some((2, cause.into())));
     // The update is retried, but the old container is not stopped while the port check fails.
     world.advance(40 * MINUTE);
     assert_eq!((world.call_count("SIG"), world.call_count("create image:2")), (0, 4));
     world.engine.host.taken_ports = vec![80];
     world.advance(40 * MINUTE);
-    assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:2", &None));
+    assert_eq!(
+        (running_image(&world), &world.status_of("web").rollout.failed_update),
+        ("image:2", &None)
+    );
 }
 
 #[test]
@@ -187,7 +193,7 @@ fn rolls_back_when_port_conflict_appears_only_at_start() {
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 5 * MINUTE)));
     world.advance(5 * MINUTE + 30_000);
     assert_eq!(
-        (container_images(&world), &world.status_of("web").failed_update),
+        (container_images(&world), &world.status_of("web").rollout.failed_update),
         (vec!["image:2"], &None)
     );
 }
@@ -206,7 +212,7 @@ fn stalled_update_pull_is_retried_without_downtime() {
         world.advance(limits::PULL_STALL_MS << attempts.min(2));
         let status = world.status_of("web");
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + minutes * MINUTE)));
-        let (generation, cause) = status.failed_update.as_ref().unwrap();
+        let (generation, cause) = status.rollout.failed_update.as_ref().unwrap();
         assert!(*generation == 2 && cause.contains("stalled"), "{cause:?}");
         assert_eq!(world.call_count("pull"), attempts + 1);
         world.advance(minutes * MINUTE - 1);
@@ -217,7 +223,10 @@ fn stalled_update_pull_is_retried_without_downtime() {
     assert_eq!((world.call_count("SIG"), world.call_count("create image:2")), (0, 7));
     world.faults.hanging_calls.clear();
     world.advance(limits::PULL_STALL_MAX_MS + 60 * MINUTE + limits::MIN_STABLE_MS);
-    assert_eq!((running_image(&world), &world.status_of("web").failed_update), ("image:2", &None));
+    assert_eq!(
+        (running_image(&world), &world.status_of("web").rollout.failed_update),
+        ("image:2", &None)
+    );
 }
 
 #[test]

@@ -148,8 +148,9 @@ fn probe_output_is_marked_as_sensitive_in_every_situation() {
         // The second round sees what follows the situation, such as a rollback.
         for _ in 0..2 {
             let statuses = world.workload_statuses.values().flat_map(|status| {
-                let failed_update = status.failed_update.clone().unwrap_or_default().1;
-                let (error, last_error) = (status.error_message.clone(), status.last_error.clone());
+                let failed_update = status.rollout.failed_update.clone().unwrap_or_default().1;
+                let (error, last_error) =
+                    (status.failures.message.clone(), status.failures.last_error.clone());
                 [status.reason.message(None), error, last_error, failed_update]
             });
             let events = world.transitions.iter().map(|transition| transition.message.clone());

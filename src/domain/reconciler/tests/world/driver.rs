@@ -110,7 +110,7 @@ impl World {
 
     /// Returns the ID of the named workload's current container.
     pub fn container_id(&self, name: &str) -> ContainerId {
-        self.status_of(name).container.clone().expect("the workload should have a container")
+        self.status_of(name).container.id.clone().expect("the workload should have a container")
     }
 
     /// Makes the workload's process exit with `code` and delivers the exit event to the reconciler.
