@@ -4,9 +4,8 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use super::keys::*;
-use super::values::{absolute_path, list, node, optional, or_none};
-use super::{ConfigBuilder, Row, Setting};
+use super::values::{absolute_path, list, node, optional};
+use super::{ConfigBuilder, Setting};
 use crate::util::text::must_be;
 
 /// The settings that control who can use the API.
@@ -26,32 +25,18 @@ pub struct AccessConfig {
     pub read_token_file: Setting<PathBuf>,
 }
 
-impl AccessConfig {
-    pub(super) fn rows(&self) -> [Row<'_>; 6] {
-        let Self { group, listen, hosts, public, token_file: admin, read_token_file: read } = self;
-        [
-            (&API_GROUP, or_none(group.value.clone()), &group.origin),
-            (&API_LISTEN, or_none(listen.value.map(|at| at.to_string())), &listen.origin),
-            (&API_HOSTS, or_none(Some(hosts.value.join(", "))), &hosts.origin),
-            (&API_PUBLIC, or_none(Some(public.value.join(", "))), &public.origin),
-            (&API_TOKEN_FILE, admin.value.display().to_string(), &admin.origin),
-            (&API_READ_TOKEN_FILE, read.value.display().to_string(), &read.origin),
-        ]
-    }
-}
-
 impl ConfigBuilder {
     pub(super) fn access(&mut self, data_dir: &Path) -> AccessConfig {
         let token = data_dir.join("token");
         let read_token = data_dir.join("read-token");
         let access = AccessConfig {
             // Group and host names follow the same rules as node names.
-            group: self.resolve(&API_GROUP, None, |text| optional(text, node)),
-            listen: self.resolve(&API_LISTEN, None, |text| optional(text, address)),
-            hosts: self.resolve(&API_HOSTS, Vec::new(), |text| list(text, node)),
-            public: self.resolve(&API_PUBLIC, Vec::new(), |text| list(text, public)),
-            token_file: self.resolve(&API_TOKEN_FILE, token, absolute_path),
-            read_token_file: self.resolve(&API_READ_TOKEN_FILE, read_token, absolute_path),
+            group: self.resolve("api.group", None, |text| optional(text, node)),
+            listen: self.resolve("api.listen", None, |text| optional(text, address)),
+            hosts: self.resolve("api.hosts", Vec::new(), |text| list(text, node)),
+            public: self.resolve("api.public", Vec::new(), |text| list(text, public)),
+            token_file: self.resolve("api.tokenFile", token, absolute_path),
+            read_token_file: self.resolve("api.readTokenFile", read_token, absolute_path),
         };
         if access.token_file.value == access.read_token_file.value {
             self.errors.push("api.tokenFile and api.readTokenFile must be two files".to_owned());

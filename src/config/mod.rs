@@ -2,6 +2,7 @@
 //! override the environment, which overrides the file, which overrides the defaults. Each value
 //! records where it came from.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use log::LevelFilter;
 
 use crate::limits::{AGENT_LOG_BYTES, BODY_BYTES, WORKERS};
+
 use crate::util::size::format_size;
 use crate::util::text::quoted;
 use crate::yaml::field::{Field, Schema};
@@ -24,44 +26,56 @@ mod telemetry;
 mod values;
 
 pub use api::AccessConfig;
-use keys::*;
+use keys::{API, KEYS, Key, LOG, ROOT, SHUTDOWN};
 pub use telemetry::TelemetryConfig;
+use values::{STDERR, or_none};
 
 #[cfg(test)]
 mod tests;
 
 /// The configuration file that is read unless another one is specified.
-pub const DEFAULT_PATH: &str = "/etc/bargee/config.yaml";
+const DEFAULT_PATH: &str = "/etc/bargee/config.yaml";
 
 /// The default sockets of Docker, Podman and containerd, in that order.
-pub const DEFAULT_SOCKETS: [&str; 3] =
+pub(crate) const DEFAULT_SOCKETS: [&str; 3] =
     ["/var/run/docker.sock", "/run/podman/podman.sock", "/run/containerd/containerd.sock"];
 
-/// The unparsed values of the configuration flags given on the command line.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+/// The unparsed configuration flags of `bargee agent`. The comments on the fields are help text.
+#[derive(Clone, PartialEq, Eq, Debug, Default, clap::Args)]
 pub struct Flags {
-    /// `--node`
+    /// Name of this device [default: the host name]
+    #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
-    /// `--engine`
+    /// Container engine: docker, podman, containerd or auto [default: auto]
+    #[arg(long, value_name = "NAME")]
     pub engine: Option<String>,
-    /// `--engine-url`
+    /// Engine socket, or a comma-separated list for 'auto' [default: the standard locations]
+    #[arg(long, value_name = "URL")]
     pub engine_url: Option<String>,
-    /// `--data-dir`
+    /// Directory for the agent's state [default: /var/lib/bargee]
+    #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
-    /// `--manifests-dir`
+    /// Directory of manifests to keep in sync [default: /etc/bargee/manifests.d]
+    #[arg(long, value_name = "DIR")]
     pub manifests_dir: Option<String>,
-    /// `--socket`
-    pub api_socket: Option<String>,
-    /// `--workers`
+    /// Maximum number of concurrent engine operations [default: 4]
+    #[arg(long, value_name = "N")]
     pub workers: Option<String>,
-    /// `--log-level`
+    /// Log level: error, warn, info, debug or trace [default: info]
+    #[arg(long, value_name = "LEVEL")]
     pub log_level: Option<String>,
-    /// `--log-file`
+    /// Log to this file instead of stderr
+    #[arg(long, value_name = "FILE")]
     pub log_file: Option<String>,
-    /// `--log-max-size`
+    /// Rotate the log file to FILE.1 above this size [default: 1Mi]
+    #[arg(long, value_name = "SIZE")]
     pub log_max_size: Option<String>,
-    /// `--log-reconcile-every`
+    /// Log a summary every N reconcile passes [default: 0, never]
+    #[arg(long = "log-reconcile-every", value_name = "N")]
     pub reconcile_every: Option<String>,
+    /// The global `--socket` option, which the CLI fills in.
+    #[arg(skip)]
+    pub api_socket: Option<String>,
 }
 
 /// The agent's complete, validated configuration.
@@ -69,6 +83,7 @@ pub struct Flags {
 pub struct Config {
     /// The name of this node. Defaults to the host name.
     pub node: Setting<String>,
+    /// The container engine to use, or `Auto` to detect it.
     pub engine: Setting<EngineSetting>,
     /// The sockets from `engineUrl` at which to look for the engine, in order of preference.
     pub engine_sockets: Setting<Vec<PathBuf>>,
@@ -105,7 +120,9 @@ pub struct Config {
 /// A configuration value and where it came from.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setting<T> {
+    /// The effective value.
     pub value: T,
+    /// The source with the highest precedence that set the value.
     pub origin: Origin,
 }
 
@@ -128,8 +145,11 @@ pub enum Origin {
 pub enum EngineSetting {
     /// Detect the container engine automatically.
     Auto,
+    /// Docker Engine, through its HTTP API.
     Docker,
+    /// Podman, through its API service.
     Podman,
+    /// containerd, through its CRI plugin.
     Containerd,
 }
 
@@ -185,46 +205,52 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A key with its formatted value and origin.
-type Row<'a> = (&'static Key, String, &'a Origin);
+/// A key, its formatted value and its formatted origin.
+type Entry = (&'static str, String, String);
+
+impl<T> Setting<T> {
+    fn entry(&self, key: &'static str, format: impl Fn(&T) -> String) -> Entry {
+        (key, format(&self.value), self.origin.to_string())
+    }
+}
 
 impl Config {
     /// Returns `(key, value, origin)` for every configuration key, in the order of the
     /// documentation.
-    pub fn entries(&self) -> Vec<(&'static str, String, String)> {
-        let urls = values::format_engine_urls(&self.engine_sockets.value);
-        let level = self.log_level.value.as_str().to_ascii_lowercase();
-        let path = |path: &Path| path.display().to_string();
-        let every = self.reconcile_every.value.to_string();
-        let policy = self.shutdown_policy.value.as_str().to_owned();
-        let per_container = values::format_per_container(self.shutdown_per_container.value);
-        let rows = [
-            (&NODE, self.node.value.clone(), &self.node.origin),
-            (&ENGINE, self.engine.value.as_str().to_owned(), &self.engine.origin),
-            (&ENGINE_URL, urls, &self.engine_sockets.origin),
-            (&DATA_DIR, path(&self.data_dir.value), &self.data_dir.origin),
-            (&MANIFESTS_DIR, path(&self.manifests_dir.value), &self.manifests_dir.origin),
-            (&API_SOCKET, path(&self.api_socket.value), &self.api_socket.origin),
-            (&WORKER_COUNT, self.workers.value.to_string(), &self.workers.origin),
-            (&LOG_LEVEL, level, &self.log_level.origin),
-            (&LOG_FILE, values::format_log_file(self), &self.log_file.origin),
-            (&LOG_MAX_SIZE, format_size(self.log_max_bytes.value), &self.log_max_bytes.origin),
-            (&RECONCILE_EVERY, every, &self.reconcile_every.origin),
-            (&MEMORY, values::format_memory(self.memory.value), &self.memory.origin),
-            (&SHUTDOWN_POLICY, policy, &self.shutdown_policy.origin),
-            (&SHUTDOWN_PER_CONTAINER, per_container, &self.shutdown_per_container.origin),
-        ];
-        let rows: Vec<_> = [&rows[..], &self.access.rows(), &self.telemetry.rows()].concat();
-        let entry = |key: &Key| {
-            let (_, value, origin) = rows.iter().find(|(row_key, ..)| row_key.name == key.name)?;
-            Some((key.name, value.clone(), origin.to_string()))
-        };
-        KEYS.into_iter().filter_map(entry).collect()
+    pub fn entries(&self) -> Vec<Entry> {
+        let Self { access, telemetry, .. } = self;
+        let path = |path: &PathBuf| path.display().to_string();
+        vec![
+            self.node.entry("node", String::clone),
+            self.engine.entry("engine", |engine| engine.as_str().to_owned()),
+            self.engine_sockets.entry("engineUrl", |sockets| values::format_engine_urls(sockets)),
+            self.data_dir.entry("dataDir", path),
+            self.manifests_dir.entry("manifestsDir", path),
+            self.api_socket.entry("api.socket", path),
+            access.group.entry("api.group", |group| or_none(group.as_slice())),
+            access.listen.entry("api.listen", |address| or_none(address.as_slice())),
+            access.hosts.entry("api.hosts", |hosts| or_none(hosts)),
+            access.public.entry("api.public", |endpoints| or_none(endpoints)),
+            access.token_file.entry("api.tokenFile", path),
+            access.read_token_file.entry("api.readTokenFile", path),
+            self.workers.entry("workers", usize::to_string),
+            self.log_level.entry("log.level", |level| level.as_str().to_ascii_lowercase()),
+            self.log_file.entry("log.file", |file| file.as_ref().map_or(STDERR.to_owned(), path)),
+            self.log_max_bytes.entry("log.maxSize", |bytes| format_size(*bytes)),
+            self.reconcile_every.entry("log.reconcileEvery", u64::to_string),
+            self.memory.entry("memory", |bytes| values::format_memory(*bytes)),
+            self.shutdown_policy.entry("shutdown.policy", |policy| policy.as_str().to_owned()),
+            self.shutdown_per_container
+                .entry("shutdown.perContainer", |grace| values::format_per_container(*grace)),
+            telemetry.statsd.entry("statsd", |server| or_none(server.as_slice())),
+            telemetry.sentry_dsn.entry("sentryDsn", |dsn| or_none(dsn.as_slice())),
+            telemetry.debug.entry("debug", bool::to_string),
+        ]
     }
 }
 
 /// Loads the configuration and returns it with any warnings. Reads `file` if given, and otherwise
-/// [`DEFAULT_PATH`] if it exists.
+/// `/etc/bargee/config.yaml` if it exists.
 ///
 /// # Errors
 /// One message per problem, each naming the file and line, variable or flag.
@@ -234,17 +260,10 @@ pub fn load(
     flags: &Flags,
 ) -> Result<(Config, Vec<String>), Vec<String>> {
     let mut builder = ConfigBuilder::default();
-    match file {
-        Some(path) => builder.add_file(path, true),
-        None => builder.add_file(Path::new(DEFAULT_PATH), false),
-    }
+    builder.add_file(file.unwrap_or(Path::new(DEFAULT_PATH)), file.is_some());
     builder.add_environment(environment);
     builder.add_flags(flags);
-    builder.build(host_name())
-}
-
-fn host_name() -> Option<String> {
-    nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok())
+    builder.build(nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()))
 }
 
 /// Collects unparsed configuration values from all sources. For each key, the value with the
@@ -267,48 +286,40 @@ impl ConfigBuilder {
             Err(error) => return self.errors.push(format!("{}: {error}", path.display())),
             Ok(bytes) => bytes,
         };
-        let mut diagnostics = Diagnostics::default();
-        match yaml::text(bytes, BODY_BYTES) {
-            Ok(text) => self.add_documents(&text, path, &mut diagnostics),
-            Err(diagnostic) => diagnostics.add(diagnostic.line, String::new, diagnostic.message),
-        }
-        let (diagnostics, more) = diagnostics.into_parts();
-        self.errors.extend(
-            diagnostics.iter().map(|diagnostic| diagnostic.format_with_file(&path.display())),
-        );
+        let (diagnostics, more) = match yaml::text(bytes, BODY_BYTES) {
+            Ok(text) => self.add_documents(&text, path).into_parts(),
+            Err(diagnostic) => (vec![diagnostic], 0),
+        };
+        self.errors.extend(diagnostics.iter().map(|error| error.format_with_file(&path.display())));
         if more > 0 {
             self.errors.push(format!("{}: and {more} more", path.display()));
         }
     }
 
-    fn add_documents(&mut self, text: &str, path: &Path, diagnostics: &mut Diagnostics) {
-        let documents = yaml::read(text, Bounds::FILE, diagnostics);
-        let Some((node, others)) = documents.split_first() else { return };
-        if let Some(other) = others.first() {
+    fn add_documents(&mut self, text: &str, path: &Path) -> Diagnostics {
+        let mut diagnostics = RefCell::new(Diagnostics::default());
+        let documents = yaml::read(text, Bounds::FILE, diagnostics.get_mut());
+        if let Some(second) = documents.get(1) {
             let message = "unexpected second YAML document; a config file must have only one";
-            diagnostics.add(other.line, String::new, message);
+            diagnostics.get_mut().add(second.line, String::new, message);
         }
-        let root = Field::root(node);
-        self.add_mapping(&root, &ROOT, path, diagnostics);
+        if let Some(node) = documents.first() {
+            self.add_mapping(&Field::root(node, &diagnostics), &ROOT, path);
+        }
+        diagnostics.take()
     }
 
-    fn add_mapping(
-        &mut self,
-        field: &Field<'_>,
-        schema: &Schema,
-        path: &Path,
-        diagnostics: &mut Diagnostics,
-    ) {
-        let Some(members) = field.members(schema, diagnostics) else { return };
+    fn add_mapping(&mut self, field: &Field<'_>, schema: &Schema, path: &Path) {
+        let Some(members) = field.members(schema) else { return };
         for (name, value) in members.all().filter(|(name, _)| schema.keys.contains(name)) {
             let inner = [&API, &LOG, &SHUTDOWN].into_iter().find(|inner| inner.path == name);
             if let Some(inner) = inner.filter(|_| schema.path.is_empty()) {
-                self.add_mapping(&value, inner, path, diagnostics);
+                self.add_mapping(&value, inner, path);
                 continue;
             }
             let full = value.path();
             let Some(key) = KEYS.into_iter().find(|key| key.name == full) else { continue };
-            if let Some(text) = value.text("a value", diagnostics) {
+            if let Some(text) = value.text("a value") {
                 self.add(key, text, Origin::File(path.to_owned(), value.line()));
             }
         }
@@ -326,12 +337,11 @@ impl ConfigBuilder {
     }
 
     fn add_flags(&mut self, flags: &Flags) {
-        let Flags { node, engine, engine_url, data_dir, .. } = flags;
-        let Flags { manifests_dir, api_socket, workers, log_level, .. } = flags;
-        let Flags { log_file, log_max_size, reconcile_every, .. } = flags;
-        let first = [node, engine, engine_url, data_dir];
-        let values = first.into_iter().chain([manifests_dir, api_socket, workers, log_level]);
-        let values = values.chain([log_file, log_max_size, reconcile_every]);
+        // In the order of `KEYS`.
+        let Flags { node, engine, engine_url, data_dir, manifests_dir, api_socket, .. } = flags;
+        let Flags { workers, log_level, log_file, log_max_size, reconcile_every, .. } = flags;
+        let values = [node, engine, engine_url, data_dir, manifests_dir, api_socket].into_iter();
+        let values = values.chain([workers, log_level, log_file, log_max_size, reconcile_every]);
         for (key, value) in KEYS.into_iter().filter(|key| !key.flag.is_empty()).zip(values) {
             if let Some(value) = value {
                 self.add(key, value, Origin::Flag(key.flag));
@@ -342,27 +352,27 @@ impl ConfigBuilder {
     fn build(mut self, host_name: Option<String>) -> Result<(Config, Vec<String>), Vec<String>> {
         let manifests_dir = PathBuf::from("/etc/bargee/manifests.d");
         let api_socket = PathBuf::from("/run/bargee/bargee.sock");
-        let node = self.resolve(&NODE, String::new(), values::node);
-        let engine = self.resolve(&ENGINE, EngineSetting::Auto, values::engine);
+        let node = self.resolve("node", String::new(), values::node);
+        let engine = self.resolve("engine", EngineSetting::Auto, values::engine);
         let sockets =
-            self.resolve(&ENGINE_URL, engine.value.default_sockets(), values::engine_urls);
-        let data_dir = self.resolve(&DATA_DIR, "/var/lib/bargee".into(), values::absolute_path);
+            self.resolve("engineUrl", engine.value.default_sockets(), values::engine_urls);
+        let data_dir = self.resolve("dataDir", "/var/lib/bargee".into(), values::absolute_path);
         let policy = ShutdownPolicy::LeaveRunning;
         let mut config = Config {
             node,
             engine,
             engine_sockets: sockets,
-            manifests_dir: self.resolve(&MANIFESTS_DIR, manifests_dir, values::absolute_path),
-            api_socket: self.resolve(&API_SOCKET, api_socket, values::socket),
-            workers: self.resolve(&WORKER_COUNT, WORKERS, values::workers),
-            log_level: self.resolve(&LOG_LEVEL, LevelFilter::Info, values::log_level),
-            log_file: self.resolve(&LOG_FILE, None, values::log_file),
-            log_max_bytes: self.resolve(&LOG_MAX_SIZE, AGENT_LOG_BYTES, values::log_max_size),
-            reconcile_every: self.resolve(&RECONCILE_EVERY, 0, values::reconcile_every),
-            memory: self.resolve(&MEMORY, None, values::memory),
-            shutdown_policy: self.resolve(&SHUTDOWN_POLICY, policy, values::shutdown_policy),
+            manifests_dir: self.resolve("manifestsDir", manifests_dir, values::absolute_path),
+            api_socket: self.resolve("api.socket", api_socket, values::socket),
+            workers: self.resolve("workers", WORKERS, values::workers),
+            log_level: self.resolve("log.level", LevelFilter::Info, values::log_level),
+            log_file: self.resolve("log.file", None, values::log_file),
+            log_max_bytes: self.resolve("log.maxSize", AGENT_LOG_BYTES, values::log_max_size),
+            reconcile_every: self.resolve("log.reconcileEvery", 0, values::reconcile_every),
+            memory: self.resolve("memory", None, values::memory),
+            shutdown_policy: self.resolve("shutdown.policy", policy, values::shutdown_policy),
             shutdown_per_container: self.resolve(
-                &SHUTDOWN_PER_CONTAINER,
+                "shutdown.perContainer",
                 None,
                 values::per_container,
             ),
@@ -380,16 +390,16 @@ impl ConfigBuilder {
     /// are validated too, so that removing an override later does not reveal a surprise error.
     fn resolve<T>(
         &mut self,
-        key: &Key,
+        key: &str,
         default: T,
         parse: impl Fn(&str) -> Result<T, String>,
     ) -> Setting<T> {
         let mut setting = Setting { value: default, origin: Origin::Default };
-        for (text, origin) in self.values.remove(key.name).unwrap_or_default() {
+        for (text, origin) in self.values.remove(key).unwrap_or_default() {
             match parse(&text) {
                 Ok(value) => setting = Setting { value, origin },
                 Err(error) if matches!(origin, Origin::File(..)) => {
-                    self.errors.push(format!("{origin}: {}: {error}", key.name));
+                    self.errors.push(format!("{origin}: {key}: {error}"));
                 }
                 Err(error) => self.errors.push(format!("{origin}: {error}")),
             }
@@ -415,7 +425,7 @@ impl ConfigBuilder {
 /// Reads a file, up to one byte more than the size limit.
 fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let limit = u64::try_from(BODY_BYTES).unwrap_or(u64::MAX);
-    File::open(path)?.take(limit + 1).read_to_end(&mut bytes)?;
+
+    File::open(path)?.take(BODY_BYTES as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
 }

@@ -2,9 +2,8 @@
 
 use std::net::SocketAddr;
 
-use super::keys::{DEBUG, SENTRY_DSN, STATSD};
-use super::values::{self, optional, or_none};
-use super::{ConfigBuilder, Row, Setting};
+use super::values::{self, optional};
+use super::{ConfigBuilder, Setting};
 use crate::telemetry::sentry::dsn::Dsn;
 use crate::util::text::must_be;
 
@@ -19,23 +18,12 @@ pub struct TelemetryConfig {
     pub debug: Setting<bool>,
 }
 
-impl TelemetryConfig {
-    pub(super) fn rows(&self) -> [Row<'_>; 3] {
-        let Self { statsd, sentry_dsn: dsn, debug } = self;
-        [
-            (&STATSD, or_none(statsd.value.clone()), &statsd.origin),
-            (&SENTRY_DSN, or_none(dsn.value.as_ref().map(Dsn::redacted)), &dsn.origin),
-            (&DEBUG, debug.value.to_string(), &debug.origin),
-        ]
-    }
-}
-
 impl ConfigBuilder {
     pub(super) fn telemetry(&mut self) -> TelemetryConfig {
         TelemetryConfig {
-            statsd: self.resolve(&STATSD, None, |text| optional(text, host_and_port)),
-            sentry_dsn: self.resolve(&SENTRY_DSN, None, |text| optional(text, Dsn::parse)),
-            debug: self.resolve(&DEBUG, false, |text| {
+            statsd: self.resolve("statsd", None, |text| optional(text, host_and_port)),
+            sentry_dsn: self.resolve("sentryDsn", None, |text| optional(text, Dsn::parse)),
+            debug: self.resolve("debug", false, |text| {
                 text.parse().map_err(|_| must_be("true or false", text))
             }),
         }

@@ -1,17 +1,18 @@
 //! Parses, validates and formats the value of each configuration key.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use log::{Level, LevelFilter};
 
-use super::{Config, EngineSetting, ShutdownPolicy};
+use super::{EngineSetting, ShutdownPolicy};
 use crate::limits::{
     AGENT_LOG_MAX_BYTES, AGENT_LOG_MIN_BYTES, DRAIN_MS, SOCKET_PATH_BYTES, WORKERS_MAX,
 };
 use crate::util::duration;
 use crate::util::size::{format_size, size};
-use crate::util::text::{must_be, number_in, quoted};
+use crate::util::text::{join_limited, must_be, number_in, quoted};
 
 /// Maximum value of the `log.reconcileEvery` setting.
 const RECONCILE_EVERY_MAX: u64 = 1_000_000;
@@ -20,7 +21,7 @@ const NODE_BYTES: usize = 128;
 /// Maximum number of sockets that `engineUrl` may list for engine detection.
 const MAX_ENGINE_SOCKETS: usize = 8;
 /// The `log.file` value that selects standard error instead of a file.
-const STDERR: &str = "stderr";
+pub const STDERR: &str = "stderr";
 
 /// Parses the `node` setting.
 pub fn node(text: &str) -> Result<String, String> {
@@ -42,11 +43,9 @@ pub fn engine(text: &str) -> Result<EngineSetting, String> {
 /// Parses the `engineUrl` setting, a comma-separated list of socket URLs.
 pub fn engine_urls(text: &str) -> Result<Vec<PathBuf>, String> {
     let urls: Vec<&str> = text.split(',').map(str::trim).collect();
-    if urls.len() > MAX_ENGINE_SOCKETS {
-        return Err(format!(
-            "lists {} sockets; at most {MAX_ENGINE_SOCKETS} are allowed",
-            urls.len()
-        ));
+    let count = urls.len();
+    if count > MAX_ENGINE_SOCKETS {
+        return Err(format!("lists {count} sockets; at most {MAX_ENGINE_SOCKETS} are allowed"));
     }
     urls.into_iter().map(engine_url).collect()
 }
@@ -75,13 +74,12 @@ pub fn absolute_path(text: &str) -> Result<PathBuf, String> {
 
 /// Parses the path of a Unix socket, such as `api.socket`.
 pub fn socket(text: &str) -> Result<PathBuf, String> {
-    if text.len() > SOCKET_PATH_BYTES {
-        return Err(format!(
-            "is {} bytes long; a socket path can be at most {SOCKET_PATH_BYTES}",
-            text.len()
-        ));
+    match text.len() {
+        ..=SOCKET_PATH_BYTES => absolute_path(text),
+        len => {
+            Err(format!("is {len} bytes long; a socket path can be at most {SOCKET_PATH_BYTES}"))
+        }
     }
-    absolute_path(text)
 }
 
 /// Parses the `workers` setting.
@@ -104,14 +102,8 @@ pub fn log_file(text: &str) -> Result<Option<PathBuf>, String> {
     match absolute_path(text) {
         Ok(path) if path.file_name().is_some() && !text.ends_with('/') => Ok(Some(path)),
         Ok(_) => Err(format!("must name a file, found {}", quoted(text))),
-        Err(_) => Err(format!("must be {STDERR} or an absolute path, found {}", quoted(text))),
+        Err(_) => Err(must_be(&format!("{STDERR} or an absolute path"), text)),
     }
-}
-
-/// Formats the `log.file` setting as it is written in the configuration file.
-pub fn format_log_file(config: &Config) -> String {
-    let file = config.log_file.value.as_ref();
-    file.map_or_else(|| STDERR.to_owned(), |path| path.display().to_string())
 }
 
 /// Parses the `log.maxSize` setting into bytes.
@@ -159,14 +151,10 @@ pub fn per_container(text: &str) -> Result<Option<Duration>, String> {
     if text == MANIFEST_GRACE {
         return Ok(None);
     }
-    match duration::parse_ms(text).filter(|ms| (1..=DRAIN_MS).contains(ms)) {
-        Some(ms) => Ok(Some(Duration::from_millis(ms))),
-        None => Err(format!(
-            "must be a duration such as 20s (at most {}s) or {MANIFEST_GRACE}, found {}",
-            DRAIN_MS / 1_000,
-            quoted(text)
-        )),
-    }
+    let ms = duration::parse_ms(text).filter(|ms| (1..=DRAIN_MS).contains(ms));
+    let expected =
+        format!("a duration such as 20s (at most {}s) or {MANIFEST_GRACE}", DRAIN_MS / 1_000);
+    ms.map(|ms| Some(Duration::from_millis(ms))).ok_or_else(|| must_be(&expected, text))
 }
 
 /// Formats the `shutdown.perContainer` setting. The inverse of [`per_container`].
@@ -188,7 +176,7 @@ pub fn list<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<Vec<T
     text.split(',').map(str::trim).filter(|_| text != NONE).map(parse).collect()
 }
 
-/// Formats a missing or empty value as `none`.
-pub fn or_none(text: Option<String>) -> String {
-    text.filter(|text| !text.is_empty()).unwrap_or_else(|| NONE.to_owned())
+/// Formats a list or an optional value. An empty one is `none`.
+pub fn or_none(items: &[impl Display]) -> String {
+    if items.is_empty() { NONE.to_owned() } else { join_limited(items, items.len()) }
 }

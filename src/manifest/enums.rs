@@ -5,7 +5,6 @@ use crate::domain::runtime::container::NETWORK_PREFIX;
 use crate::domain::spec::engine_support;
 use crate::domain::spec::workload::{CrashLoopPolicy, Network, PullPolicy, Rerun, RestartPolicy};
 use crate::util::text::{must_be, quoted};
-use crate::yaml::Diagnostics;
 use crate::yaml::field::{Decoder, Field};
 
 /// The allowed values of `spec.pull`.
@@ -31,31 +30,31 @@ pub const RERUN: &[(&str, Rerun)] = &[("never", Rerun::Never), ("boot", Rerun::B
 
 /// Parses `spec.pid` or `spec.ipc`. The result is true if the container shares the host's
 /// namespace.
-pub fn host_namespace(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
-    field.parse_opt("host, or \"\" for a private namespace", diagnostics, |text| {
+pub fn host_namespace(field: &Field) -> Option<bool> {
+    field.parse_opt("host, or \"\" for a private namespace", |text| {
         matches!(text, "" | "host").then_some(text == "host")
     })
 }
 
 /// Parses `true` or `false`. YAML's other booleans, such as `yes`, are rejected because they are
 /// plain text in all other fields.
-pub fn flag(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
-    field.parse_opt("true or false", diagnostics, |text| text.parse().ok())
+pub fn flag(field: &Field) -> Option<bool> {
+    field.parse_opt("true or false", |text| text.parse().ok())
 }
 
 /// Returns a decoder for a field whose value must be one of `names`.
 pub fn choice<T: Copy>(names: &'static [(&str, T)]) -> impl Decoder<T> {
-    move |field, diagnostics| {
-        field.parse_opt(&join_names(names), diagnostics, |text| {
+    move |field| {
+        field.parse_opt(&join_names(names), |text| {
             names.iter().find(|(name, _)| *name == text).map(|(_, value)| *value)
         })
     }
 }
 
 /// Parses `spec.network`: `bridge`, `host`, `none`, or the name of an existing network.
-pub fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Network> {
+pub fn network(field: &Field) -> Option<Network> {
     let expected = "bridge, host, none or the name of a network";
-    field.parse(expected, diagnostics, |text| match text {
+    field.parse(expected, |text| match text {
         "bridge" => Ok(Network::Bridge),
         "host" => Ok(Network::Host),
         "none" => Ok(Network::None),
@@ -72,10 +71,10 @@ pub fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Netwo
 }
 
 /// Parses `spec.log.driver`. Whether the engine in use supports the driver is checked separately.
-pub fn log_driver(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+pub fn log_driver(field: &Field) -> Option<String> {
     let all: Vec<&str> = engine_support::log_drivers().collect();
     let expected = format!("a log driver, {} or \"\" for the engine's default", all.join(", "));
-    field.parse_opt(&expected, diagnostics, |text| {
+    field.parse_opt(&expected, |text| {
         (text.is_empty() || all.contains(&text)).then(|| text.to_owned())
     })
 }

@@ -3,10 +3,13 @@
 //! All errors in all files are reported, each with file, line and field. No field is silently
 //! ignored. `docs/manifest.md` documents the fields.
 
+use std::cell::RefCell;
+
 use crate::domain::ids::EngineKind;
 use crate::domain::spec::registry::Registry;
 use crate::domain::spec::workload::{ValidationError, WorkloadManifest};
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_NODES, STORED_MANIFEST_BYTES};
+use crate::yaml::field::Field;
 use crate::yaml::{self, Bounds, Diagnostic, Diagnostics};
 
 mod enums;
@@ -17,8 +20,8 @@ mod strings;
 mod validate_set;
 mod workload;
 
-use workload::decode;
-use workload::decode::Document;
+use validate_set::ParseContext;
+use workload::decode::{self, Document};
 
 #[cfg(test)]
 mod tests;
@@ -52,21 +55,22 @@ pub fn parse(
     files: &[(String, String)],
     engine: Option<EngineKind>,
 ) -> Result<Documents, Vec<ValidationError>> {
-    let mut context = validate_set::ParseContext::new(engine);
+    let mut context = ParseContext::new(engine);
     let mut errors = ErrorList::default();
     let mut all = Documents::default();
     for (name, text) in files {
         context.begin_file(name);
-        let documents = yaml::read(text, Bounds::FILE, &mut context.diagnostics);
-        for document in documents.iter().filter_map(|node| decode::document(node, &mut context)) {
-            match document {
-                Document::Workload(workload) => all.workloads.push(*workload),
-                Document::Registry(registry) => all.registries.push(registry),
+        let mut diagnostics = RefCell::new(Diagnostics::default());
+        for node in yaml::read(text, Bounds::FILE, diagnostics.get_mut()) {
+            match decode::document(&Field::root(&node, &diagnostics), &mut context) {
+                Some(Document::Workload(workload)) => all.workloads.push(*workload),
+                Some(Document::Registry(registry)) => all.registries.push(registry),
+                None => {}
             }
         }
-        errors.add(name, std::mem::take(&mut context.diagnostics));
+        errors.add(name, diagnostics.take());
     }
-    if all == Documents::default() && errors.is_empty() {
+    if all == Documents::default() && errors.kept.is_empty() {
         let file = files.first().map(|(name, _)| name.as_str()).unwrap_or_default();
         let message = match files.len() {
             0 | 1 => "no workload is defined in this file",
@@ -80,13 +84,12 @@ pub fn parse(
 /// Parses a manifest that the agent stored as [`WorkloadManifest::json`]. Fails with a one-sentence
 /// message if the text is not a valid stored manifest.
 pub fn parse_stored(text: &str) -> Result<WorkloadManifest, String> {
-    let mut context = validate_set::ParseContext::default();
-    let documents = yaml::read(text, STORED, &mut context.diagnostics);
-    let manifest = match documents.as_slice() {
-        [node] => decode::document(node, &mut context),
+    let mut diagnostics = RefCell::new(Diagnostics::default());
+    let manifest = match yaml::read(text, STORED, diagnostics.get_mut()).as_slice() {
+        [node] => decode::document(&Field::root(node, &diagnostics), &mut ParseContext::default()),
         _ => None,
     };
-    match (context.diagnostics.into_parts().0.into_iter().next(), manifest) {
+    match (diagnostics.take().into_parts().0.into_iter().next(), manifest) {
         (None, Some(Document::Workload(manifest))) => Ok(*manifest),
         (None, _) => Err("the stored manifest does not contain exactly one workload".to_owned()),
         (Some(diagnostic), _) => Err(validation_error("stored manifest", diagnostic).to_string()),
@@ -116,21 +119,13 @@ impl ErrorList {
         let (diagnostics, omitted) = diagnostics.into_parts();
         let capacity = MANIFEST_ERRORS - self.kept.len();
         self.omitted += omitted + diagnostics.len().saturating_sub(capacity);
-        self.kept.extend(
-            diagnostics
-                .into_iter()
-                .take(capacity)
-                .map(|diagnostic| validation_error(file, diagnostic)),
-        );
+        let kept = diagnostics.into_iter().take(capacity);
+        self.kept.extend(kept.map(|diagnostic| validation_error(file, diagnostic)));
     }
 
     fn add_file_error(&mut self, file: &str, message: &str) {
         let (line, field, message) = (0, String::new(), message.to_owned());
         self.kept.push(validation_error(file, Diagnostic { line, field, message }));
-    }
-
-    fn is_empty(&self) -> bool {
-        self.kept.is_empty()
     }
 
     /// Returns the collected errors, or `None` if there are none.

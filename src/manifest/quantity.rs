@@ -6,21 +6,20 @@ use crate::domain::time::Millis;
 use crate::limits::MAX_MANIFEST_DURATION_MS;
 use crate::util::text::{digits, must_be, number_in, quoted};
 use crate::util::{duration, signal, size};
-use crate::yaml::Diagnostics;
 use crate::yaml::field::{Decoder, Field};
 use crate::yaml::nearest::nearest;
 
 /// Decodes a size into bytes.
-pub fn size(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<u64> {
-    field.parse(size::SIZE, diagnostics, size::size)
+pub fn size(field: &Field) -> Option<u64> {
+    field.parse(size::SIZE, size::size)
 }
 
 /// Returns a decoder for a duration of at least `min_ms`.
 pub fn duration(min_ms: u64) -> impl Decoder<Millis> {
     let expected = "a duration such as 500ms, 10s, 2m or 1h30m";
     let max_hours = MAX_MANIFEST_DURATION_MS / 3_600_000;
-    move |field, diagnostics| {
-        field.parse(expected, diagnostics, |text| match duration::parse_ms(text) {
+    move |field| {
+        field.parse(expected, |text| match duration::parse_ms(text) {
             None => Err(must_be(expected, text)),
             Some(ms) if ms < min_ms => Err(must_be(&format!("at least {}", Millis(min_ms)), text)),
             Some(ms @ ..=MAX_MANIFEST_DURATION_MS) => Ok(Millis(ms)),
@@ -31,13 +30,13 @@ pub fn duration(min_ms: u64) -> impl Decoder<Millis> {
 
 /// Returns a decoder for a whole number within `range`.
 pub fn number(range: RangeInclusive<u32>) -> impl Decoder<u32> {
-    move |field, diagnostics| field.parse("a number", diagnostics, |text| number_in(range, text))
+    move |field| field.parse("a number", |text| number_in(range, text))
 }
 
 /// Decodes a CPU amount such as `0.5` into thousandths of a CPU.
-pub fn cpus(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<u32> {
+pub fn cpus(field: &Field) -> Option<u32> {
     let expected = "a number of CPUs such as 0.5 or 2, at least 0.01, in steps of 0.001";
-    field.parse_opt(expected, diagnostics, |text| {
+    field.parse_opt(expected, |text| {
         let (cores, fraction) = text.split_once('.').unwrap_or((text, "0"));
         let significant = fraction.trim_end_matches('0');
         let is_valid = !cores.is_empty() && !fraction.is_empty() && significant.len() <= 3;
@@ -46,9 +45,9 @@ pub fn cpus(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<u32> {
 }
 
 /// Decodes a signal name or number into the standard name, such as `SIGTERM`.
-pub fn signal(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+pub fn signal(field: &Field) -> Option<String> {
     let expected = "a signal such as SIGTERM or a number from 1 to 64";
-    field.parse(expected, diagnostics, |text| {
+    field.parse(expected, |text| {
         signal::normalize(text).ok_or_else(|| {
             if digits::<u64>(text).is_some() {
                 return must_be(&format!("{expected} that has a name"), text);

@@ -3,50 +3,50 @@
 use super::validate_set::ParseContext;
 use super::workload::decode::label;
 use super::{enums, schema, strings};
-use crate::domain::ids::{EngineKind, Source};
+use crate::domain::ids::{DnsLabel, EngineKind, Source};
 use crate::domain::spec::image_ref::DOCKER_HUB;
 use crate::domain::spec::registry::{Login, Password, Registry, Secret};
 use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Field, Members};
-use crate::yaml::{Diagnostics, Value};
 
 /// Maximum length of a registry username or password. Some registries use tokens of 4 KiB.
 const MAX_REGISTRY_CREDENTIAL_BYTES: usize = 8 << 10;
 
 /// Decodes a `Registry` document. Returns `None` after reporting an error.
-pub fn registry(document: &Members<'_>, context: &mut ParseContext<'_>) -> Option<Registry> {
-    let engine = context.engine;
-    let diagnostics = &mut context.diagnostics;
-    let name = document.required("metadata", diagnostics, |field, diagnostics| {
-        field.members(&schema::REGISTRY_METADATA, diagnostics)?.required("name", diagnostics, label)
+pub fn registry(document: &Members, context: &mut ParseContext) -> Option<Registry> {
+    let name = document.required("metadata", |field| {
+        field.members(&schema::REGISTRY_METADATA)?.required("name", label)
     });
-    let spec = document.required("spec", diagnostics, |field, diagnostics| {
-        let members = field.members(&schema::REGISTRY, diagnostics)?;
-        let host = members.required("url", diagnostics, host);
-        let login = login(&members, diagnostics);
-        let ca = members.optional("ca", diagnostics, strings::absolute);
-        let insecure = members
-            .or("insecure", false, diagnostics, |f, diagnostics| insecure(f, engine, diagnostics));
-        if let (Some(field), Some(true)) = (members.get("ca"), insecure) {
-            return field
-                .reject(diagnostics, "has no effect with insecure: true; remove one of the two");
-        }
-        Some((host?, login?, ca?, insecure?))
-    });
-    let (name, (host, login, ca, insecure)) = (name?, spec?);
-    let line = document.get("metadata")?.line();
-    if !context.claim_registry(line, &name) {
-        return None;
+    let registry = document.required("spec", |field| spec(field, name, context.engine))?;
+    context.claim_registry(&document.get("metadata")?, &registry.name).then_some(registry)
+}
+
+/// Decodes the `spec` section. `name` is `None` if it was invalid.
+fn spec(field: &Field, name: Option<DnsLabel>, engine: Option<EngineKind>) -> Option<Registry> {
+    let members = field.members(&schema::REGISTRY)?;
+    let host = members.required("url", host);
+    let login = login(&members);
+    let ca = members.optional("ca", strings::absolute);
+    let insecure = members.or("insecure", false, |field| insecure(field, engine));
+    if insecure && let Some(ca) = members.get("ca") {
+        return ca.reject("has no effect with insecure: true; remove one of the two");
     }
-    let registry =
-        Registry { name, host, login, ca, insecure, source: Source::Local, origin: None };
-    Some(registry)
+    let (name, host, login) = (name?, host?, login?);
+    members.if_valid(Registry {
+        name,
+        host,
+        login,
+        ca,
+        insecure,
+        source: Source::Local,
+        origin: None,
+    })
 }
 
 /// Parses a registry URL into the host name that image references use.
-fn host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+fn host(field: &Field) -> Option<String> {
     let expected = "a registry such as registry.example:5000 or https://registry.example";
-    field.parse(expected, diagnostics, |text| {
+    field.parse(expected, |text| {
         if text.starts_with("http://") {
             return Err("uses plain HTTP; remove http:// and set insecure: true instead".to_owned());
         }
@@ -56,9 +56,7 @@ fn host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte);
         // Do not echo this URL in the error, because it may contain a password.
         if host.contains('@') {
-            return Err(
-                "must not contain credentials; use the username and password fields".to_owned()
-            );
+            return Err("must not contain credentials; use the username and password fields".into());
         }
         if host.is_empty() || !host.bytes().all(plain) {
             return Err(must_be(expected, text));
@@ -79,31 +77,32 @@ fn host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     })
 }
 
-fn login(members: &Members<'_>, diagnostics: &mut Diagnostics) -> Option<Option<Login>> {
-    let username = members.optional("username", diagnostics, |field, diagnostics| {
-        let expected = "a username";
-        field.parse(expected, diagnostics, |text| match text.contains(':') {
-            true => Err("must not contain a colon".to_owned()),
-            false => credential(text),
-        })
-    });
-    let password = members.optional("password", diagnostics, password);
-    match (username?, password?) {
+/// Returns `Some(None)` if there are no credentials, and `None` after reporting an error.
+fn login(members: &Members) -> Option<Option<Login>> {
+    let username = members.get("username").map(|field| field.parse("a username", username));
+    let password = members.get("password").map(|field| password(&field));
+    match (username, password) {
         (None, None) => Some(None),
-        (Some(username), Some(password)) => Some(Some(Login { username, password })),
-        (Some(_), None) => members.required("password", diagnostics, |_, _| None),
-        (None, Some(_)) => members.required("username", diagnostics, |_, _| None),
+        (Some(username), Some(password)) => {
+            Some(Some(Login { username: username?, password: password? }))
+        }
+        (Some(username), None) => username.and_then(|_| members.required("password", |_| None)),
+        (None, Some(password)) => password.and_then(|_| members.required("username", |_| None)),
     }
 }
 
+fn username(text: &str) -> Result<String, String> {
+    if text.contains(':') { Err("must not contain a colon".to_owned()) } else { credential(text) }
+}
+
 /// Parses a registry password: either inline text or `{file: /path}`.
-fn password(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Password> {
-    if matches!(field.node.value, Value::Mapping(_)) {
-        let members = field.members(&schema::PASSWORD, diagnostics)?;
-        return members.required("file", diagnostics, strings::absolute).map(Password::File);
+fn password(field: &Field) -> Option<Password> {
+    if field.is_mapping() {
+        let members = field.members(&schema::PASSWORD)?;
+        return members.required("file", strings::absolute).map(Password::File);
     }
     let expected = "a string, or {file: /path}";
-    field.parse(expected, diagnostics, credential).map(|text| Password::Text(Secret::new(text)))
+    field.parse(expected, credential).map(|text| Password::Text(Secret::new(text)))
 }
 
 fn credential(text: &str) -> Result<String, String> {
@@ -116,16 +115,12 @@ fn credential(text: &str) -> Result<String, String> {
 
 /// Parses a registry's `insecure` flag. It is rejected on Docker, which only reads this setting
 /// from its own daemon config.
-fn insecure(
-    field: &Field<'_>,
-    engine: Option<EngineKind>,
-    diagnostics: &mut Diagnostics,
-) -> Option<bool> {
-    let is_insecure = enums::flag(field, diagnostics)?;
+fn insecure(field: &Field, engine: Option<EngineKind>) -> Option<bool> {
+    let is_insecure = enums::flag(field)?;
     if is_insecure && engine == Some(EngineKind::Docker) {
         let message = "is not supported on Docker; add the registry to insecure-registries in \
                  /etc/docker/daemon.json, restart Docker, and remove this line";
-        return field.reject(diagnostics, message);
+        return field.reject(message);
     }
     Some(is_insecure)
 }

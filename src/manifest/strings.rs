@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use crate::domain::runtime::container::label;
 use crate::limits::MANIFEST_NAME_BYTES;
 use crate::util::text::quoted;
-use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
 
 /// Parses an image reference. Only obviously invalid references are rejected; the engine validates
 /// the rest.
-pub fn image(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+pub fn image(field: &Field) -> Option<String> {
     let expected = "an image such as nginx:1.27 or registry.example/team/app:2";
-    field.parse(expected, diagnostics, |text| match image_error(text) {
+    field.parse(expected, |text| match image_error(text) {
         None => Ok(text.to_owned()),
         Some(detail) => Err(format!("must be {expected}, found {}, {detail}", quoted(text))),
     })
@@ -47,15 +46,13 @@ fn image_error(text: &str) -> Option<&'static str> {
 }
 
 /// Parses an absolute path.
-pub fn absolute(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
-    field.parse_opt("an absolute path", diagnostics, |text| {
-        text.starts_with('/').then(|| text.to_owned())
-    })
+pub fn absolute(field: &Field) -> Option<String> {
+    field.parse_opt("an absolute path", |text| text.starts_with('/').then(|| text.to_owned()))
 }
 
 /// Parses `user` or `user:group`, each given by name or numeric ID.
-pub fn user(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
-    field.parse_opt("a user or user:group, by name or number", diagnostics, |text| {
+pub fn user(field: &Field) -> Option<String> {
+    field.parse_opt("a user or user:group, by name or number", |text| {
         (text.split(':').count() <= 2 && text.split(':').all(is_single_word))
             .then(|| text.to_owned())
     })
@@ -67,44 +64,37 @@ pub fn is_single_word(text: &str) -> bool {
 }
 
 /// Parses an image platform such as `linux/arm64`.
-pub fn platform(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+pub fn platform(field: &Field) -> Option<String> {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let is_part = |part: &str| !part.is_empty() && part.bytes().all(is_plain);
-    field.parse_opt("a platform such as linux/arm64 or linux/arm/v7", diagnostics, |text| {
+    field.parse_opt("a platform such as linux/arm64 or linux/arm/v7", |text| {
         let is_valid = (2..=3).contains(&text.split('/').count()) && text.split('/').all(is_part);
         is_valid.then(|| text.to_owned())
     })
 }
 
 /// Parses `spec.entrypoint`: the program and its first arguments.
-pub fn entrypoint(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
-    let parts = arguments(field, diagnostics)?;
+pub fn entrypoint(field: &Field) -> Option<Vec<String>> {
+    let parts = arguments(field)?;
     if parts.first().is_some_and(String::is_empty) {
-        return field
-            .reject(diagnostics, "begins with an empty string; the first part is the program");
+        return field.reject("begins with an empty string; the first part is the program");
     }
     Some(parts)
 }
 
 /// Parses a list of arguments. A single string is rejected, because splitting it would require
 /// shell quoting rules.
-pub fn arguments(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
-    let parts = list(field, "a list of strings such as [sh, -c, \"sleep 10\"]", diagnostics)?;
+pub fn arguments(field: &Field) -> Option<Vec<String>> {
+    let parts = list(field, "a list of strings such as [sh, -c, \"sleep 10\"]")?;
     if parts.is_empty() {
-        return field.reject(diagnostics, "is an empty list; omit it to use the image's default");
+        return field.reject("is an empty list; omit it to use the image's default");
     }
     Some(parts)
 }
 
 /// Parses a list of strings. All items are checked, even after an error.
-pub fn list(
-    field: &Field<'_>,
-    expected: &str,
-    diagnostics: &mut Diagnostics,
-) -> Option<Vec<String>> {
-    let items = field.items(expected, diagnostics)?;
-    let texts: Vec<_> = items.map(|item| item.text("a string", diagnostics)).collect();
-    texts.into_iter().map(|text| text.map(str::to_owned)).collect()
+pub fn list(field: &Field, expected: &str) -> Option<Vec<String>> {
+    field.list_of(expected, |_, item| item.text("a string").map(str::to_owned))
 }
 
 /// Returns true if `name` is a valid name for a volume or network.
@@ -115,12 +105,9 @@ pub fn is_object_name(name: &str) -> bool {
 }
 
 /// Parses the user's `metadata.labels`.
-pub fn labels(
-    field: &Field<'_>,
-    diagnostics: &mut Diagnostics,
-) -> Option<BTreeMap<String, String>> {
-    field.map_of("a mapping of labels to values", diagnostics, label_error, |value, diagnostics| {
-        value.text("a string, number or boolean", diagnostics).map(str::to_owned)
+pub fn labels(field: &Field) -> Option<BTreeMap<String, String>> {
+    field.map_of("a mapping of labels to values", label_error, |value| {
+        value.text("a string, number or boolean").map(str::to_owned)
     })
 }
 

@@ -6,14 +6,11 @@ use std::rc::Rc;
 
 use crate::domain::ids::{DnsLabel, EngineKind, WorkloadKey};
 use crate::domain::spec::workload::{Port, Protocol};
-use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
 
 /// State that is collected while the manifests of one apply are parsed.
 #[derive(Default)]
 pub struct ParseContext<'a> {
-    /// The errors found in the current file.
-    pub diagnostics: Diagnostics,
     /// The engine whose supported fields are checked. `None` skips the check, because it was done
     /// earlier or the engine is unknown.
     pub engine: Option<EngineKind>,
@@ -79,31 +76,24 @@ impl<'a> ParseContext<'a> {
 
     /// Registers the key of the workload being parsed. Reports an error and returns false if the
     /// apply already has that key.
-    pub fn claim_name(&mut self, field: &Field<'_>, key: &WorkloadKey) -> bool {
+    pub fn claim_name(&mut self, field: &Field, key: &WorkloadKey) -> bool {
         self.current_workload = Some(Rc::new(key.clone()));
-        let location = Location { file: self.file, line: field.line() };
-        match self.names.get(key) {
-            Some(first) => {
-                let message =
-                    format_args!("{key} is already defined in {}:{}", first.file, first.line);
-                field.report(&mut self.diagnostics, message);
-                false
-            }
-            None => {
-                self.names.insert(key.clone(), location);
-                true
-            }
+        if let Some(Location { file, line }) = self.names.get(key) {
+            field.report(format_args!("{key} is already defined in {file}:{line}"));
+            return false;
         }
+        self.names.insert(key.clone(), Location { file: self.file, line: field.line() });
+        true
     }
 
     /// Registers a registry name. Reports an error and returns false if the apply already has a
     /// registry with that name.
-    pub fn claim_registry(&mut self, line: usize, name: &DnsLabel) -> bool {
-        let location = Location { file: self.file, line };
+    pub fn claim_registry(&mut self, metadata: &Field, name: &DnsLabel) -> bool {
+        let location = Location { file: self.file, line: metadata.line() };
         let Some(first) = self.registries.insert(name.clone(), location) else { return true };
-        let (name, file, before) = (name.as_str(), first.file, first.line);
-        let message = format_args!("registry {name} is already defined in {file}:{before}");
-        self.diagnostics.add(line, || "metadata.name".to_owned(), message);
+        let message =
+            format!("registry {name} is already defined in {}:{}", first.file, first.line);
+        metadata.report_key("name", metadata.line(), message);
         false
     }
 
@@ -115,7 +105,7 @@ impl<'a> ParseContext<'a> {
 
     /// Registers a published host port. Reports an error and returns false if it conflicts with
     /// another port in the apply.
-    pub fn claim_port(&mut self, field: &Field<'_>, port: &Port) -> bool {
+    pub fn claim_port(&mut self, field: &Field, port: &Port) -> bool {
         let Some(number) = port.host_port else { return true };
         let slot = |scope| PortKey { port: number, protocol: port.protocol, scope };
         let (taken, conflicting) = scopes(port.host_ip);
@@ -125,10 +115,8 @@ impl<'a> ParseContext<'a> {
             let protocol = port.protocol.as_str();
             let owner = first.owner.as_ref().map(|key| format!(" by {key}")).unwrap_or_default();
             let Location { file, line } = first.location;
-            let message = format!(
-                "host port {number}/{protocol} is already published{owner} in {file}:{line}"
-            );
-            field.report(&mut self.diagnostics, message);
+            let port = format!("host port {number}/{protocol}");
+            field.report(format_args!("{port} is already published{owner} in {file}:{line}"));
         }
         let location = Location { file: self.file, line: field.line() };
         let claim = PortClaim { location, owner: self.current_workload.clone() };

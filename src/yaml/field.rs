@@ -1,6 +1,7 @@
 //! Helpers for reading typed values from a YAML tree and reporting errors with their field path and
 //! line.
 
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
@@ -9,9 +10,9 @@ use super::{Diagnostics, Entry, Node, Value};
 use crate::util::text::{must_be, quoted};
 
 /// A function that reads a field's value. Returns `None` after reporting an error.
-pub trait Decoder<T>: FnOnce(&Field<'_>, &mut Diagnostics) -> Option<T> {}
+pub trait Decoder<T>: FnOnce(&Field) -> Option<T> {}
 
-impl<T, F: FnOnce(&Field<'_>, &mut Diagnostics) -> Option<T>> Decoder<T> for F {}
+impl<T, F: FnOnce(&Field) -> Option<T>> Decoder<T> for F {}
 
 /// A YAML node together with its path from the document root. The path is only formatted when an
 /// error is reported.
@@ -22,6 +23,8 @@ pub struct Field<'a> {
     key_line: usize,
     segment: PathSegment<'a>,
     parent: Option<&'a Field<'a>>,
+    /// Receives the errors of the whole file.
+    diagnostics: &'a RefCell<Diagnostics>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -41,16 +44,24 @@ pub struct Schema {
 }
 
 /// The entries of a YAML mapping, with helpers to read them by key.
-#[derive(Clone, Copy, Debug)]
+///
+/// An invalid value is reported and then treated as absent, so that all keys can be read and all
+/// errors reported at once. Pass the result to [`Members::if_valid`] before using it.
+#[derive(Debug)]
 pub struct Members<'a> {
     field: &'a Field<'a>,
     entries: &'a [Entry],
+    has_invalid_value: Cell<bool>,
 }
 
 impl<'a> Field<'a> {
     /// Returns the field for the root of a document.
-    pub fn root(node: &'a Node) -> Self {
-        Self { node, key_line: node.line, segment: PathSegment::Root, parent: None }
+    pub fn root(node: &'a Node, diagnostics: &'a RefCell<Diagnostics>) -> Self {
+        Self { node, key_line: node.line, segment: PathSegment::Root, parent: None, diagnostics }
+    }
+
+    pub fn is_mapping(&self) -> bool {
+        matches!(self.node.value, Value::Mapping(_))
     }
 
     /// Returns the line of the field's value, starting at 1.
@@ -69,45 +80,50 @@ impl<'a> Field<'a> {
     }
 
     /// Reports an error for this field.
-    pub fn report(&self, diagnostics: &mut Diagnostics, message: impl Display) {
-        diagnostics.add(self.node.line, || self.path(), message);
+    pub fn report(&self, message: impl Display) {
+        self.diagnostics.borrow_mut().add(self.node.line, || self.path(), message);
+    }
+
+    /// Reports an error on `line` for a key of this mapping, whether or not the key exists.
+    pub fn report_key(&self, key: &str, line: usize, message: impl Display) {
+        self.diagnostics.borrow_mut().add(line, || join(self.path(), key), message);
     }
 
     /// Reports an error for the nested field at `path`, such as `spec.log.driver`, or for its
     /// closest ancestor that exists.
-    pub fn report_at(&self, path: &str, diagnostics: &mut Diagnostics, message: impl Display) {
+    pub fn report_at(&self, path: &str, message: impl Display) {
         let (key, rest) = path.split_once('.').unwrap_or((path, ""));
         let entries = match &self.node.value {
             Value::Mapping(entries) => entries.as_slice(),
             _ => &[],
         };
         match entries.iter().find(|entry| entry.key == key) {
-            Some(entry) => child(self, entry).report_at(rest, diagnostics, message),
-            None => self.report(diagnostics, message),
+            Some(entry) => child(self, entry).report_at(rest, message),
+            None => self.report(message),
         }
     }
 
     /// Reports an error for this field and returns `None`.
-    pub fn reject<T>(&self, diagnostics: &mut Diagnostics, message: impl Display) -> Option<T> {
-        self.report(diagnostics, message);
+    pub fn reject<T>(&self, message: impl Display) -> Option<T> {
+        self.report(message);
         None
     }
 
     /// Rejects this field because it has the wrong kind of value.
-    fn mismatch<T>(&self, diagnostics: &mut Diagnostics, expected: &str) -> Option<T> {
-        self.reject(diagnostics, format!("must be {expected}, found {}", self.node.describe()))
+    fn mismatch<T>(&self, expected: &str) -> Option<T> {
+        self.reject(format!("must be {expected}, found {}", self.node.describe()))
     }
 
     /// Returns the literal text of a scalar. For any other value, reports an error that says
     /// `expected`.
-    pub fn text(&self, expected: &str, diagnostics: &mut Diagnostics) -> Option<&'a str> {
+    pub fn text(&self, expected: &str) -> Option<&'a str> {
         match &self.node.value {
             // Neither the engines nor the kernel accept strings that contain NUL.
             Value::Scalar(scalar) if scalar.text.contains('\0') => {
-                self.reject(diagnostics, "must not contain a NUL character")
+                self.reject("must not contain a NUL character")
             }
             Value::Scalar(scalar) if !scalar.is_null() => Some(&scalar.text),
-            _ => self.mismatch(diagnostics, expected),
+            _ => self.mismatch(expected),
         }
     }
 
@@ -116,52 +132,38 @@ impl<'a> Field<'a> {
     pub fn parse<T>(
         &self,
         expected: &str,
-        diagnostics: &mut Diagnostics,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Option<T> {
-        let text = self.text(expected, diagnostics)?;
-        parse(text).map_err(|message| self.report(diagnostics, message)).ok()
+        let text = self.text(expected)?;
+        parse(text).map_err(|message| self.report(message)).ok()
     }
 
     /// Parses a scalar with `parse`. If that returns `None`, reports that the field must be
     /// `expected`.
-    pub fn parse_opt<T>(
-        &self,
-        expected: &str,
-        diagnostics: &mut Diagnostics,
-        parse: impl FnOnce(&str) -> Option<T>,
-    ) -> Option<T> {
-        self.parse(expected, diagnostics, |text| parse(text).ok_or_else(|| must_be(expected, text)))
+    pub fn parse_opt<T>(&self, expected: &str, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
+        self.parse(expected, |text| parse(text).ok_or_else(|| must_be(expected, text)))
     }
 
-    /// Returns the items of a list, or reports an error if the value is not a list.
-    pub fn items<'s>(
-        &'s self,
+    /// Decodes each item of a list with `read`, which also gets the item's index. All items are
+    /// checked, even after an error.
+    pub fn list_of<T>(
+        &self,
         expected: &str,
-        diagnostics: &mut Diagnostics,
-    ) -> Option<impl Iterator<Item = Field<'s>> + use<'s, 'a>> {
-        let Value::Sequence(items) = &self.node.value else {
-            return self.mismatch(diagnostics, expected);
-        };
-        Some(items.iter().enumerate().map(|(index, node)| Field {
-            node,
-            key_line: node.line,
-            segment: PathSegment::Index(index),
-            parent: Some(self),
-        }))
+        mut read: impl FnMut(usize, &Field) -> Option<T>,
+    ) -> Option<Vec<T>> {
+        let Value::Sequence(items) = &self.node.value else { return self.mismatch(expected) };
+        let values = items.iter().enumerate().map(|(index, node)| {
+            let segment = PathSegment::Index(index);
+            read(index, &Field { node, key_line: node.line, segment, parent: Some(self), ..*self })
+        });
+        values.collect::<Vec<_>>().into_iter().collect()
     }
 
     /// Returns the entries of a mapping without checking its keys, or reports an error if the value
     /// is not a mapping.
-    pub fn mapping<'s>(
-        &'s self,
-        expected: &str,
-        diagnostics: &mut Diagnostics,
-    ) -> Option<Members<'s>> {
-        let Value::Mapping(entries) = &self.node.value else {
-            return self.mismatch(diagnostics, expected);
-        };
-        Some(Members { field: self, entries })
+    pub fn mapping(&self, expected: &str) -> Option<Members<'_>> {
+        let Value::Mapping(entries) = &self.node.value else { return self.mismatch(expected) };
+        Some(Members { field: self, entries, has_invalid_value: Cell::new(false) })
     }
 
     /// Decodes a mapping with user-chosen keys. `key_error` returns the error for an invalid key.
@@ -169,28 +171,23 @@ impl<'a> Field<'a> {
     pub fn map_of<T>(
         &self,
         expected: &str,
-        diagnostics: &mut Diagnostics,
         key_error: impl Fn(&str) -> Option<String>,
         read: impl Decoder<T> + Copy,
     ) -> Option<BTreeMap<String, T>> {
-        let entries = self.mapping(expected, diagnostics)?.all().map(|(key, field)| {
-            let key_error = key_error(key).map(|error| field.report(diagnostics, error));
-            Some((key.to_owned(), read(&field, diagnostics).filter(|_| key_error.is_none())?))
+        let entries = self.mapping(expected)?.all().map(|(key, field)| {
+            let key_error = key_error(key).map(|error| field.report(error));
+            Some((key.to_owned(), read(&field).filter(|_| key_error.is_none())?))
         });
         entries.collect::<Vec<_>>().into_iter().collect()
     }
 
     /// Returns the entries of a mapping and reports each key that `schema` does not allow. The
     /// mapping is still returned, so that its other keys can be validated.
-    pub fn members<'s>(
-        &'s self,
-        schema: &Schema,
-        diagnostics: &mut Diagnostics,
-    ) -> Option<Members<'s>> {
-        let members = self.mapping(&schema.expected(), diagnostics)?;
+    pub fn members<'s>(&'s self, schema: &Schema) -> Option<Members<'s>> {
+        let members = self.mapping(&schema.expected())?;
         for (key, field) in members.all().filter(|(key, _)| !schema.keys.contains(key)) {
             // Report the line of the key and not of its value, because the key is the error.
-            diagnostics.add(field.key_line, || field.path(), schema.unknown_key_message(key));
+            self.report_key(key, field.key_line, schema.unknown_key_message(key));
         }
         Some(members)
     }
@@ -228,50 +225,42 @@ impl<'a> Members<'a> {
         self.entries.iter().find(|entry| entry.key == key).map(|entry| child(self.field, entry))
     }
 
-    /// Reads an optional key with `read`. Returns `Some(None)` if the key is absent, and `None` if
-    /// `read` reported an error.
-    pub fn optional<T>(
-        &self,
-        key: &str,
-        diagnostics: &mut Diagnostics,
-        read: impl Decoder<T>,
-    ) -> Option<Option<T>> {
-        match self.get(key) {
-            Some(field) => read(&field, diagnostics).map(Some),
-            None => Some(None),
+    /// Reads an optional key with `read`. Returns `None` if the key is absent or its value is invalid.
+    pub fn optional<T>(&self, key: &str, read: impl Decoder<T>) -> Option<T> {
+        let value = read(&self.get(key)?);
+        if value.is_none() {
+            self.has_invalid_value.set(true);
         }
+        value
     }
 
-    /// Reads an optional key with `read`, using `default` if the key is absent. Returns `None` if
-    /// `read` reported an error.
-    pub fn or<T>(
-        &self,
-        key: &str,
-        default: T,
-        diagnostics: &mut Diagnostics,
-        read: impl Decoder<T>,
-    ) -> Option<T> {
-        Some(self.optional(key, diagnostics, read)?.unwrap_or(default))
+    /// Reads an optional key with `read`. Returns `default` if the key is absent or invalid.
+    pub fn or<T>(&self, key: &str, default: T, read: impl Decoder<T>) -> T {
+        self.optional(key, read).unwrap_or(default)
+    }
+
+    /// Like [`Members::or`], with the type's default value.
+    pub fn or_default<T: Default>(&self, key: &str, read: impl Decoder<T>) -> T {
+        self.or(key, T::default(), read)
     }
 
     /// Reads a key with `read`, and reports an error if the key is absent.
-    pub fn required<T>(
-        &self,
-        key: &str,
-        diagnostics: &mut Diagnostics,
-        read: impl Decoder<T>,
-    ) -> Option<T> {
-        let value = self.optional(key, diagnostics, read)?;
-        if value.is_none() {
-            diagnostics.add(self.field.key_line, || join(self.field.path(), key), "is missing");
+    pub fn required<T>(&self, key: &str, read: impl Decoder<T>) -> Option<T> {
+        if self.get(key).is_none() {
+            self.field.report_key(key, self.field.key_line, "is missing");
         }
-        value
+        self.optional(key, read)
+    }
+
+    /// Returns `decoded` unless one of the values that were read so far was invalid.
+    pub fn if_valid<T>(&self, decoded: T) -> Option<T> {
+        (!self.has_invalid_value.get()).then_some(decoded)
     }
 }
 
 fn child<'a>(parent: &'a Field<'a>, entry: &'a Entry) -> Field<'a> {
     let (node, segment) = (&*entry.value, PathSegment::Key(&entry.key));
-    Field { node, key_line: entry.line, segment, parent: Some(parent) }
+    Field { node, key_line: entry.line, segment, parent: Some(parent), ..*parent }
 }
 
 /// Appends `key` to a field path. A key that would be ambiguous in a path is quoted.

@@ -9,9 +9,9 @@ use std::rc::Rc;
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_INDICATORS, MANIFEST_NODES};
 use crate::util::text::quoted;
 
-pub mod field;
+pub(crate) mod field;
 mod json;
-pub mod nearest;
+pub(crate) mod nearest;
 mod read;
 
 #[cfg(test)]
@@ -22,12 +22,14 @@ mod tests;
 pub struct Node {
     /// Line number, starting at 1. A value repeated through an alias has the line of its anchor.
     pub line: usize,
+    /// The content, with aliases resolved.
     pub value: Value,
 }
 
 /// The content of a YAML node.
 #[derive(Debug, PartialEq)]
 pub enum Value {
+    /// A string, number, boolean or null, not yet interpreted.
     Scalar(Scalar),
     /// A list. Its nodes are reference-counted, so that an alias can repeat a node without copying
     /// it.
@@ -48,9 +50,11 @@ pub struct Scalar {
 /// One key and value of a YAML mapping.
 #[derive(Debug, PartialEq)]
 pub struct Entry {
+    /// The key's literal text.
     pub key: String,
     /// Line of the key, starting at 1.
     pub line: usize,
+    /// Shared with every alias that refers to the value.
     pub value: Rc<Node>,
 }
 
@@ -91,7 +95,7 @@ impl Bounds {
 }
 
 impl Diagnostics {
-    /// Adds an error. Beyond [`MANIFEST_ERRORS`], errors are only counted.
+    /// Adds an error. Beyond `MANIFEST_ERRORS`, errors are only counted.
     pub fn add(&mut self, line: usize, field: impl FnOnce() -> String, message: impl ToString) {
         if self.kept.len() < MANIFEST_ERRORS {
             self.kept.push(Diagnostic { line, field: field(), message: message.to_string() });
@@ -100,6 +104,7 @@ impl Diagnostics {
         }
     }
 
+    /// Returns true if no error was added.
     pub fn is_empty(&self) -> bool {
         self.kept.is_empty()
     }
@@ -113,7 +118,7 @@ impl Diagnostics {
 
 impl Diagnostic {
     /// Formats the error as `file:line: field: message`.
-    pub fn format_with_file(&self, file: &impl std::fmt::Display) -> String {
+    pub(crate) fn format_with_file(&self, file: &impl std::fmt::Display) -> String {
         let line = if self.line > 0 { format!(":{}", self.line) } else { String::new() };
         let field = if self.field.is_empty() { "" } else { ": " };
         format!("{file}{line}{field}{}: {}", self.field, self.message)
@@ -150,7 +155,7 @@ pub fn read(text: &str, bounds: Bounds, diagnostics: &mut Diagnostics) -> Vec<Rc
 
 /// Converts a file's bytes to text. Fails if there are more than `bytes_max` bytes or they are not
 /// UTF-8.
-pub fn text(bytes: Vec<u8>, bytes_max: usize) -> Result<String, Diagnostic> {
+pub(crate) fn text(bytes: Vec<u8>, bytes_max: usize) -> Result<String, Diagnostic> {
     let file_error = |message| Diagnostic { line: 0, field: String::new(), message };
     if bytes.len() > bytes_max {
         return Err(file_error(too_long(bytes_max)));

@@ -91,15 +91,14 @@ impl<'f> Reader<'f> {
         let line = error.marker().line();
         let mut near = text.lines().enumerate().skip(line.saturating_sub(1)).take(2);
         let indentation = |line: &str| line.len() - line.trim_start().len();
-        match near.find(|(_, line)| line[..indentation(line)].contains('\t')) {
-            Some((index, _)) => {
-                let message = "is indented with a tab; YAML requires spaces";
-                self.diagnostics.add(index + 1, String::new, message);
-            }
-            None => {
-                let message = format_args!("is not valid YAML: {}", error.info());
-                self.diagnostics.add(line, String::new, message);
-            }
+        if let Some((index, _)) = near.find(|(_, line)| line[..indentation(line)].contains('\t')) {
+            self.diagnostics.add(
+                index + 1,
+                String::new,
+                "is indented with a tab; YAML requires spaces",
+            );
+        } else {
+            self.diagnostics.add(line, String::new, format!("is not valid YAML: {}", error.info()));
         }
     }
 
@@ -113,10 +112,9 @@ impl<'f> Reader<'f> {
             return self.fail(line, "has a NUL character; this is not a text file");
         }
         let indicators = text.bytes().filter(|byte| b",[]{}:?&*!".contains(byte)).count();
-        if indicators > self.bounds.indicators {
-            let max = self.bounds.indicators;
-            return self
-                .fail(0, format_args!("has more than {max} of the characters ,[]{{}}:?&*!"));
+        let max = self.bounds.indicators;
+        if indicators > max {
+            return self.fail(0, format!("has more than {max} of the characters ,[]{{}}:?&*!"));
         }
         Ok(())
     }
@@ -189,10 +187,8 @@ impl<'f> Reader<'f> {
 
     fn alias(&mut self, anchor: usize, line: usize) -> Result<(), Fatal> {
         let Some(Anchored { node, size, depth }) = self.anchors.get(&anchor) else {
-            return self.fail(
-                line,
-                "an alias must refer to a complete, earlier value in the same document",
-            );
+            let message = "an alias must refer to a complete, earlier value in the same document";
+            return self.fail(line, message);
         };
         let (node, size, depth) = (Rc::clone(node), *size, *depth);
         self.add_size(size, line)?;
@@ -227,10 +223,7 @@ impl<'f> Reader<'f> {
     }
 
     fn expects_key(&self) -> bool {
-        matches!(
-            self.open.last(),
-            Some(OpenCollection { items: Items::Mapping { key: None, .. }, .. })
-        )
+        self.open.last().is_some_and(|open| matches!(open.items, Items::Mapping { key: None, .. }))
     }
 
     fn key(&mut self, scalar: &Scalar, line: usize) -> Result<(), Fatal> {

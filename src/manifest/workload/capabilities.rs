@@ -3,8 +3,7 @@
 use crate::domain::spec::security::SecurityOpt;
 use crate::manifest::strings::is_single_word;
 use crate::util::text::must_be;
-use crate::yaml::Diagnostics;
-use crate::yaml::field::{Field, Members};
+use crate::yaml::field::Field;
 use crate::yaml::nearest::did_you_mean;
 
 /// The Linux capabilities, without the `CAP_` prefix.
@@ -56,58 +55,44 @@ const CAPABILITIES: &[&str] = &[
 const ALL: &str = "ALL";
 
 /// Parses a list and rejects duplicate items.
-pub fn list<T: PartialEq>(
-    field: &Field<'_>,
-    expected: (&str, &str),
-    diagnostics: &mut Diagnostics,
+pub fn list<T: PartialEq + Clone>(
+    field: &Field,
+    (expected_list, expected_item): (&str, &str),
     parse: impl Fn(&str) -> Result<T, String>,
 ) -> Option<Vec<T>> {
-    let (expected_list, expected_item) = expected;
-    let (mut values, mut all_valid) = (Vec::new(), true);
-    for item in field.items(expected_list, diagnostics)? {
-        match item.parse(expected_item, diagnostics, &parse) {
-            Some(value) if values.contains(&value) => {
-                item.report(diagnostics, "is a duplicate");
-                all_valid = false;
-            }
-            Some(value) => values.push(value),
-            None => all_valid = false,
+    let mut seen = Vec::new();
+    field.list_of(expected_list, |_, item| {
+        let value = item.parse(expected_item, &parse)?;
+        if seen.contains(&value) {
+            return item.reject("is a duplicate");
         }
-    }
-    all_valid.then_some(values)
+        seen.push(value.clone());
+        Some(value)
+    })
 }
 
 /// Parses `spec.groupAdd`, the supplementary groups.
-pub fn groups(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
+pub fn groups(field: &Field) -> Option<Vec<String>> {
     let expected = "a group by name or number";
-    list(field, ("a list of groups such as [dialout, 20]", expected), diagnostics, |text| {
+    list(field, ("a list of groups such as [dialout, 20]", expected), |text| {
         let invalid = || must_be(expected, text);
         (is_single_word(text) && !text.contains(':')).then(|| text.to_owned()).ok_or_else(invalid)
     })
 }
 
-/// Parses `capAdd` and `capDrop`, and rejects a capability that is in both.
-pub fn capabilities(
-    members: &Members<'_>,
-    diagnostics: &mut Diagnostics,
-) -> (Option<Vec<String>>, Option<Vec<String>>) {
-    let add = members.or("capAdd", Vec::new(), diagnostics, capability_list);
-    let mut drop = members.or("capDrop", Vec::new(), diagnostics, capability_list);
-    if let (Some(add), Some(dropped), Some(field)) = (&add, &drop, members.get("capDrop"))
-        && let Some(both) = dropped.iter().find(|name| add.contains(name))
-    {
-        field.report(
-            diagnostics,
-            format_args!("drops {both}, which capAdd adds; remove one of them"),
-        );
-        drop = None;
+/// Parses `capDrop`, and rejects a capability that is also in `added`.
+pub fn dropped(field: &Field, added: &[String]) -> Option<Vec<String>> {
+    let dropped = capability_list(field)?;
+    match dropped.iter().find(|name| added.contains(name)) {
+        Some(both) => field.reject(format!("drops {both}, which capAdd adds; remove one of them")),
+        None => Some(dropped),
     }
-    (add, drop)
 }
 
-fn capability_list(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<String>> {
+/// Parses a list of capabilities, such as `capAdd`.
+pub fn capability_list(field: &Field) -> Option<Vec<String>> {
     let expected = ("a list of capabilities such as [NET_ADMIN]", "a capability such as NET_ADMIN");
-    list(field, expected, diagnostics, capability)
+    list(field, expected, capability)
 }
 
 /// Normalizes a capability name to uppercase without `CAP_`, the form that all engines accept.
@@ -125,9 +110,9 @@ const SECURITY_OPT: &str =
     "no-new-privileges, seccomp=unconfined, apparmor=<profile> or label=<part>";
 
 /// Parses `spec.securityOpt`.
-pub fn security_opts(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<SecurityOpt>> {
+pub fn security_opts(field: &Field) -> Option<Vec<SecurityOpt>> {
     let expected = "a list of security options such as [no-new-privileges]";
-    list(field, (expected, SECURITY_OPT), diagnostics, security_opt)
+    list(field, (expected, SECURITY_OPT), security_opt)
 }
 
 fn security_opt(text: &str) -> Result<SecurityOpt, String> {

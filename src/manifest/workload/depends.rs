@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::domain::ids::{DnsLabel, WorkloadKey};
 use crate::domain::spec::dependency::{Condition, Dependency, OnUpdate};
@@ -13,7 +13,6 @@ use crate::manifest::validate_set::ParseContext;
 use crate::manifest::{enums, schema};
 use crate::util::text::quoted;
 use crate::yaml::field::Field;
-use crate::yaml::{Diagnostics, Value};
 
 /// The allowed values of `onUpdate`.
 const ON_UPDATE: &[(&str, OnUpdate)] =
@@ -21,33 +20,27 @@ const ON_UPDATE: &[(&str, OnUpdate)] =
 
 /// Parses `spec.dependsOn`. A name without an application refers to the workload's own application.
 pub fn depends_on(
-    field: &Field<'_>,
-    context: &mut ParseContext<'_>,
+    field: &Field,
+    context: &mut ParseContext,
 ) -> Option<BTreeMap<WorkloadKey, Dependency>> {
     // If the workload's own name is invalid, that is already reported. Use a placeholder
     // application that matches no other.
     let own_application = context.application().unwrap_or_else(DnsLabel::lowest);
-    let diagnostics = &mut context.diagnostics;
-    let members = field.mapping("a mapping such as {db: running}", diagnostics)?;
+    let members = field.mapping("a mapping such as {db: running}")?;
     let count = members.all().count();
     if count > MAX_DEPENDENCIES {
-        let message =
-            format_args!("lists {count} workloads; at most {MAX_DEPENDENCIES} are allowed");
-        return field.reject(diagnostics, message);
+        return field
+            .reject(format!("lists {count} workloads; at most {MAX_DEPENDENCIES} are allowed"));
     }
     let (mut all, mut all_valid) = (BTreeMap::new(), true);
     for (name, value) in members.all() {
-        let key =
-            key(name, &own_application).map_err(|message| value.report(diagnostics, message)).ok();
-        let Some((key, dependency)) = key.zip(dependency(&value, diagnostics)) else {
+        let key = key(name, &own_application).map_err(|message| value.report(message)).ok();
+        let Some((key, dependency)) = key.zip(dependency(&value)) else {
             all_valid = false;
             continue;
         };
         if all.contains_key(&key) {
-            value.report(
-                diagnostics,
-                format_args!("is {key}, which is already listed; remove the duplicate"),
-            );
+            value.report(format_args!("is {key}, which is already listed; remove the duplicate"));
             all_valid = false;
         }
         all.insert(key, dependency);
@@ -69,47 +62,30 @@ fn key(name: &str, own_application: &DnsLabel) -> Result<WorkloadKey, String> {
 }
 
 /// Parses one dependency: either just a condition, or a mapping with `condition` and `onUpdate`.
-fn dependency(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Dependency> {
+fn dependency(field: &Field) -> Option<Dependency> {
     let condition = choice(Condition::NAMES);
-    if !matches!(field.node.value, Value::Mapping(_)) {
-        let condition = condition(field, diagnostics)?;
+    if !field.is_mapping() {
+        let condition = condition(field)?;
         return Some(Dependency { condition, on_update: condition.default_on_update() });
     }
-    let members = field.members(&schema::DEPENDENCY, diagnostics)?;
-    let condition = members.required("condition", diagnostics, condition);
-    let on_update = members.optional("onUpdate", diagnostics, choice(ON_UPDATE));
-    let (condition, on_update) = (condition?, on_update?);
-    Some(Dependency { condition, on_update: on_update.unwrap_or(condition.default_on_update()) })
-}
-
-/// One dependency in the JSON form of a manifest.
-#[derive(Serialize)]
-#[serde(untagged)]
-pub enum DependencyJson {
-    Short(&'static str),
-    #[serde(rename_all = "camelCase")]
-    Long {
-        condition: &'static str,
-        on_update: &'static str,
-    },
+    let members = field.members(&schema::DEPENDENCY)?;
+    let condition = members.required("condition", condition);
+    let on_update = members.optional("onUpdate", choice(ON_UPDATE));
+    let condition = condition?;
+    let on_update = on_update.unwrap_or(condition.default_on_update());
+    members.if_valid(Dependency { condition, on_update })
 }
 
 /// Renders the dependencies of a workload in `own_application`, each in its shortest form.
-pub fn render(spec: &Spec, own_application: &DnsLabel) -> BTreeMap<String, DependencyJson> {
-    let all = spec.depends_on.iter().map(|(key, dependency)| {
-        let name = if key.application == *own_application {
-            key.name.to_string()
-        } else {
-            key.to_string()
-        };
-        let Dependency { condition, on_update } = dependency;
-        let json = if *on_update == condition.default_on_update() {
-            DependencyJson::Short(condition.as_str())
-        } else {
-            let on_update = enums::name_of(ON_UPDATE, on_update);
-            DependencyJson::Long { condition: condition.as_str(), on_update }
-        };
-        (name, json)
+pub fn render(spec: &Spec, own_application: &DnsLabel) -> BTreeMap<String, Value> {
+    let all = spec.depends_on.iter().map(|(key, Dependency { condition, on_update })| {
+        let is_own = key.application == *own_application;
+        let name = if is_own { key.name.to_string() } else { key.to_string() };
+        if *on_update == condition.default_on_update() {
+            return (name, json!(condition.as_str()));
+        }
+        let on_update = enums::name_of(ON_UPDATE, on_update);
+        (name, json!({"condition": condition.as_str(), "onUpdate": on_update}))
     });
     all.collect()
 }

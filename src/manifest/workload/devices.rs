@@ -7,51 +7,39 @@ use super::volumes::{is_target, normalize_path};
 use crate::domain::spec::security::{Device, Tmpfs};
 use crate::util::size::{format_size, size};
 use crate::util::text::quoted;
-use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
 
 const DEVICE: &str = "a device such as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw";
 const TMPFS: &str = "a tmpfs mount such as /tmp or /tmp:size=8Mi,mode=1777";
 
 /// Parses `spec.devices`. No two devices may have the same path in the container.
-pub fn devices(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Device>> {
+pub fn devices(field: &Field) -> Option<Vec<Device>> {
     let expected = r#"a list of devices such as ["/dev/ttyUSB0"]"#;
-    list_with_unique_targets(field, (expected, DEVICE), diagnostics, device, |device: &Device| {
-        &device.target
-    })
+    list_with_unique_targets(field, (expected, DEVICE), device, |device| &device.target)
 }
 
 /// Parses `spec.tmpfs`.
-pub fn tmpfs(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Tmpfs>> {
+pub fn tmpfs(field: &Field) -> Option<Vec<Tmpfs>> {
     let expected = r#"a list of tmpfs mounts such as ["/tmp:size=8Mi"]"#;
-    list_with_unique_targets(field, (expected, TMPFS), diagnostics, parse_tmpfs, |tmpfs: &Tmpfs| {
-        &tmpfs.target
-    })
+    list_with_unique_targets(field, (expected, TMPFS), parse_tmpfs, |tmpfs| &tmpfs.target)
 }
 
 /// Parses a list whose items must all have different paths in the container.
 pub fn list_with_unique_targets<T>(
-    field: &Field<'_>,
+    field: &Field,
     (expected_list, expected_item): (&str, &str),
-    diagnostics: &mut Diagnostics,
     parse: fn(&str) -> Result<T, String>,
     target: fn(&T) -> &str,
 ) -> Option<Vec<T>> {
-    let (mut found, mut all_valid) = (Vec::new(), true);
-    let mut taken: BTreeMap<String, usize> = BTreeMap::new();
-    for (index, item) in field.items(expected_list, diagnostics)?.enumerate() {
-        let Some(value) = item.parse(expected_item, diagnostics, parse) else {
-            all_valid = false;
-            continue;
-        };
+    let mut taken = BTreeMap::new();
+    field.list_of(expected_list, |index, item| {
+        let value = item.parse(expected_item, parse)?;
         let target = target(&value);
-        if let Some(first) = taken.insert(normalize_path(target), index) {
-            item.report(diagnostics, format_args!("{target} is also the target of item [{first}]"));
-            all_valid = false;
+        match taken.insert(normalize_path(target), index) {
+            Some(first) => item.reject(format!("{target} is also the target of item [{first}]")),
+            None => Some(value),
         }
-        found.push(value);
-    }
-    all_valid.then_some(found)
+    })
 }
 
 fn device(text: &str) -> Result<Device, String> {
@@ -86,21 +74,13 @@ pub fn format_device(device: &Device) -> String {
 
 fn parse_tmpfs(text: &str) -> Result<Tmpfs, String> {
     let invalid = |detail: &str| format!("must be {TMPFS}, found {}{detail}", quoted(text));
-    let (target, options) = match text.split_once(':') {
-        Some((target, options)) => (target, Some(options)),
-        None => (text, None),
-    };
+    let (target, options) = text.split_once(':').unzip();
+    let target = target.unwrap_or(text);
     if !is_target(target) {
         return Err(invalid(", whose path is not absolute or is the root of the container"));
     }
     let mut tmpfs = Tmpfs { target: target.to_owned(), size_bytes: None, mode: None, exec: false };
     for option in options.into_iter().flat_map(|options| options.split(',')) {
-        let unknown = || {
-            invalid(&format!(
-                ", whose option {} is repeated or is not size, mode or exec",
-                quoted(option)
-            ))
-        };
         match option.split_once('=') {
             Some(("size", text)) if tmpfs.size_bytes.is_none() => {
                 tmpfs.size_bytes = Some(size(text).map_err(|detail| format!("size {detail}"))?);
@@ -108,14 +88,14 @@ fn parse_tmpfs(text: &str) -> Result<Tmpfs, String> {
             Some(("mode", text)) if tmpfs.mode.is_none() => {
                 let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
                 let plain = text.bytes().all(|byte| byte.is_ascii_digit());
-                let mode = mode.filter(|_| plain);
-                tmpfs.mode =
-                    Some(mode.ok_or_else(|| {
-                        invalid(", whose mode is not an octal number such as 1777")
-                    })?);
+                let error = || invalid(", whose mode is not an octal number such as 1777");
+                tmpfs.mode = Some(mode.filter(|_| plain).ok_or_else(error)?);
             }
             None if option == "exec" && !tmpfs.exec => tmpfs.exec = true,
-            _ => return Err(unknown()),
+            _ => {
+                let detail = "is repeated or is not size, mode or exec";
+                return Err(invalid(&format!(", whose option {} {detail}", quoted(option))));
+            }
         }
     }
     Ok(tmpfs)

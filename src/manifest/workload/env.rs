@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use crate::domain::spec::workload::EnvFile;
 use crate::manifest::strings::name_error;
 use crate::manifest::{schema, strings};
+use crate::yaml::Value;
 use crate::yaml::field::Field;
-use crate::yaml::{Diagnostics, Value};
 
 /// Environment variables that the agent sets in every container, and that a manifest may not set.
 const INJECTED: &[&str] = &[
@@ -24,44 +24,42 @@ const EXPECTED: &str = "a string, number or boolean";
 type Env = (BTreeMap<String, String>, BTreeMap<String, EnvFile>);
 
 /// Parses `spec.env`. Each value keeps its literal text, whatever type YAML would assign to it.
-pub fn env(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Env> {
-    let members = field.mapping("a mapping such as {NAME: value}", diagnostics)?;
+pub fn env(field: &Field) -> Option<Env> {
+    let members = field.mapping("a mapping such as {NAME: value}")?;
     let ((mut env, mut files), mut all_valid) = (Env::default(), true);
     for (name, value) in members.all() {
-        let error = env_name_error(name);
-        if let Some(error) = &error {
-            value.report(diagnostics, error);
+        if let Some(error) = env_name_error(name) {
+            value.report(error);
+            all_valid = false;
         }
-        let is_valid = match &value.node.value {
-            Value::Mapping(_) => {
-                let file = file(&value, diagnostics);
-                file.map(|file| drop(files.insert(name.to_owned(), file))).is_some()
-            }
-            _ => {
-                let text = value_text(&value, diagnostics);
-                text.map(|text| drop(env.insert(name.to_owned(), text.to_owned()))).is_some()
-            }
-        };
-        all_valid &= is_valid && error.is_none();
+        if value.is_mapping()
+            && let Some(file) = file(&value)
+        {
+            files.insert(name.to_owned(), file);
+        } else if !value.is_mapping()
+            && let Some(text) = value_text(&value)
+        {
+            env.insert(name.to_owned(), text.to_owned());
+        } else {
+            all_valid = false;
+        }
     }
     all_valid.then_some((env, files))
 }
 
 /// Parses a variable's value of the form `{file: /path}`.
-fn file(value: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<EnvFile> {
-    let members = value.members(&schema::ENV_VALUE, diagnostics)?;
-    let path = members.required("file", diagnostics, strings::absolute)?;
+fn file(value: &Field) -> Option<EnvFile> {
+    let members = value.members(&schema::ENV_VALUE)?;
+    let path = members.required("file", strings::absolute)?;
     Some(EnvFile { path, secret_digest: None })
 }
 
-fn value_text<'a>(value: &Field<'a>, diagnostics: &mut Diagnostics) -> Option<&'a str> {
+fn value_text<'a>(value: &Field<'a>) -> Option<&'a str> {
     match &value.node.value {
         Value::Scalar(scalar) if scalar.is_null() => {
-            let message =
-                "must be a string, number or boolean, found nothing; write \"\" for empty";
-            value.reject(diagnostics, message)
+            value.reject(format!("must be {EXPECTED}, found nothing; write \"\" for empty"))
         }
-        _ => value.text(EXPECTED, diagnostics),
+        _ => value.text(EXPECTED),
     }
 }
 

@@ -1,19 +1,17 @@
-//! Parses and renders `spec.healthCheck`.
-
-use serde::Serialize;
+//! Parses `spec.healthCheck`.
 
 use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
 use crate::domain::spec::workload::RestartPolicy;
 use crate::limits::{HEALTH_RETRIES_MAX, MIN_HEALTH_PERIOD_MS};
 use crate::manifest::enums::choice;
 use crate::manifest::quantity::{duration, number};
-use crate::manifest::{enums, schema, strings};
+use crate::manifest::{schema, strings};
 use crate::util::text::quoted;
+use crate::yaml::Value;
 use crate::yaml::field::{Field, Members};
-use crate::yaml::{Diagnostics, Value};
 
 /// The allowed values of `onUnhealthy`.
-const ON_UNHEALTHY: &[(&str, OnUnhealthy)] =
+pub const ON_UNHEALTHY: &[(&str, OnUnhealthy)] =
     &[("restart", OnUnhealthy::Restart), ("none", OnUnhealthy::Report)];
 
 const TEST: &str = "a command such as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or \
@@ -21,62 +19,51 @@ const TEST: &str = "a command such as [CMD, /bin/probe], [CMD-SHELL, \"wget -q l
 
 /// Parses `spec.healthCheck`. `policy` is the workload's restart policy, or `None` if that was
 /// invalid.
-pub fn health_check(
-    field: &Field<'_>,
-    policy: Option<RestartPolicy>,
-    diagnostics: &mut Diagnostics,
-) -> Option<HealthCheck> {
-    let members = field.members(&schema::HEALTH_CHECK, diagnostics)?;
-    let test = members.required("test", diagnostics, test);
+pub fn health_check(field: &Field, policy: Option<RestartPolicy>) -> Option<HealthCheck> {
+    let members = field.members(&schema::HEALTH_CHECK)?;
+    let test = members.required("test", test);
     if test == Some(None) {
-        return reject_other_keys(&members, diagnostics).then_some(HealthCheck::Off);
+        return reject_other_keys(&members).then_some(HealthCheck::Off);
     }
     let default = Check::new(Test::Shell(String::new()));
-    let interval =
-        members.or("interval", default.interval, diagnostics, duration(MIN_HEALTH_PERIOD_MS));
-    let timeout =
-        members.or("timeout", default.timeout, diagnostics, duration(MIN_HEALTH_PERIOD_MS));
-    let start_period = members.or("startPeriod", default.start_period, diagnostics, duration(0));
-    let retries =
-        members.or("retries", default.retries, diagnostics, number(1..=HEALTH_RETRIES_MAX));
-    let on_unhealthy = on_unhealthy(&members, policy, diagnostics);
-    Some(HealthCheck::On(Check {
+    let check = Check {
+        interval: members.or("interval", default.interval, duration(MIN_HEALTH_PERIOD_MS)),
+        timeout: members.or("timeout", default.timeout, duration(MIN_HEALTH_PERIOD_MS)),
+        start_period: members.or("startPeriod", default.start_period, duration(0)),
+        retries: members.or("retries", default.retries, number(1..=HEALTH_RETRIES_MAX)),
+        on_unhealthy: on_unhealthy(&members, policy),
         test: test??,
-        interval: interval?,
-        timeout: timeout?,
-        start_period: start_period?,
-        retries: retries?,
-        on_unhealthy: on_unhealthy?,
-    }))
+    };
+    members.if_valid(HealthCheck::On(check))
 }
 
 /// Rejects all keys other than `test` in a disabled health check. Returns true if there are none.
-fn reject_other_keys(members: &Members<'_>, diagnostics: &mut Diagnostics) -> bool {
+fn reject_other_keys(members: &Members) -> bool {
     let mut only_test = true;
     for (key, field) in members.all().filter(|(key, _)| *key != "test") {
         only_test = false;
         // Unknown keys have already been reported.
         if schema::HEALTH_CHECK.keys.contains(&key) {
-            field.report(diagnostics, "has no effect when test is NONE; remove it");
+            field.report("has no effect when test is NONE; remove it");
         }
     }
     only_test
 }
 
 /// Parses a health check's `test`. `Some(None)` means that the check is disabled with `NONE`.
-fn test(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<Test>> {
+fn test(field: &Field) -> Option<Option<Test>> {
     if !matches!(field.node.value, Value::Sequence(_)) {
-        let line = field.text(TEST, diagnostics)?;
+        let line = field.text(TEST)?;
         // A Dockerfile puts these keywords before the command. Passed to a shell, they would make
         // every probe fail.
         let word = line.split_whitespace().next().unwrap_or_default();
         if matches!(word, "NONE" | "CMD" | "CMD-SHELL") {
             let message = format!("has {word} at the start of a shell command; use {TEST}");
-            return field.reject(diagnostics, message);
+            return field.reject(message);
         }
-        return shell(field, line, diagnostics).map(Some);
+        return shell(field, line).map(Some);
     }
-    let mut args = strings::list(field, TEST, diagnostics)?.into_iter();
+    let mut args = strings::list(field, TEST)?.into_iter();
     let form = args.next();
     let rest: Vec<String> = args.collect();
     let message = match (form.as_deref(), rest.as_slice()) {
@@ -84,7 +71,7 @@ fn test(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<Test>
         (Some("CMD"), [program, ..]) if !program.is_empty() => {
             return Some(Some(Test::Exec(rest)));
         }
-        (Some("CMD-SHELL"), [line]) => return shell(field, line, diagnostics).map(Some),
+        (Some("CMD-SHELL"), [line]) => return shell(field, line).map(Some),
         (Some("NONE"), _) => "must not have arguments after NONE".to_owned(),
         (Some("CMD"), _) => "has no program after CMD".to_owned(),
         (Some("CMD-SHELL"), _) => {
@@ -99,65 +86,27 @@ fn test(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<Test>
         }
         (None, _) => format!("must be {TEST}, found an empty list"),
     };
-    field.reject(diagnostics, message)
+    field.reject(message)
 }
 
-fn shell(field: &Field<'_>, line: &str, diagnostics: &mut Diagnostics) -> Option<Test> {
+fn shell(field: &Field, line: &str) -> Option<Test> {
     if line.trim().is_empty() {
-        return field.reject(diagnostics, "is an empty shell command, which would always succeed");
+        return field.reject("is an empty shell command, which would always succeed");
     }
     Some(Test::Shell(line.to_owned()))
 }
 
 /// Parses `onUnhealthy`. With restart policy `never`, the default is `none` and `restart` is
 /// rejected.
-fn on_unhealthy(
-    members: &Members<'_>,
-    policy: Option<RestartPolicy>,
-    diagnostics: &mut Diagnostics,
-) -> Option<OnUnhealthy> {
+fn on_unhealthy(members: &Members, policy: Option<RestartPolicy>) -> OnUnhealthy {
     let never = policy == Some(RestartPolicy::Never);
     let default = if never { OnUnhealthy::Report } else { OnUnhealthy::Restart };
-    members.or("onUnhealthy", default, diagnostics, |field, diagnostics| {
-        let action = choice(ON_UNHEALTHY)(field, diagnostics)?;
+    members.or("onUnhealthy", default, |field| {
+        let action = choice(ON_UNHEALTHY)(field)?;
         if never && action == OnUnhealthy::Restart {
             let message = "is restart, but restart.policy is never; use none or change the policy";
-            return field.reject(diagnostics, message);
+            return field.reject(message);
         }
         Some(action)
     })
-}
-
-/// `spec.healthCheck` in the JSON form of a manifest.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct HealthCheckJson<'a> {
-    test: Vec<&'a str>,
-    #[serde(flatten)]
-    on: Option<EnabledCheckJson>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct EnabledCheckJson {
-    interval: String,
-    timeout: String,
-    start_period: String,
-    retries: u32,
-    on_unhealthy: &'static str,
-}
-
-/// Renders a health check with its defaults filled in.
-pub fn render(check: &HealthCheck) -> HealthCheckJson<'_> {
-    let HealthCheck::On(check) = check else {
-        return HealthCheckJson { test: vec!["NONE"], on: None };
-    };
-    let on = EnabledCheckJson {
-        interval: check.interval.to_string(),
-        timeout: check.timeout.to_string(),
-        start_period: check.start_period.to_string(),
-        retries: check.retries,
-        on_unhealthy: enums::name_of(ON_UNHEALTHY, &check.on_unhealthy),
-    };
-    HealthCheckJson { test: check.test.to_list(), on: Some(on) }
 }

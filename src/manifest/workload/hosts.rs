@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use super::capabilities::list;
 use crate::limits::MANIFEST_NAME_BYTES;
 use crate::util::text::{must_be, quoted};
-use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
 
 /// Maximum length of a host name: what every kernel accepts, minus one for software that counts the
@@ -14,9 +13,9 @@ use crate::yaml::field::Field;
 const HOSTNAME_BYTES: usize = 63;
 
 /// Parses `spec.hostname`.
-pub fn hostname(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+pub fn hostname(field: &Field) -> Option<String> {
     let expected = "a host name such as web or web.example";
-    field.parse(expected, diagnostics, |text| {
+    field.parse(expected, |text| {
         if text.len() > HOSTNAME_BYTES {
             return Err(format!("has more than {HOSTNAME_BYTES} bytes, found {}", quoted(text)));
         }
@@ -26,23 +25,18 @@ pub fn hostname(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Stri
 }
 
 /// Parses `spec.extraHosts`, the additional entries for `/etc/hosts`.
-pub fn extra_hosts(
-    field: &Field<'_>,
-    diagnostics: &mut Diagnostics,
-) -> Option<BTreeMap<String, IpAddr>> {
+pub fn extra_hosts(field: &Field) -> Option<BTreeMap<String, IpAddr>> {
     let expected = "a mapping such as {plc1: 10.20.0.11}";
     let name_error = |name: &str| {
         let message = "is not a valid host name; use only letters, digits, '-', '_' and '.'";
         (name.len() > MANIFEST_NAME_BYTES || !is_host_name(name)).then(|| message.to_owned())
     };
-    field.map_of(expected, diagnostics, name_error, |value, diagnostics| {
-        value.parse("an IP address", diagnostics, address)
-    })
+    field.map_of(expected, name_error, |value| value.parse("an IP address", address))
 }
 
 /// Parses `spec.dns`, the list of DNS servers.
-pub fn dns(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<IpAddr>> {
-    list(field, ("a list of DNS servers such as [10.0.0.1]", "an IP address"), diagnostics, address)
+pub fn dns(field: &Field) -> Option<Vec<IpAddr>> {
+    list(field, ("a list of DNS servers such as [10.0.0.1]", "an IP address"), address)
 }
 
 fn address(text: &str) -> Result<IpAddr, String> {

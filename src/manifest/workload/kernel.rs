@@ -7,7 +7,6 @@ use crate::manifest::schema;
 use crate::util::text::{digits, must_be};
 use crate::yaml::field::Field;
 use crate::yaml::nearest::did_you_mean;
-use crate::yaml::{Diagnostics, Value};
 
 /// Sysctls that belong to the IPC namespace, in addition to `fs.mqueue.*`.
 const IPC_SYSCTLS: &[&str] = &[
@@ -52,13 +51,10 @@ pub fn is_ipc_sysctl(sysctl: &str) -> bool {
 
 /// Parses `spec.sysctls`. Only namespaced sysctls are allowed, because a container may not change
 /// the host's.
-pub fn sysctls(
-    field: &Field<'_>,
-    diagnostics: &mut Diagnostics,
-) -> Option<BTreeMap<String, String>> {
+pub fn sysctls(field: &Field) -> Option<BTreeMap<String, String>> {
     let expected = "a mapping such as {net.core.somaxconn: 1024}";
-    field.map_of(expected, diagnostics, sysctl_name_error, |value, diagnostics| {
-        value.parse("a string or number", diagnostics, |text| {
+    field.map_of(expected, sysctl_name_error, |value| {
+        value.parse("a string or number", |text| {
             let is_valid = !text.is_empty() && !text.chars().any(char::is_control);
             is_valid.then(|| text.to_owned()).ok_or_else(|| must_be("one line of text", text))
         })
@@ -73,10 +69,7 @@ fn sysctl_name_error(name: &str) -> Option<String> {
 }
 
 /// Parses `spec.ulimits`.
-pub fn ulimits(
-    field: &Field<'_>,
-    diagnostics: &mut Diagnostics,
-) -> Option<BTreeMap<String, Ulimit>> {
+pub fn ulimits(field: &Field) -> Option<BTreeMap<String, Ulimit>> {
     let expected = "a mapping such as {nofile: {soft: 1024, hard: 4096}}";
     let name_error = |name: &str| {
         (!ULIMITS.contains(&name)).then(|| {
@@ -84,31 +77,31 @@ pub fn ulimits(
             format!("is not a known ulimit (allowed: {}){hint}", ULIMITS.join(", "))
         })
     };
-    field.map_of(expected, diagnostics, name_error, ulimit)
+    field.map_of(expected, name_error, ulimit)
 }
 
 /// Parses one ulimit: a single number for both limits, or a mapping with `soft` and `hard`.
-fn ulimit(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Ulimit> {
-    if !matches!(field.node.value, Value::Mapping(_)) {
-        let both = limit(field, diagnostics)?;
+fn ulimit(field: &Field) -> Option<Ulimit> {
+    if !field.is_mapping() {
+        let both = limit(field)?;
         return Some(Ulimit { soft: both, hard: both });
     }
-    let members = field.members(&schema::ULIMIT, diagnostics)?;
-    let soft = members.required("soft", diagnostics, limit);
-    let hard = members.required("hard", diagnostics, limit);
+    let members = field.members(&schema::ULIMIT)?;
+    let soft = members.required("soft", limit);
+    let hard = members.required("hard", limit);
     let (soft, hard) = (soft?, hard?);
     let above = |soft: Option<u64>, hard: u64| soft.is_none_or(|soft| soft > hard);
     if hard.is_some_and(|hard| above(soft, hard)) {
         let (soft, hard) = (limit_value(soft), limit_value(hard));
         let message =
             format_args!("soft ({soft}) is greater than hard ({hard}); raise hard or lower soft");
-        return field.reject(diagnostics, message);
+        return field.reject(message);
     }
     Some(Ulimit { soft, hard })
 }
 
-fn limit(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Option<u64>> {
-    field.parse_opt("a number, or -1 for no limit", diagnostics, |text| match text {
+fn limit(field: &Field) -> Option<Option<u64>> {
+    field.parse_opt("a number, or -1 for no limit", |text| match text {
         "-1" => Some(None),
         // Engines use signed 64-bit integers.
         _ => digits::<i64>(text).map(|number| Some(number.unsigned_abs())),
@@ -122,12 +115,12 @@ pub fn limit_value(limit: Option<u64>) -> i64 {
 
 /// Validates the syntax of a cpuset and returns it unchanged. The engine checks whether the CPUs
 /// exist.
-pub fn cpuset(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
+pub fn cpuset(field: &Field) -> Option<String> {
     let is_range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
         digits::<u16>(first).zip(digits::<u16>(last)).is_some_and(|(first, last)| first <= last)
     };
-    field.parse_opt("a set of CPUs such as 0, 0-1 or 0,2-3", diagnostics, |text| {
+    field.parse_opt("a set of CPUs such as 0, 0-1 or 0,2-3", |text| {
         text.split(',').all(is_range).then(|| text.to_owned())
     })
 }

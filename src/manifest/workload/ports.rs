@@ -12,31 +12,16 @@ const EXPECTED: &str = "a port such as 8080:80, 127.0.0.1:5353:53/udp, [::1]:80:
 /// Parses `spec.ports`. A host address and port may be published only once in an apply.
 ///
 /// Ports are rejected on the networks `host` and `none`, where the engine would ignore them.
-pub fn ports(
-    field: &Field<'_>,
-    network: Option<&Network>,
-    context: &mut ParseContext<'_>,
-) -> Option<Vec<Port>> {
-    let ignored_on = match network {
-        Some(Network::Host) => Some("host, which shares all ports with the host"),
-        Some(Network::None) => Some("none"),
-        _ => None,
-    };
-    if let Some(network) = ignored_on {
-        let message = format!("has no effect with network {network}; remove it");
-        return field.reject(&mut context.diagnostics, message);
+pub fn ports(field: &Field, network: &Network, context: &mut ParseContext) -> Option<Vec<Port>> {
+    match network {
+        Network::Host => field.reject(
+            "has no effect with network host, which shares all ports with the host; remove it",
+        ),
+        Network::None => field.reject("has no effect with network none; remove it"),
+        _ => field.list_of(r#"a list of ports such as ["8080:80"]"#, |_, item| {
+            item.parse(EXPECTED, port).filter(|port| context.claim_port(item, port))
+        }),
     }
-    let (mut ports, mut all_valid) = (Vec::new(), true);
-    for item in field.items(r#"a list of ports such as ["8080:80"]"#, &mut context.diagnostics)? {
-        match item.parse(EXPECTED, &mut context.diagnostics, port) {
-            Some(port) => {
-                all_valid &= context.claim_port(&item, &port);
-                ports.push(port);
-            }
-            None => all_valid = false,
-        }
-    }
-    all_valid.then_some(ports)
 }
 
 /// Formats a port in the syntax that [`port`] parses.
@@ -67,7 +52,10 @@ fn port(text: &str) -> Result<Port, String> {
     if rest.contains('-') {
         return Err(invalid("; ranges are not supported, list each port"));
     }
-    let number = |text: &str| digits::<u16>(text).filter(|port| *port > 0);
+    let number = |text: &str| {
+        let port = digits::<u16>(text).filter(|port| *port > 0);
+        port.ok_or_else(|| invalid("; a port is a number from 1 to 65535"))
+    };
     let (host, container) = match rest.split_once(':') {
         Some((host, container)) => (host, container),
         None if host_ip.is_none() => ("", rest),
@@ -76,11 +64,9 @@ fn port(text: &str) -> Result<Port, String> {
     // As in Docker, an empty host port after an address lets the engine pick the port.
     let host_port = match host {
         "" if host_ip.is_some() || !rest.contains(':') => None,
-        _ => Some(number(host).ok_or_else(|| invalid("; a port is a number from 1 to 65535"))?),
+        _ => Some(number(host)?),
     };
-    let container_port =
-        number(container).ok_or_else(|| invalid("; a port is a number from 1 to 65535"))?;
-    Ok(Port { host_ip, host_port, container_port, protocol })
+    Ok(Port { host_ip, host_port, container_port: number(container)?, protocol })
 }
 
 /// Splits a port binding into its leading IP address, if any, and the rest.

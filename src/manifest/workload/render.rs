@@ -3,199 +3,143 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
+use serde_json::value::{RawValue, to_raw_value};
+use serde_json::{Value, json};
 
-use super::security::SecurityContextJson;
-use super::{depends, health, ports, volumes};
+use super::{depends, devices, health, kernel, ports, volumes};
 use crate::domain::ids::WorkloadKey;
-use crate::domain::spec::workload::{LogSpec, Resources, RestartSpec, Spec, StopSpec};
+use crate::domain::spec::health_check::HealthCheck;
+use crate::domain::spec::security::SecurityContext;
+use crate::domain::spec::workload::{Resources, Spec};
 use crate::manifest::enums;
 use crate::util::size::format_size;
 
+/// A JSON object that keeps its keys in insertion order, unlike [`Value`].
+#[derive(Default)]
+struct Object(Vec<(&'static str, Box<RawValue>)>);
+
+impl Object {
+    /// Adds a field, unless `value` is `None`, `false`, or an empty list or mapping.
+    fn with(mut self, key: &'static str, value: impl Serialize) -> Self {
+        let json = to_raw_value(&value).expect("string keys and plain values always serialize");
+        if !matches!(json.get(), "null" | "false" | "[]" | "{}") {
+            self.0.push((key, json));
+        }
+        self
+    }
+
+    /// Adds a list of strings, unless it is empty.
+    fn with_list<T>(self, key: &'static str, items: &[T], format: fn(&T) -> String) -> Self {
+        self.with(key, items.iter().map(format).collect::<Vec<_>>())
+    }
+}
+
+impl Serialize for Object {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(key, value)| (key, value)))
+    }
+}
+
 /// Renders a manifest as one line of JSON. Parsing the result gives the same workload.
 pub fn manifest(key: &WorkloadKey, labels: &BTreeMap<String, String>, spec: &Spec) -> String {
-    let document = DocumentJson {
-        api_version: "bargee/v1",
-        kind: "Workload",
-        metadata: MetadataJson {
-            name: key.name.as_str(),
-            application: key.application.as_str(),
-            labels,
-        },
-        spec: spec_json(key, spec),
-    };
+    let metadata = Object::default()
+        .with("name", key.name.as_str())
+        .with("application", key.application.as_str())
+        .with("labels", labels);
+    let document = Object::default()
+        .with("apiVersion", "bargee/v1")
+        .with("kind", "Workload")
+        .with("metadata", metadata)
+        .with("spec", spec_json(key, spec));
     serde_json::to_string(&document).expect("string keys and plain values always serialize")
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct DocumentJson<'a> {
-    api_version: &'static str,
-    kind: &'static str,
-    metadata: MetadataJson<'a>,
-    spec: SpecJson<'a>,
+fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
+    let Spec { restart, stop, log, .. } = spec;
+    let restart = Object::default()
+        .with("policy", enums::name_of(enums::RESTART_POLICY, &restart.policy))
+        .with("delay", restart.delay.to_string())
+        .with("maxDelay", restart.max_delay.to_string())
+        .with("stuck", enums::name_of(enums::STUCK, &restart.crash_loop_policy));
+    let stop = Object::default().with("signal", &stop.signal).with("grace", stop.grace.to_string());
+    let log = Object::default()
+        .with("driver", &log.driver)
+        .with("maxSize", format_size(log.max_size_bytes))
+        .with("maxFiles", log.max_files);
+    let json = Object::default()
+        .with("image", &spec.image)
+        .with("pull", enums::name_of(enums::PULL, &spec.pull))
+        .with("platform", &spec.platform)
+        .with("entrypoint", &spec.entrypoint)
+        .with("command", &spec.command)
+        .with("workingDir", &spec.working_dir)
+        .with("user", &spec.user)
+        .with("env", env_json(spec))
+        .with_list("ports", &spec.ports, ports::format_port)
+        .with_list("volumes", &spec.mounts, volumes::format_mount)
+        .with("network", enums::network_name(&spec.network));
+    with_security(json, &spec.security_context)
+        .with("resources", resources_json(&spec.resources))
+        .with("restart", restart)
+        .with("rerun", enums::name_of(enums::RERUN, &spec.rerun))
+        .with("stop", stop)
+        .with("healthCheck", spec.health_check.as_ref().map(health_check_json))
+        .with("dependsOn", depends::render(spec, &key.application))
+        .with("schedule", spec.schedule)
+        .with("log", log)
 }
 
-#[derive(Serialize)]
-struct MetadataJson<'a> {
-    name: &'a str,
-    application: &'a str,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    labels: &'a BTreeMap<String, String>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct SpecJson<'a> {
-    image: &'a str,
-    pull: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    platform: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    entrypoint: Option<&'a [String]>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    command: Option<&'a [String]>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    working_dir: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    user: Option<&'a str>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    env: BTreeMap<&'a str, EnvJson<'a>>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    ports: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    volumes: Vec<String>,
-    network: &'a str,
-    #[serde(flatten)]
-    security: SecurityContextJson<'a>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    resources: Option<ResourcesJson<'a>>,
-    restart: RestartJson,
-    rerun: &'static str,
-    stop: StopJson<'a>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    health_check: Option<health::HealthCheckJson<'a>>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    depends_on: BTreeMap<String, depends::DependencyJson>,
-    schedule: u32,
-    log: LogJson<'a>,
-}
-
-/// An environment variable's value, or the file that it is read from.
-#[derive(Serialize)]
-#[serde(untagged)]
-enum EnvJson<'a> {
-    Value(&'a str),
-    File { file: &'a str },
-}
-
-#[derive(Serialize, Default, PartialEq)]
-#[serde(rename_all = "camelCase")]
-struct ResourcesJson<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cpus: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    memory: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    memory_reservation: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    memory_swap: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cpuset: Option<&'a str>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    cpu_bind: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pids: Option<u32>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct RestartJson {
-    policy: &'static str,
-    delay: String,
-    max_delay: String,
-    stuck: &'static str,
-}
-
-#[derive(Serialize)]
-struct StopJson<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    signal: Option<&'a str>,
-    grace: String,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct LogJson<'a> {
-    driver: &'a str,
-    max_size: String,
-    max_files: u32,
-}
-
-fn spec_json<'a>(key: &WorkloadKey, spec: &'a Spec) -> SpecJson<'a> {
-    SpecJson {
-        image: &spec.image,
-        pull: enums::name_of(enums::PULL, &spec.pull),
-        platform: spec.platform.as_deref(),
-        entrypoint: spec.entrypoint.as_deref(),
-        command: spec.command.as_deref(),
-        working_dir: spec.working_dir.as_deref(),
-        user: spec.user.as_deref(),
-        env: env_json(spec),
-        ports: spec.ports.iter().map(ports::format_port).collect(),
-        volumes: spec.mounts.iter().map(volumes::format_mount).collect(),
-        network: enums::network_name(&spec.network),
-        security: SecurityContextJson::new(&spec.security_context),
-        resources: resources_json(&spec.resources),
-        restart: restart_json(&spec.restart),
-        rerun: enums::name_of(enums::RERUN, &spec.rerun),
-        stop: stop_json(&spec.stop),
-        health_check: spec.health_check.as_ref().map(health::render),
-        depends_on: depends::render(spec, &key.application),
-        schedule: spec.schedule,
-        log: log_json(&spec.log),
-    }
-}
-
-fn env_json(spec: &Spec) -> BTreeMap<&str, EnvJson<'_>> {
-    let values = spec.env.iter().map(|(name, value)| (name.as_str(), EnvJson::Value(value)));
-    let files = spec.env_files.iter();
-    let files = files.map(|(name, file)| (name.as_str(), EnvJson::File { file: &file.path }));
+fn env_json(spec: &Spec) -> BTreeMap<&String, Value> {
+    let values = spec.env.iter().map(|(name, value)| (name, json!(value)));
+    let files = spec.env_files.iter().map(|(name, file)| (name, json!({"file": file.path})));
     values.chain(files).collect()
 }
 
-fn resources_json(resources: &Resources) -> Option<ResourcesJson<'_>> {
-    let json = ResourcesJson {
+fn with_security(json: Object, security: &SecurityContext) -> Object {
+    let ulimits = security.ulimits.iter().map(|(name, limit)| {
+        let (soft, hard) = (kernel::limit_value(limit.soft), kernel::limit_value(limit.hard));
+        (name, Object::default().with("soft", soft).with("hard", hard))
+    });
+    json.with("groupAdd", &security.groups)
+        .with_list("tmpfs", &security.tmpfs, devices::format_tmpfs)
+        .with_list("devices", &security.devices, devices::format_device)
+        .with("hostname", &security.hostname)
+        .with("extraHosts", &security.extra_hosts)
+        .with("dns", &security.dns)
+        .with("privileged", security.privileged)
+        .with("readOnly", security.read_only)
+        .with("capAdd", &security.cap_add)
+        .with("capDrop", &security.cap_drop)
+        .with_list("securityOpt", &security.security_opts, ToString::to_string)
+        .with("sysctls", &security.sysctls)
+        .with("ulimits", ulimits.collect::<BTreeMap<_, _>>())
+        .with("pid", security.host_pid.then_some("host"))
+        .with("ipc", security.host_ipc.then_some("host"))
+        .with("shmSize", security.shm_bytes.map(format_size))
+        .with("init", security.init)
+}
+
+fn resources_json(resources: &Resources) -> Object {
+    Object::default()
         // The conversion is exact when printed, because an `f64` has 15 significant digits and a
         // `u32` has at most 10.
-        cpus: resources.cpus_milli.map(|milli| f64::from(milli) / 1_000.0),
-        memory: resources.memory_bytes.map(format_size),
-        memory_reservation: resources.memory_reservation_bytes.map(format_size),
-        memory_swap: resources.memory_swap_bytes.map(format_size),
-        cpuset: resources.cpuset.as_deref(),
-        cpu_bind: resources.cpu_bind,
-        pids: resources.pids,
-    };
-    (json != ResourcesJson::default()).then_some(json)
+        .with("cpus", resources.cpus_milli.map(|milli| f64::from(milli) / 1_000.0))
+        .with("memory", resources.memory_bytes.map(format_size))
+        .with("memoryReservation", resources.memory_reservation_bytes.map(format_size))
+        .with("memorySwap", resources.memory_swap_bytes.map(format_size))
+        .with("cpuset", &resources.cpuset)
+        .with("cpuBind", resources.cpu_bind)
+        .with("pids", resources.pids)
 }
 
-fn restart_json(restart: &RestartSpec) -> RestartJson {
-    RestartJson {
-        policy: enums::name_of(enums::RESTART_POLICY, &restart.policy),
-        delay: restart.delay.to_string(),
-        max_delay: restart.max_delay.to_string(),
-        stuck: enums::name_of(enums::STUCK, &restart.crash_loop_policy),
-    }
-}
-
-fn stop_json(stop: &StopSpec) -> StopJson<'_> {
-    StopJson { signal: stop.signal.as_deref(), grace: stop.grace.to_string() }
-}
-
-fn log_json(log: &LogSpec) -> LogJson<'_> {
-    LogJson {
-        driver: &log.driver,
-        max_size: format_size(log.max_size_bytes),
-        max_files: log.max_files,
-    }
+fn health_check_json(check: &HealthCheck) -> Object {
+    let HealthCheck::On(check) = check else { return Object::default().with("test", ["NONE"]) };
+    Object::default()
+        .with("test", check.test.to_list())
+        .with("interval", check.interval.to_string())
+        .with("timeout", check.timeout.to_string())
+        .with("startPeriod", check.start_period.to_string())
+        .with("retries", check.retries)
+        .with("onUnhealthy", enums::name_of(health::ON_UNHEALTHY, &check.on_unhealthy))
 }

@@ -5,18 +5,15 @@ use crate::domain::spec::workload::{Mount, MountSource};
 use crate::limits::MANIFEST_NAME_BYTES;
 use crate::manifest::strings::is_object_name;
 use crate::util::text::quoted;
-use crate::yaml::Diagnostics;
 use crate::yaml::field::Field;
 
 const EXPECTED: &str =
     "a mount such as data:/var/lib/app, /etc/app:/etc/app:ro or /mnt/disk:/d:mounted";
 
 /// Parses `spec.volumes`. No two mounts may have the same path in the container.
-pub fn mounts(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<Mount>> {
+pub fn mounts(field: &Field) -> Option<Vec<Mount>> {
     let expected = r#"a list of mounts such as ["data:/var/lib/app"]"#;
-    list_with_unique_targets(field, (expected, EXPECTED), diagnostics, mount, |mount: &Mount| {
-        &mount.target
-    })
+    list_with_unique_targets(field, (expected, EXPECTED), mount, |mount| &mount.target)
 }
 
 /// Formats a mount in the syntax that [`mount`] parses.
@@ -38,8 +35,8 @@ fn mount(text: &str) -> Result<Mount, String> {
     let invalid = |detail: &str| format!("must be {EXPECTED}, found {}{detail}", quoted(text));
     let parts: Vec<&str> = text.split(':').collect();
     let (source, target, options) = match parts.as_slice() {
-        [source, target] => (*source, *target, None),
-        [source, target, options] => (*source, *target, Some(*options)),
+        [source, target] => (*source, *target, "rw"),
+        [source, target, options] => (*source, *target, *options),
         _ => return Err(invalid("")),
     };
     if !target.starts_with('/') {
@@ -48,15 +45,10 @@ fn mount(text: &str) -> Result<Mount, String> {
     if normalize_path(target).is_empty() {
         return Err(invalid(", whose target is the root of the container"));
     }
-    let (read_only, mounted) = match options {
-        Some(options) => flags(options).ok_or_else(|| {
-            invalid(&format!(
-                ", whose options {} are not a valid combination of ro, rw and mounted",
-                quoted(options)
-            ))
-        })?,
-        None => (false, false),
-    };
+    let (read_only, mounted) = flags(options).ok_or_else(|| {
+        let detail = "are not a valid combination of ro, rw and mounted";
+        invalid(&format!(", whose options {} {detail}", quoted(options)))
+    })?;
     let source = if source.starts_with('/') {
         MountSource::Host { path: source.to_owned(), mounted }
     } else if mounted {
@@ -83,9 +75,7 @@ fn flags(options: &str) -> Option<(bool, bool)> {
 
 fn volume(name: &str) -> Result<String, String> {
     if name.starts_with(['.', '~']) {
-        return Err(
-            ", whose source is neither an absolute path nor the name of a volume".to_owned()
-        );
+        return Err(", whose source is neither an absolute path nor the name of a volume".into());
     }
     if !is_object_name(name) {
         return Err(format!(

@@ -1,5 +1,7 @@
 //! Parses a Sentry DSN, the address of Sentry or a compatible server.
 
+use std::fmt;
+
 /// A Sentry DSN: the server, project and key for error reports.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Dsn {
@@ -31,11 +33,6 @@ impl Dsn {
         dsn.ok_or_else(|| "must be http://KEY@HOST[:PORT]/PROJECT, or none".to_owned())
     }
 
-    /// Returns the DSN with its key hidden, for display.
-    pub fn redacted(&self) -> String {
-        format!("http://***@{}/{}", self.server, self.project)
-    }
-
     pub(super) fn url(&self) -> String {
         format!("http://{}/api/{}/envelope/", self.server, self.project)
     }
@@ -47,8 +44,15 @@ impl Dsn {
     }
 }
 
-impl std::fmt::Debug for Dsn {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.redacted())
+/// Hides the key.
+impl fmt::Display for Dsn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "http://***@{}/{}", self.server, self.project)
+    }
+}
+
+impl fmt::Debug for Dsn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }

@@ -19,13 +19,13 @@ use crate::os::{clock, ffi, random, thread};
 use crate::telemetry::log::dedup::{Deduplicator, Line};
 
 /// How long queued error reports may take to be sent when the process exits.
-const REPORTS_STOP_MS: u64 = 2_000;
+const FLUSH_TIMEOUT_MS: u64 = 2_000;
 /// Timeout for sending one error report.
-const REPORT_MS: u64 = 10_000;
+const SEND_TIMEOUT_MS: u64 = 10_000;
 /// Maximum number of error reports sent per hour, because the network connection may be metered.
-const REPORTS_PER_HOUR: u32 = 30;
+const MAX_REPORTS_PER_HOUR: u32 = 30;
 /// Maximum number of error reports queued for sending. Further reports are dropped.
-const REPORTS_QUEUE: usize = 16;
+const QUEUE_CAPACITY: usize = 16;
 
 /// The log target for panics and for errors that stop the agent.
 pub const FATAL: &str = "fatal";
@@ -59,7 +59,7 @@ struct Report {
 
 /// Installs a panic hook that logs each panic on the panicking thread, while its stack is still
 /// available for a backtrace.
-pub fn log_panics() {
+pub(super) fn log_panics() {
     let default_hook = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         log::error!(target: FATAL, "bug: {panic}");
@@ -70,7 +70,7 @@ pub fn log_panics() {
 impl ErrorReporter {
     /// Starts the thread that sends this node's error reports to the Sentry server at `dsn`.
     pub fn start(dsn: Dsn, node: String) -> io::Result<Self> {
-        let (sender, messages) = bounded(REPORTS_QUEUE);
+        let (sender, messages) = bounded(QUEUE_CAPACITY);
         thread::spawn("reports", move || send_all(&dsn, &node, &messages))?;
         Ok(Self(sender))
     }
@@ -95,7 +95,7 @@ impl ErrorReporter {
 
     /// Waits, with a short timeout, until all queued error reports have been sent.
     pub fn flush(&self) {
-        let deadline_ms = clock::boot_ms() + REPORTS_STOP_MS;
+        let deadline_ms = clock::boot_ms() + FLUSH_TIMEOUT_MS;
         let remaining = || Duration::from_millis(deadline_ms.saturating_sub(clock::boot_ms()));
         let (done, wait) = bounded(0);
         if self.0.send_timeout(Message::Flush { _done: done }, remaining()).is_ok() {
@@ -107,11 +107,11 @@ impl ErrorReporter {
 }
 
 fn send_all(dsn: &Dsn, node: &str, messages: &Receiver<Message>) {
-    let timeout = Some(Duration::from_millis(REPORT_MS));
+    let timeout = Some(Duration::from_millis(SEND_TIMEOUT_MS));
     let config = ureq::Agent::config_builder().proxy(None).timeout_global(timeout);
     let client: ureq::Agent = config.max_redirects(0).max_idle_connections(0).build().into();
-    let (mut deduplicator, mut hour, mut count, mut is_failing) =
-        (Deduplicator::default(), 0, 0, false);
+    let mut deduplicator = Deduplicator::default();
+    let (mut hour, mut count, mut is_failing) = (0, 0, false);
     for message in messages {
         // A flush request is answered by dropping it.
         let Message::Report(report) = message else { continue };
@@ -121,7 +121,7 @@ fn send_all(dsn: &Dsn, node: &str, messages: &Receiver<Message>) {
         }
         deduplicator.take_counts(now_ms);
         let line = Line { level: Level::Error, text: report.text.clone() };
-        if count >= REPORTS_PER_HOUR || !deduplicator.should_write(&line, now_ms) {
+        if count >= MAX_REPORTS_PER_HOUR || !deduplicator.should_write(&line, now_ms) {
             continue;
         }
         count += 1;
@@ -129,7 +129,7 @@ fn send_all(dsn: &Dsn, node: &str, messages: &Receiver<Message>) {
         let sent =
             request.content_type("application/x-sentry-envelope").send(envelope(&report, node));
         if let Some(error) = sent.as_ref().err().filter(|_| !is_failing) {
-            log::warn!("failed to send an error report to {}: {error}", dsn.redacted());
+            log::warn!("failed to send an error report to {dsn}: {error}");
         }
         is_failing = sent.is_err();
     }
