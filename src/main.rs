@@ -105,12 +105,9 @@ fn re_exec(exit_reason: ExitReason) -> io::Error {
     if let Some(name) = args.next() {
         program.arg0(name);
     }
-    let failed = if exit_reason == ExitReason::MigrationFailed {
-        agent::migration_failures().saturating_add(1)
-    } else {
-        0
-    };
-    program.env(agent::MIGRATION_FAILURES_VAR, failed.to_string());
+    let has_failed = exit_reason == ExitReason::MigrationFailed;
+    let failures = if has_failed { agent::migration_failures().saturating_add(1) } else { 0 };
+    program.env(agent::MIGRATION_FAILURES_VAR, failures.to_string());
     program.args(args).exec()
 }
 

@@ -1,7 +1,5 @@
 //! Limits, intervals and timeouts of the API server.
 
-// --- HTTP server ---
-
 /// Maximum number of idle connections on the Unix socket, that is, before or between requests. A
 /// new connection evicts the oldest.
 pub const MAX_IDLE_UNIX_CONNECTIONS: usize = 128;
@@ -58,16 +56,12 @@ pub const API_STOP_MS: u64 = 1_000;
 /// How long a message or deadline may wait for the monitor thread before `/health/live` fails.
 pub const MONITOR_STALL_MS: u64 = 30_000;
 
-// --- authentication ---
-
 /// Number of random bytes in an API token that the agent generates.
 pub const TOKEN_BYTES: usize = 32;
 /// Minimum length of an API token that the user provides.
 pub const TOKEN_MIN_BYTES: usize = 16;
 /// Maximum size of an API token file.
 pub const TOKEN_FILE_BYTES: u64 = 16 << 10;
-
-// --- streams ---
 
 /// Maximum number of concurrent streaming requests: logs, events, execs, and engine calls made on
 /// behalf of a client.
@@ -95,8 +89,6 @@ pub const MAX_LOG_LINES_PER_TIMESTAMP: usize = 8_192;
 /// Maximum number of arguments of an exec command, including the program.
 pub const MAX_EXEC_ARGS: usize = 4_096;
 
-// --- events ---
-
 /// Number of state transitions kept for `GET /v1/events`.
 pub const TRANSITIONS_KEPT: usize = 1_024;
 /// Number of extra state transitions that the store may hold. Old ones are deleted in batches,
@@ -107,8 +99,6 @@ pub const TRANSITION_INFO_BYTES: usize = 512;
 /// Number of transition sequence numbers that the store reserves in advance. The unused ones are
 /// skipped after a crash.
 pub const TRANSITION_BLOCK: u64 = 100_000;
-
-// --- requests, tasks and streams ---
 
 /// Maximum number of unfinished tasks. Further requests get HTTP 429.
 pub const TASK_QUEUE: usize = 100;

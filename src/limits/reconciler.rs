@@ -1,7 +1,5 @@
 //! Limits and periods of the reconciler and its journal.
 
-// --- reconciliation ---
-
 /// Interval between full compares, which check every workload against the engine's container list.
 pub const FULL_COMPARE_MS: u64 = 60_000;
 /// Interval for polling the engine while it is unreachable, or while its event stream is down or
@@ -128,8 +126,6 @@ pub const LOG_FILES_KEPT: u32 = 3;
 /// Default grace period between a container's stop signal and SIGKILL.
 pub const STOP_GRACE_MS: u64 = 10_000;
 
-// --- journal ---
-
 /// Timeout for replaying one journal entry.
 pub const REPLAY_ENTRY_MS: u64 = 32_000;
 /// Maximum time that the journal replay at startup may block changes. After that, changes are
@@ -142,8 +138,6 @@ pub const MAX_ORPHAN_OPERATIONS: usize = 2;
 /// Grace period before a container that was created with this store, but is in no workload's
 /// record, is removed.
 pub const ORPHAN_MS: u64 = 2 * FULL_COMPARE_MS;
-
-// --- dependencies and workloads ---
 
 /// Maximum time that a workload stopped for a dependency's update waits before it starts again,
 /// whatever the result of the update.

@@ -1,7 +1,5 @@
 //! Limits on the agent's own log, metrics, error reports and profiles.
 
-// --- metrics, error reports, profiles ---
-
 /// Upper bounds of the histogram buckets, in microseconds.
 pub const BUCKETS_US: [u64; 8] =
     [10, 100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000];
@@ -20,8 +18,6 @@ pub const PROFILE_STEP_MS: u64 = 11;
 pub const PROFILE_STACKS: usize = 2_000;
 /// Maximum number of frames captured per stack trace.
 pub const STACK_FRAMES: usize = 48;
-
-// --- the agent's own log ---
 
 /// Default maximum size of the agent's log file. One rotated file of the same size is kept.
 pub const AGENT_LOG_BYTES: u64 = 1 << 20;

@@ -27,6 +27,7 @@ impl Cancel {
         }
     }
 
+    /// Returns true once [`Cancel::cancel`] has been called, on any thread.
     pub fn is_cancelled(&self) -> bool {
         matches!(*self.0.lock(), State::Cancelled)
     }

@@ -15,6 +15,7 @@ use crate::limits::STATS_KEPT_OPEN;
 mod layout;
 pub mod limited;
 
+pub use layout::is_in_container;
 use layout::{Mount, UsageFiles};
 
 /// The resource usage of one container. A value that is unreadable or not yet known is `None`.
@@ -70,16 +71,10 @@ enum Format {
     CpuStat,
 }
 
-/// Returns whether the cgroup of process `pid` belongs to container `id`. The PID alone proves
-/// nothing, because it may have been reused by another process.
-pub fn is_in_container(proc: &Path, pid: u32, id: &str) -> bool {
-    layout::is_in_container(proc, id, pid)
-}
-
 /// Returns whether process `pid` is alive and belongs to container `id`. A zombie (exited but not
 /// yet reaped) does not count as alive, although it still has its PID.
 pub fn is_alive_in_container(proc: &Path, pid: u32, id: &str) -> bool {
-    layout::is_in_container(proc, id, pid) && !layout::has_exited(proc, pid)
+    is_in_container(proc, pid, id) && !layout::has_exited(proc, pid)
 }
 
 impl Sampler {
@@ -104,14 +99,12 @@ impl Sampler {
         // container.
         let mut mounts = None;
         for (id, pid) in containers {
-            let usage = self.sample_container(id, pid, tick_ms, &mut mounts);
-            match usage {
+            match self.sample_container(id, pid, tick_ms, &mut mounts) {
                 Some(usage) => report(id, usage),
                 None => drop(self.tracked.remove(id)),
             }
         }
-        let round = self.round;
-        self.tracked.retain(|_, tracked| tracked.round == round);
+        self.tracked.retain(|_, tracked| tracked.round == self.round);
     }
 
     fn sample_container(

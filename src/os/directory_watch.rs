@@ -4,7 +4,6 @@
 use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter};
 use std::os::fd::{AsFd, AsRawFd};
-use std::path::Path;
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -14,6 +13,10 @@ use super::clock;
 
 /// Maximum number of reads from the inotify queue before the manifests directory is scanned.
 const MANIFEST_CHANGE_READS: usize = 64;
+
+const NEW_ENTRY: AddWatchFlags = AddWatchFlags::IN_CREATE.union(AddWatchFlags::IN_MOVED_TO);
+const CLOSED: AddWatchFlags = AddWatchFlags::IN_CLOSE_WRITE.union(AddWatchFlags::IN_MOVED_TO);
+const REMOVED: AddWatchFlags = AddWatchFlags::IN_DELETE.union(AddWatchFlags::IN_MOVED_FROM);
 
 /// An inotify watch on one directory at a time, which can also report changes to the mount table.
 #[derive(Debug)]
@@ -78,26 +81,14 @@ impl DirectoryWatch {
     /// Watches the open `directory` for all file changes, replacing any previous watch. Costs one
     /// system call if the directory is already watched.
     pub fn watch(&mut self, directory: &File) {
-        let all = AddWatchFlags::IN_MODIFY
-            | AddWatchFlags::IN_CLOSE_WRITE
-            | AddWatchFlags::IN_ATTRIB
-            | AddWatchFlags::IN_CREATE
-            | AddWatchFlags::IN_DELETE
-            | AddWatchFlags::IN_DELETE_SELF
-            | AddWatchFlags::IN_MOVE_SELF
-            | AddWatchFlags::IN_MOVED_FROM
-            | AddWatchFlags::IN_MOVED_TO;
-        self.watch_for(directory, all);
+        let contents = AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_ATTRIB;
+        self.watch_for(directory, NEW_ENTRY | contents | CLOSED | REMOVED);
     }
 
     /// Watches `directory` only for newly created or moved-in entries, replacing any previous
     /// watch.
     pub fn watch_for_new_entries(&mut self, directory: &File) {
-        let names = AddWatchFlags::IN_CREATE
-            | AddWatchFlags::IN_MOVED_TO
-            | AddWatchFlags::IN_DELETE_SELF
-            | AddWatchFlags::IN_MOVE_SELF;
-        self.watch_for(directory, names);
+        self.watch_for(directory, NEW_ENTRY);
     }
 
     /// Stops watching the directory. Changes to the mount table are still reported.
@@ -113,7 +104,8 @@ impl DirectoryWatch {
         // Watch through the open descriptor, so that the watch is on this directory even if its
         // path has since been moved or replaced.
         let path = format!("/proc/self/fd/{}", directory.as_raw_fd());
-        let watched = inotify.add_watch(Path::new(&path), flags).ok();
+        let flags = flags | AddWatchFlags::IN_DELETE_SELF | AddWatchFlags::IN_MOVE_SELF;
+        let watched = inotify.add_watch(path.as_str(), flags).ok();
         if let Some(old) = self.watched.filter(|old| watched != Some(*old)) {
             // Removing the previous inotify watch fails harmlessly if its directory has been
             // deleted.
@@ -183,11 +175,9 @@ impl DirectoryWatch {
         let Some(name) = event.name.and_then(|name| name.into_string().ok()) else {
             return Some(Change::Unknown);
         };
-        let closed = AddWatchFlags::IN_CLOSE_WRITE | AddWatchFlags::IN_MOVED_TO;
-        let removed = AddWatchFlags::IN_DELETE | AddWatchFlags::IN_MOVED_FROM;
-        Some(if mask.intersects(removed) {
+        Some(if mask.intersects(REMOVED) {
             Change::Removed(name)
-        } else if mask.intersects(closed) {
+        } else if mask.intersects(CLOSED) {
             Change::Closed(name)
         } else if mask.contains(AddWatchFlags::IN_MODIFY) {
             Change::Written(name)
@@ -232,11 +222,11 @@ mod tests {
 
     #[test]
     fn new_watch_replaces_previous_directory() {
-        let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (first, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (mut watch, _stop) = DirectoryWatch::new().unwrap();
-        watch.watch(&File::open(one.path()).unwrap());
+        watch.watch(&File::open(first.path()).unwrap());
         watch.watch(&File::open(two.path()).unwrap());
-        File::create(one.path().join("a")).unwrap();
+        File::create(first.path().join("a")).unwrap();
         assert_eq!(collect_changes(&watch), []);
         File::create(two.path().join("b")).unwrap();
         let b = "b".to_owned();

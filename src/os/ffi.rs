@@ -17,7 +17,7 @@ use super::clock;
 use crate::limits::{STACK_FRAMES, THREAD_STACK_BYTES};
 
 /// How long the profiler waits for a thread to report its stack trace.
-const STACK_MS: u64 = 250;
+const CAPTURE_TIMEOUT_MS: u64 = 250;
 /// The environment variable that sets the default thread stack size. The standard library reads it
 /// only once.
 const MIN_STACK: &str = "RUST_MIN_STACK";
@@ -45,7 +45,7 @@ pub fn use_small_stacks() {
 }
 
 /// Returns a terminal's size as columns and rows, or `None` if the descriptor is not a terminal.
-pub fn terminal_size(terminal: BorrowedFd<'_>) -> Option<(u16, u16)> {
+pub(crate) fn terminal_size(terminal: BorrowedFd<'_>) -> Option<(u16, u16)> {
     let mut size = libc::winsize { ws_row: 0, ws_col: 0, ws_xpixel: 0, ws_ypixel: 0 };
     // SAFETY: `TIOCGWINSZ` writes exactly one `winsize`, and the pointer refers to one.
     let result = unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCGWINSZ, &raw mut size) };
@@ -54,7 +54,7 @@ pub fn terminal_size(terminal: BorrowedFd<'_>) -> Option<(u16, u16)> {
 
 /// Returns the executable's load offset. Subtract it from a runtime address to get the
 /// corresponding address in the binary file.
-pub fn load_bias() -> usize {
+pub(crate) fn load_bias() -> usize {
     unsafe extern "C" fn first(info: *mut libc::dl_phdr_info, _: usize, to: *mut c_void) -> c_int {
         // SAFETY: `info` is a valid record from the C library, and `to` points to the local
         // variable `bias`.
@@ -82,7 +82,7 @@ const HANDLER_FRAMES: usize = 2;
 
 /// Captures the stack of this process's thread `id` by interrupting it with SIGPROF. Returns the
 /// code addresses, innermost first, or `None` if the thread has exited or is stuck in the kernel.
-pub fn stack_of(id: i32) -> Option<Vec<usize>> {
+pub(crate) fn stack_of(id: i32) -> Option<Vec<usize>> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _guard = ONE_AT_A_TIME.lock();
     let action =
@@ -93,7 +93,7 @@ pub fn stack_of(id: i32) -> Option<Vec<usize>> {
     // SAFETY: `tgkill` takes three integers, and with our own PID it can only signal a thread of
     // this process.
     let sent = unsafe { libc::syscall(libc::SYS_tgkill, getpid().as_raw(), id, libc::SIGPROF) };
-    let deadline_ms = clock::boot_ms() + STACK_MS;
+    let deadline_ms = clock::boot_ms() + CAPTURE_TIMEOUT_MS;
     while TARGET_THREAD.load(Ordering::Acquire) != IDLE {
         if sent != 0 || clock::boot_ms() >= deadline_ms {
             // Withdraw the stack request. If the signal handler is already running, it resets the

@@ -53,15 +53,9 @@ impl LockFile {
     /// [`LockError::File`] for I/O errors.
     pub fn acquire(file: &Path, command: &str) -> Result<Self, LockError> {
         let failed = |source| LockError::File { file: file.to_owned(), source };
-        let opened = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(0o600)
-            .open(file)
-            .map_err(failed)?;
-        match lock(opened) {
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create(true).truncate(false).mode(0o600);
+        match lock(options.open(file).map_err(failed)?) {
             Ok(mut held) => {
                 write_holder(&mut held, command).map_err(failed)?;
                 // The lock file is never deleted: that would let two processes lock two different
@@ -82,15 +76,10 @@ fn lock(mut file: File) -> Result<Flock<File>, (File, Errno)> {
             Err((unlocked_file, Errno::EWOULDBLOCK)) => file = unlocked_file,
             other => return other,
         }
-        pause();
+        // Nothing signals that another process has released a lock, so poll.
+        let _ = poll(&mut [], PollTimeout::from(LOCK_PAUSE_MS));
     }
     Flock::lock(file, FlockArg::LockExclusiveNonblock)
-}
-
-/// Sleeps between lock attempts. Polling is needed because there is no notification when another
-/// process releases a lock.
-fn pause() {
-    let _ = poll(&mut [], PollTimeout::from(LOCK_PAUSE_MS));
 }
 
 fn write_holder(held: &mut File, command: &str) -> io::Result<()> {
@@ -135,7 +124,8 @@ mod tests {
         let first = LockFile::acquire(&path, "killed").unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                pause();
+                // Nothing signals that another process has released a lock, so poll.
+                let _ = poll(&mut [], PollTimeout::from(LOCK_PAUSE_MS));
                 drop(first);
             });
             assert!(LockFile::acquire(&path, "next").is_ok());

@@ -1,29 +1,29 @@
 //! Wrappers around operating system facilities: clocks, threads, signals, files and sockets. Used
 //! by every top-level module except the pure `domain` module.
 
-pub mod atomic_file;
-pub mod boot;
+pub(crate) mod atomic_file;
+pub(crate) mod boot;
 pub mod cancel;
-pub mod capacity;
-pub mod cgroup;
+pub(crate) mod capacity;
+pub(crate) mod cgroup;
 pub mod clock;
 pub mod descriptors;
-pub mod directory_watch;
-pub mod disk;
+pub(crate) mod directory_watch;
+pub(crate) mod disk;
 pub mod ffi;
-pub mod group;
+pub(crate) mod group;
 pub mod http;
-pub mod liveness;
-pub mod lock_file;
+pub(crate) mod liveness;
+pub(crate) mod lock_file;
 pub mod log_context;
-pub mod mount;
-pub mod open;
-pub mod process;
-pub mod process_tree;
-pub mod random;
-pub mod signal;
-pub mod sync;
-pub mod tcp;
+pub(crate) mod mount;
+pub(crate) mod open;
+pub(crate) mod process;
+pub(crate) mod process_tree;
+pub(crate) mod random;
+pub(crate) mod signal;
+pub(crate) mod sync;
+pub(crate) mod tcp;
 pub mod terminal;
 pub mod thread;
-pub mod unix_socket;
+pub(crate) mod unix_socket;

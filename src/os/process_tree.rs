@@ -203,7 +203,10 @@ mod tests {
         }
         kill_session(shell.id()).unwrap();
         assert!(
-            members(proc, shell.id()).unwrap().iter().all(|one| one.state == ProcessState::Zombie)
+            members(proc, shell.id())
+                .unwrap()
+                .iter()
+                .all(|member| member.state == ProcessState::Zombie)
         );
         shell.wait().unwrap();
     }
@@ -219,6 +222,11 @@ mod tests {
             thread::yield_now();
         }
         kill_session(pid).unwrap();
-        assert!(members(proc, leader).unwrap().iter().all(|one| one.state == ProcessState::Zombie));
+        assert!(
+            members(proc, leader)
+                .unwrap()
+                .iter()
+                .all(|member| member.state == ProcessState::Zombie)
+        );
     }
 }

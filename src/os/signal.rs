@@ -12,18 +12,6 @@ use signal_hook::iterator::Signals;
 
 use super::thread;
 
-/// Installs handlers for SIGTERM and SIGINT and returns a channel that receives their signal
-/// numbers. The channel holds one unread signal; further ones are dropped.
-pub fn stop_signals() -> io::Result<Receiver<i32>> {
-    let (sender, receiver) = bounded(1);
-    // A second stop signal that arrives before the first has been handled changes nothing, so it
-    // can be dropped.
-    on(&[SIGTERM, SIGINT], move |signal| {
-        let _ = sender.try_send(signal);
-    })?;
-    Ok(receiver)
-}
-
 /// Installs signal handlers and returns two channels: one for SIGTERM and SIGINT, and one for
 /// SIGHUP. Each holds at most one unread signal.
 pub fn stop_and_reload_signals() -> io::Result<(Receiver<i32>, Receiver<i32>)> {
@@ -42,13 +30,16 @@ pub fn on(signals: &[i32], handler: impl Fn(i32) + Send + 'static) -> io::Result
 }
 
 /// Returns a channel that receives the first SIGTERM or SIGINT, for a program that has to clean up
-/// before it exits. Unlike with [`stop_signals`], a second signal terminates the process as if no
-/// handler were installed.
+/// before it exits. A second signal terminates the process as if no handler were installed.
 pub fn first_stop_signal() -> io::Result<Receiver<i32>> {
     let caught = Arc::new(AtomicBool::new(false));
     for signal in [SIGTERM, SIGINT] {
         flag::register_conditional_default(signal, Arc::clone(&caught))?;
         flag::register(signal, Arc::clone(&caught))?;
     }
-    stop_signals()
+    let (sender, receiver) = bounded(1);
+    on(&[SIGTERM, SIGINT], move |signal| {
+        let _ = sender.try_send(signal);
+    })?;
+    Ok(receiver)
 }

@@ -36,8 +36,7 @@ pub(crate) fn size(text: &str) -> Result<u64, String> {
 /// Formats a size in the syntax that [`size`] parses, using the largest of Ti, Gi and Mi that
 /// divides it evenly, or else plain bytes.
 pub(crate) fn format_size(bytes: u64) -> String {
-    let units = SIZE_UNITS.iter().take(4).skip(1).rev();
-    match units.into_iter().find(|(_, factor)| bytes.is_multiple_of(*factor)) {
+    match SIZE_UNITS[1..4].iter().rfind(|(_, factor)| bytes.is_multiple_of(*factor)) {
         Some((unit, factor)) => format!("{}{unit}", bytes / factor),
         None => bytes.to_string(),
     }

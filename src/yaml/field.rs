@@ -225,7 +225,7 @@ impl<'a> Members<'a> {
         self.entries.iter().find(|entry| entry.key == key).map(|entry| child(self.field, entry))
     }
 
-    /// Reads an optional key with `read`. Returns `None` if the key is absent or its value is invalid.
+    /// Reads an optional key with `read`. Returns `None` if the key is absent or invalid.
     pub fn optional<T>(&self, key: &str, read: impl Decoder<T>) -> Option<T> {
         let value = read(&self.get(key)?);
         if value.is_none() {

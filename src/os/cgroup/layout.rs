@@ -80,8 +80,8 @@ pub fn read(
 }
 
 /// Returns whether process `pid` is in the cgroup of container `id` or in a descendant of that
-/// cgroup.
-pub fn is_in_container(proc: &Path, id: &str, pid: u32) -> bool {
+/// cgroup. The PID alone proves nothing, because it may have been reused by another process.
+pub fn is_in_container(proc: &Path, pid: u32, id: &str) -> bool {
     let groups = fs::read_to_string(proc.join(pid.to_string()).join("cgroup"));
     groups.is_ok_and(|groups| {
         let mut paths = groups.lines().filter_map(|line| line.splitn(3, ':').nth(2));
@@ -110,10 +110,8 @@ fn directory(
 ) -> Option<PathBuf> {
     let path = groups.lines().find_map(|line| cgroup_path(line, controller))?;
     let container_cgroup = container_prefix(path, id)?;
-    mounts
-        .iter()
-        .filter(|mount| mount.serves(controller))
-        .find_map(|mount| mount.resolve(container_cgroup))
+    let mut serving = mounts.iter().filter(|mount| mount.serves(controller));
+    serving.find_map(|mount| mount.resolve(container_cgroup))
 }
 
 /// Returns the cgroup path from a line of `/proc/PID/cgroup` if the line is for `controller`

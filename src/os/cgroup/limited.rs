@@ -29,7 +29,7 @@ const NO_MEMORY_LIMIT: u64 = 1 << 62;
 /// Reads the cgroup limits of container `id`, whose process is `pid`. Returns `None` if that
 /// process has exited.
 pub fn read_limits(proc: &Path, id: &str, pid: u32) -> Option<CgroupLimits> {
-    if !layout::is_in_container(proc, id, pid) {
+    if !layout::is_in_container(proc, pid, id) {
         return None;
     }
     let mounts = layout::mounts(proc).ok()?;

@@ -4,4 +4,4 @@ pub mod stdcopy;
 #[cfg(test)]
 pub(crate) mod stub;
 pub mod unix;
-pub mod upload;
+pub(crate) mod upload;

@@ -33,7 +33,7 @@ pub fn frame(stream: u8, bytes: &[u8]) -> Vec<u8> {
 /// A reader that decodes Docker's multiplexed stream format. Payload is passed on as it arrives and
 /// is never buffered, however large the frame claims to be.
 #[derive(Debug)]
-pub struct Frames<R> {
+pub(crate) struct Frames<R> {
     source: R,
     header: [u8; 8],
     /// The number of bytes of the next frame header that have been read so far.
@@ -130,7 +130,7 @@ impl<R: Read> Frames<R> {
 /// A reader that decodes Docker's multiplexed stream format and merges standard output and standard
 /// error into one byte stream.
 #[derive(Debug)]
-pub struct MergedOutput<R>(Frames<R>);
+pub(crate) struct MergedOutput<R>(Frames<R>);
 
 impl<R: Read> MergedOutput<R> {
     pub fn new(source: R) -> Self {

@@ -23,7 +23,7 @@ use crate::os::unix_socket;
 
 /// Size of the input buffer and of the output buffer of one HTTP connection. This also limits the
 /// size of a response's headers.
-const UNIX_HTTP_BUFFER_BYTES: usize = 16 << 10;
+const BUFFER_BYTES: usize = 16 << 10;
 
 /// Returns an HTTP client that makes all its connections to the Unix socket `socket`. The host part
 /// of request URLs is ignored.
@@ -40,8 +40,8 @@ pub fn agent(socket: &Path, connect_timeout: Duration) -> Agent {
         .timeout_connect(Some(connect_timeout))
         .max_idle_connections(UNIX_HTTP_IDLE)
         .max_idle_connections_per_host(UNIX_HTTP_IDLE)
-        .input_buffer_size(UNIX_HTTP_BUFFER_BYTES)
-        .output_buffer_size(UNIX_HTTP_BUFFER_BYTES)
+        .input_buffer_size(BUFFER_BYTES)
+        .output_buffer_size(BUFFER_BYTES)
         .user_agent(concat!("bargee/", env!("CARGO_PKG_VERSION")))
         .build();
     Agent::with_parts(config, UnixConnector(socket.to_owned()), NoLookup)
@@ -131,8 +131,8 @@ pub fn upgrade(
         }
         match receive(&stream, &mut buffer).map_err(|errno| map_timeout(errno.into()))? {
             0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-            _ if response.len() > UNIX_HTTP_BUFFER_BYTES => {
-                return Err(Error::LargeResponseHeader(response.len(), UNIX_HTTP_BUFFER_BYTES));
+            _ if response.len() > BUFFER_BYTES => {
+                return Err(Error::LargeResponseHeader(response.len(), BUFFER_BYTES));
             }
             amount => response.extend_from_slice(&buffer[..amount]),
         }
@@ -141,14 +141,13 @@ pub fn upgrade(
     let (status, length) =
         parse_head(&response).ok_or(io::Error::from(io::ErrorKind::InvalidData))?;
     if status != SWITCHING_PROTOCOLS {
-        let remaining =
-            length.min(UNIX_HTTP_BUFFER_BYTES as u64).saturating_sub(initial_bytes.len() as u64);
+        let remaining = length.min(BUFFER_BYTES as u64).saturating_sub(initial_bytes.len() as u64);
         (&mut stream).take(remaining).read_to_end(&mut initial_bytes).map_err(map_timeout)?;
     }
     Ok(Upgraded { status, initial_bytes, stream })
 }
 
-/// Parses an HTTP response head into its status and `Content-BodyLength` (0 if absent). Returns
+/// Parses an HTTP response head into its status and `Content-Length` (0 if absent). Returns
 /// `None` if it is not a valid response head.
 pub(crate) fn parse_head(head: &[u8]) -> Option<(u16, u64)> {
     let mut lines = std::str::from_utf8(head).ok()?.split("\r\n");
@@ -258,10 +257,7 @@ impl Transport for UnixTransport {
         if buffer.is_empty() {
             // A read into a full buffer would return 0 bytes and be mistaken for the end of the
             // connection.
-            return Err(Error::LargeResponseHeader(
-                UNIX_HTTP_BUFFER_BYTES + 1,
-                UNIX_HTTP_BUFFER_BYTES,
-            ));
+            return Err(Error::LargeResponseHeader(BUFFER_BYTES + 1, BUFFER_BYTES));
         }
         let amount = match receive(&self.socket.0, buffer) {
             Ok(amount) => amount,
@@ -428,7 +424,7 @@ mod tests {
         assert_eq!(classify(&error), Failure::Protocol);
         let endless = HttpStub::new(|_, stream| {
             let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nX: ");
-            let _ = stream.write_all(&vec![b'x'; UNIX_HTTP_BUFFER_BYTES * 2]);
+            let _ = stream.write_all(&vec![b'x'; BUFFER_BYTES * 2]);
             until_closed(stream)
         });
         let error = get(&agent(&endless.socket(), LONG), LONG).unwrap_err();

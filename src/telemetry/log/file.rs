@@ -33,7 +33,7 @@ impl LogFile {
         Self { path, rotated_path: rotated_path.into(), max_bytes, file: None }
     }
 
-    pub fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
@@ -62,10 +62,10 @@ impl LogFile {
     /// replaced externally, the path is reopened so that the next line goes to the new file.
     fn current(&mut self) -> io::Result<File> {
         let Some(file) = self.file.take() else { return open(&self.path) };
-        let is_same_file = fs::symlink_metadata(&self.path).is_ok_and(|on_disk| {
-            file.metadata()
-                .is_ok_and(|ours| (on_disk.dev(), on_disk.ino()) == (ours.dev(), ours.ino()))
-        });
+        let id = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
+        let on_disk = fs::symlink_metadata(&self.path).map(id);
+        let is_same_file =
+            on_disk.is_ok_and(|on_disk| file.metadata().map(id).ok() == Some(on_disk));
         if is_same_file { Ok(file) } else { open(&self.path) }
     }
 

@@ -141,10 +141,12 @@ impl Writer {
     fn run(mut self, receiver: &Receiver<LogMessage>) {
         loop {
             match self.next(receiver) {
-                Ok(LogMessage::Line { line, wall_ms, is_stats }) => match is_stats {
-                    true => self.write(&line, wall_ms),
-                    false => self.write_unless_duplicate(&line, wall_ms),
-                },
+                Ok(LogMessage::Line { line, wall_ms, is_stats: true }) => {
+                    self.write(&line, wall_ms)
+                }
+                Ok(LogMessage::Line { line, wall_ms, .. }) => {
+                    self.write_unless_duplicate(&line, wall_ms)
+                }
                 Ok(LogMessage::Stop(stopped)) => {
                     self.write_repeat_counts(u64::MAX);
                     self.report_lost_lines();

@@ -59,7 +59,7 @@ struct Report {
 
 /// Installs a panic hook that logs each panic on the panicking thread, while its stack is still
 /// available for a backtrace.
-pub(super) fn log_panics() {
+pub fn log_panics() {
     let default_hook = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         log::error!(target: FATAL, "bug: {panic}");
