@@ -6,13 +6,15 @@ use std::path::Path;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::client::{ApiError, Client, RecoveryRetry, Request};
+use super::client::{ApiError, Client, Request, is_recovering};
 use super::error::{ErrorCollector, Result};
 use super::io::Io;
 use super::output::{self, Format};
 use super::text;
 use crate::api::http::query::encode;
 use crate::api::wire::{List, MessageResponse, Status};
+use crate::domain::time::Millis;
+use crate::limits;
 
 /// Passed to each command's `run`. Requests made through it are retried while the agent replays
 /// its journal; requests made directly on `client` are not.
@@ -20,16 +22,19 @@ pub(crate) struct Context<'a, 'io> {
     pub(crate) client: Client,
     pub(crate) format: Format,
     pub(crate) io: &'a mut Io<'io>,
-    retry: RecoveryRetry,
+    /// When the agent first rejected a request because of the current journal replay.
+    recovering_since_ms: Option<u64>,
+    recovery_reported: bool,
 }
 
 impl<'a, 'io> Context<'a, 'io> {
     pub(crate) fn new(socket: &Path, format: Format, io: &'a mut Io<'io>) -> Self {
-        Self { client: Client::new(socket), format, io, retry: RecoveryRetry::default() }
+        let client = Client::new(socket);
+        Self { client, format, io, recovering_since_ms: None, recovery_reported: false }
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, ApiError> {
-        self.with_retry(|client| client.call(Request::get(path)))
+        self.with_retry(|client| client.call(Request::Get(path)))
     }
 
     pub(crate) fn post<T: DeserializeOwned>(
@@ -37,22 +42,43 @@ impl<'a, 'io> Context<'a, 'io> {
         path: &str,
         body: &[u8],
     ) -> Result<T, ApiError> {
-        self.with_retry(|client| client.call(Request::post(path, body)))
+        self.with_retry(|client| client.call(Request::Post(path, body)))
     }
 
     pub(crate) fn delete<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, ApiError> {
-        self.with_retry(|client| client.call(Request::delete(path)))
+        self.with_retry(|client| client.call(Request::Delete(path)))
     }
 
     pub(crate) fn stream(&mut self, request: Request) -> Result<impl Read + use<>, ApiError> {
         self.with_retry(|client| client.stream(request))
     }
 
+    /// Retries while the agent replays its journal, which is safe because a rejected request has no
+    /// effect. Consecutive requests that hit the same replay share one timeout.
     pub(crate) fn with_retry<T>(
         &mut self,
         send: impl Fn(&Client) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
-        self.retry.run(self.io, || send(&self.client))
+        let timeout = Millis(limits::CLI_RECOVERING_MS);
+        loop {
+            let result = send(&self.client);
+            let message = match &result {
+                Err(ApiError::Rejected(_, detail)) if is_recovering(detail) => &detail.message,
+                _ => {
+                    self.recovering_since_ms = None;
+                    return result;
+                }
+            };
+            let now_ms = self.io.clock.now_ms();
+            if now_ms - *self.recovering_since_ms.get_or_insert(now_ms) >= timeout.0 {
+                return result;
+            }
+            if !self.recovery_reported {
+                self.recovery_reported = true;
+                self.io.note(&format!("{message}; waiting up to {timeout}"));
+            }
+            self.io.clock.sleep_ms(limits::CLI_RECOVERING_POLL_MS);
+        }
     }
 
     /// Deletes `<collection>/<name>` for each name and prints the results. Continues after errors.
@@ -98,8 +124,17 @@ impl<'a, 'io> Context<'a, 'io> {
         if self.format.is_structured() { self.print_data(data) } else { self.io.println(summary) }
     }
 
-    pub(crate) fn print_done(&mut self, done: &MessageResponse) -> Result {
-        self.print_data_or(done, &done.message)
+    /// Posts an empty body and prints the agent's message.
+    pub(crate) fn post_and_print(&mut self, path: &str) -> Result {
+        let done: MessageResponse = self.post(path, b"")?;
+        self.print_data_or(&done, &done.message)
+    }
+
+    /// Deletes `path` and prints the agent's message.
+    pub(crate) fn delete_and_print(&mut self, path: &str, not_found_hint: &str) -> Result {
+        let done: MessageResponse =
+            self.delete(path).map_err(|error| error.with_not_found_hint(not_found_hint))?;
+        self.print_data_or(&done, &done.message)
     }
 
     pub(crate) fn print_table<const N: usize>(

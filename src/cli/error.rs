@@ -80,6 +80,11 @@ impl CliError {
         Self { hint: Some(hint.into()), ..self }
     }
 
+    /// Replaces the hint of a "not found" error.
+    pub(crate) fn with_not_found_hint(self, hint: &str) -> Self {
+        if self.exit == Exit::NotFound { self.with_hint(hint) } else { self }
+    }
+
     /// Prints the message and the hint. Write errors are ignored: the exit code still signals the
     /// failure.
     pub fn report(&self, stderr: &mut dyn Write) {

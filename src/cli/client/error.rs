@@ -21,10 +21,7 @@ impl ApiError {
     /// Converts the error, with `hint` replacing the default hint for a 404, which is about
     /// workloads.
     pub(crate) fn with_not_found_hint(self, hint: &str) -> CliError {
-        match CliError::from(self) {
-            error if error.exit == Exit::NotFound => error.with_hint(hint),
-            error => error,
-        }
+        CliError::from(self).with_not_found_hint(hint)
     }
 
     pub(super) fn invalid_response(socket: &Path, cause: &str) -> Self {
@@ -37,31 +34,24 @@ impl ApiError {
     pub(super) fn connection(socket: &Path, error: &ureq::Error) -> Self {
         let socket = socket.display();
         let connect = format!("failed to connect to the agent at {socket}");
-        let error = match io_error_kind(error) {
-            Some(ErrorKind::NotFound) => {
-                CliError::new(Exit::Unreachable, format!("{connect}: no such socket"))
-                    .with_hint(format!("{START_HINT}, or pass --socket"))
-            }
+        let unreachable = |message: String| CliError::new(Exit::Unreachable, message);
+        Self::NoResponse(match io_error_kind(error) {
+            Some(ErrorKind::NotFound) => unreachable(format!("{connect}: no such socket"))
+                .with_hint(format!("{START_HINT}, or pass --socket")),
             Some(ErrorKind::ConnectionRefused) => {
-                CliError::new(Exit::Unreachable, format!("{connect}: connection refused"))
-                    .with_hint(START_HINT)
+                unreachable(format!("{connect}: connection refused")).with_hint(START_HINT)
             }
             Some(ErrorKind::PermissionDenied) => {
                 CliError::new(Exit::PermissionDenied, format!("{connect}: permission denied"))
                     .with_hint("run as root, or as a member of the group that owns the socket")
             }
             Some(ErrorKind::TimedOut) => {
-                let message = format!("timed out waiting for the agent at {socket}");
-                CliError::new(Exit::Unreachable, message)
+                unreachable(format!("timed out waiting for the agent at {socket}"))
                     .with_hint("the agent may be blocked on disk I/O")
             }
-            _ => {
-                let message = format!("lost the connection to the agent at {socket}: {error}");
-                CliError::new(Exit::Unreachable, message)
-                    .with_hint(format!("if it has exited, {START_HINT}"))
-            }
-        };
-        Self::NoResponse(error)
+            _ => unreachable(format!("lost the connection to the agent at {socket}: {error}"))
+                .with_hint(format!("if it has exited, {START_HINT}")),
+        })
     }
 }
 
@@ -96,7 +86,8 @@ pub(crate) fn stream_error(stream: &str, error: &io::Error) -> CliError {
         .with_hint("run `bargee status` to check the agent and the container engine")
 }
 
-pub(super) fn is_recovering(detail: &ErrorDetail) -> bool {
+/// Returns true if the agent rejected a request because it is replaying its journal.
+pub(crate) fn is_recovering(detail: &ErrorDetail) -> bool {
     detail.read::<RecoveryProgress>().is_some()
 }
 

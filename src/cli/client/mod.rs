@@ -1,7 +1,6 @@
 //! HTTP client for the agent's Unix socket.
 
 mod error;
-mod retry;
 
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
@@ -12,8 +11,7 @@ use serde::de::DeserializeOwned;
 use ureq::http::{self, Method, Response};
 use ureq::{Agent, AsSendBody, Body};
 
-pub(crate) use self::error::{ApiError, stream_error};
-pub(crate) use self::retry::RecoveryRetry;
+pub(crate) use self::error::{ApiError, is_recovering, stream_error};
 
 use super::error::CliError;
 use crate::api::http::query::encode;
@@ -29,31 +27,12 @@ pub(crate) fn workload_path(name: &str) -> String {
     format!("/v1/ms/{}", encode(name))
 }
 
+/// A method with its path and, for `Post`, a JSON body.
 #[derive(Clone, Copy)]
-pub(crate) struct Request<'a> {
-    path: &'a str,
-    kind: RequestKind<'a>,
-}
-
-#[derive(Clone, Copy)]
-enum RequestKind<'a> {
-    Get,
-    Delete,
-    Post(&'a [u8]),
-}
-
-impl<'a> Request<'a> {
-    pub(crate) fn get(path: &'a str) -> Self {
-        Self { path, kind: RequestKind::Get }
-    }
-
-    pub(crate) fn delete(path: &'a str) -> Self {
-        Self { path, kind: RequestKind::Delete }
-    }
-
-    pub(crate) fn post(path: &'a str, json: &'a [u8]) -> Self {
-        Self { path, kind: RequestKind::Post(json) }
-    }
+pub(crate) enum Request<'a> {
+    Get(&'a str),
+    Delete(&'a str),
+    Post(&'a str, &'a [u8]),
 }
 
 #[derive(Clone, Copy)]
@@ -127,19 +106,18 @@ impl Client {
             return Err(self.rejection(response.status, &response.initial_bytes));
         }
         let stream = response.stream;
-        stream
-            .set_read_timeout(None)
-            .and(stream.set_write_timeout(None))
-            .map_err(|error| self.connection_error(&error.into()))?;
+        let result = stream.set_read_timeout(None).and(stream.set_write_timeout(None));
+        result.map_err(|error| self.connection_error(&error.into()))?;
         Ok((response.initial_bytes, stream))
     }
 
     fn send(&self, request: Request, kind: ResponseKind) -> Result<Response<Body>, ApiError> {
-        let builder = http::Request::builder().uri(format!("http://local{}", request.path));
-        let result = match request.kind {
-            RequestKind::Get => self.execute(builder.method(Method::GET), (), kind),
-            RequestKind::Delete => self.execute(builder.method(Method::DELETE), (), kind),
-            RequestKind::Post(json) => {
+        let (Request::Get(path) | Request::Delete(path) | Request::Post(path, _)) = request;
+        let builder = http::Request::builder().uri(format!("http://local{path}"));
+        let result = match request {
+            Request::Get(_) => self.execute(builder.method(Method::GET), (), kind),
+            Request::Delete(_) => self.execute(builder.method(Method::DELETE), (), kind),
+            Request::Post(_, json) => {
                 let builder = builder.header("content-type", "application/json");
                 self.execute(builder.method(Method::POST), json, kind)
             }

@@ -27,7 +27,6 @@ pub(crate) struct Args {
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let query = self.name.map(|name| format!("?name={}", encode(&name))).unwrap_or_default();
-        let done = cx.post(&format!("/v1/system/adopt{query}"), b"")?;
-        cx.print_done(&done)
+        cx.post_and_print(&format!("/v1/system/adopt{query}"))
     }
 }

@@ -33,7 +33,6 @@ pub(crate) struct Args {
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let query = self.condition.map(|condition| format!("?condition={}", encode(&condition)));
-        let done = cx.post(&format!("/v1/system/confirm{}", query.unwrap_or_default()), b"")?;
-        cx.print_done(&done)
+        cx.post_and_print(&format!("/v1/system/confirm{}", query.unwrap_or_default()))
     }
 }

@@ -32,7 +32,7 @@ impl Args {
         let path = format!("/v1/events?follow={}&since={}", self.follow, self.since);
         let read_error = |error: io::Error| stream_error("the event stream", &error);
         let mut last_seq = self.since;
-        for line in BufReader::new(cx.stream(Request::get(&path))?).lines() {
+        for line in BufReader::new(cx.stream(Request::Get(&path))?).lines() {
             let line = line.map_err(read_error)?;
             // Empty lines are keep-alives.
             if line.is_empty() {

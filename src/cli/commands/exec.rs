@@ -68,8 +68,7 @@ impl Args {
         if let Some(session) = &self.end {
             let hint = "run `bargee exec --list NAME` to list sessions, or `bargee ps -a` to list \
                         workloads";
-            let done = cx.delete(&format!("{path}/{}", encode(session)));
-            return cx.print_done(&done.map_err(|error| error.with_not_found_hint(hint))?);
+            return cx.delete_and_print(&format!("{path}/{}", encode(session)), hint);
         }
         self.execute(cx, &path)
     }
@@ -80,7 +79,7 @@ impl Args {
         let body = ExecBody { command, stdin: interactive, tty, cols, rows };
         let body = serde_json::to_vec(&body).map_err(io::Error::from)?;
         if !interactive && !tty {
-            return copy_output(cx.stream(Request::post(path, &body))?, cx.io);
+            return copy_output(cx.stream(Request::Post(path, &body))?, cx.io);
         }
 
         let (buffered, stream) = cx.with_retry(|client| client.upgrade(path, &body))?;

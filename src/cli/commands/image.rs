@@ -84,8 +84,7 @@ impl Command {
             Self::Ls => list(cx),
             Self::Pull { image, cancel: true, .. } => {
                 let hint = "only pulls started with `bargee image pull` can be canceled";
-                let done = cx.delete(&pull_path(&image));
-                cx.print_done(&done.map_err(|error| error.with_not_found_hint(hint))?)
+                cx.delete_and_print(&pull_path(&image), hint)
             }
             Self::Pull { image, no_wait, .. } => {
                 let accepted: Accepted = cx.post(&pull_path(&image), b"")?;

@@ -1,9 +1,11 @@
 //! `bargee journal`.
 
 use crate::api::wire::{JournalEntry, List};
-use crate::cli::client::ApiError;
+
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
+
+const LIST_HINT: &str = "run `bargee journal ls` to list the entries";
 
 const HELP: &str = "\
 The journal records container operations that have started but not finished. Entries on an idle \
@@ -45,15 +47,14 @@ impl Command {
             }
             Self::Replay { seq } => {
                 let seq = seq.map(|seq| format!("/{seq}")).unwrap_or_default();
-                let done = cx.post(&format!("/v1/journal{seq}/replay"), b"").map_err(with_hint)?;
-                cx.print_done(&done)
+                let result = cx.post_and_print(&format!("/v1/journal{seq}/replay"));
+                result.map_err(|error| error.with_not_found_hint(LIST_HINT))
             }
             Self::Drop { seq, yes } => {
                 if !yes {
                     confirm_drop(cx, seq)?;
                 }
-                let done = cx.delete(&format!("/v1/journal/{seq}")).map_err(with_hint)?;
-                cx.print_done(&done)
+                cx.delete_and_print(&format!("/v1/journal/{seq}"), LIST_HINT)
             }
         }
     }
@@ -85,11 +86,7 @@ fn list(cx: &mut Context) -> Result {
 }
 
 fn fetch(cx: &mut Context, seq: u64) -> Result<JournalEntry> {
-    cx.get(&format!("/v1/journal/{seq}")).map_err(with_hint)
-}
-
-fn with_hint(error: ApiError) -> CliError {
-    error.with_not_found_hint("run `bargee journal ls` to list the entries")
+    cx.get(&format!("/v1/journal/{seq}")).map_err(|error| error.with_not_found_hint(LIST_HINT))
 }
 
 /// Falls back to the UID if the workload no longer exists.
@@ -108,11 +105,8 @@ fn confirm_drop(cx: &mut Context, seq: u64) -> Result {
     }
     let entry = fetch(cx, seq)?;
     cx.io.note(&format!("Replaying entry {seq} ({}) would {}.", entry.kind, replay_effect(&entry)));
-    if cx.io.confirm(&format!("Drop entry {seq}?"))? {
-        Ok(())
-    } else {
-        Err(CliError::failed("canceled"))
-    }
+    let confirmed = cx.io.confirm(&format!("Drop entry {seq}?"))?;
+    if confirmed { Ok(()) } else { Err(CliError::failed("canceled")) }
 }
 
 fn replay_effect(entry: &JournalEntry) -> String {

@@ -80,7 +80,7 @@ impl Args {
             path += &format!("&since={unix_ms}");
         }
         // Not `io::copy`: each chunk must be flushed, and read and write errors differ.
-        let mut log = cx.stream(Request::get(&path))?;
+        let mut log = cx.stream(Request::Get(&path))?;
         let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
         loop {
             match log.read(&mut buffer) {

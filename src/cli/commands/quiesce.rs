@@ -44,8 +44,7 @@ impl Command {
             }
             Self::Resume => "/v1/system/resume".to_owned(),
         };
-        let done = cx.post(&path, b"")?;
-        cx.print_done(&done)
+        cx.post_and_print(&path)
     }
 }
 

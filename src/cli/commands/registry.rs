@@ -30,8 +30,7 @@ impl Command {
             Self::Ls => list(cx),
             Self::Rm { name } => {
                 let hint = "run `bargee registry ls` to list registries";
-                let done = cx.delete(&format!("/v1/registries/{}", encode(&name)));
-                cx.print_done(&done.map_err(|error| error.with_not_found_hint(hint))?)
+                cx.delete_and_print(&format!("/v1/registries/{}", encode(&name)), hint)
             }
         }
     }

@@ -18,7 +18,7 @@ pub(crate) fn wait_for_action(
     id: u64,
     accepted_ms: u64,
 ) -> Result<Task> {
-    let mut backoff = Backoff::new();
+    let mut delay_ms = limits::TASK_POLL_FIRST_MS;
     let mut engine_checks = 0;
     loop {
         let task: Task = cx.get(&format!("/v1/tasks/{id}")).map_err(|error| match error {
@@ -43,13 +43,13 @@ pub(crate) fn wait_for_action(
             }
             engine_checks += 1;
         }
-        backoff.sleep(cx);
+        back_off(cx, &mut delay_ms);
     }
 }
 
 /// Waits without a timeout until the pull of `image` has succeeded, and shows its progress.
 pub(crate) fn wait_for_pull(cx: &mut Context, image: &str, id: u64) -> Result<Task> {
-    let mut backoff = Backoff::new();
+    let mut delay_ms = limits::TASK_POLL_FIRST_MS;
     let mut progress = TransferProgress::new(cx.io);
     loop {
         let task = match cx.get::<Task>(&format!("/v1/tasks/{id}")) {
@@ -76,24 +76,14 @@ pub(crate) fn wait_for_pull(cx: &mut Context, image: &str, id: u64) -> Result<Ta
         let state = task.pull_progress.map_or_else(|| "queued".to_owned(), describe_pull);
         let row = Row { text: format!("{image}: {state}"), pull: task.pull_progress };
         progress.update(row, cx.io.stderr);
-        backoff.sleep(cx);
+        back_off(cx, &mut delay_ms);
     }
 }
 
-/// Polls quickly at first, because most tasks finish within milliseconds.
-struct Backoff {
-    delay_ms: u64,
-}
-
-impl Backoff {
-    fn new() -> Self {
-        Self { delay_ms: limits::TASK_POLL_FIRST_MS }
-    }
-
-    fn sleep(&mut self, cx: &Context) {
-        cx.io.clock.sleep_ms(self.delay_ms);
-        self.delay_ms = (self.delay_ms * 2).min(limits::TASK_POLL_MS);
-    }
+/// Sleeps and then doubles the delay. Polling starts fast, because most tasks take milliseconds.
+fn back_off(cx: &Context, delay_ms: &mut u64) {
+    cx.io.clock.sleep_ms(*delay_ms);
+    *delay_ms = (*delay_ms * 2).min(limits::TASK_POLL_MS);
 }
 
 fn check_can_succeed(task: &Task) -> Result {

@@ -191,7 +191,7 @@ fn follow_output(cx: &mut Context, uid: &str, cleanup: &Cleanup) -> Result<Outpu
     let mut copier = OutputCopier::default();
     let mut reconnect = Reconnect::default();
     loop {
-        match cx.stream(Request::get(&path)) {
+        match cx.stream(Request::Get(&path)) {
             Ok(stream) => match copier.copy(stream, cx.io) {
                 Ok(Some(end)) => return Ok(end),
                 Ok(None) => {}
@@ -258,7 +258,7 @@ impl Cleanup {
     fn run(&self, clock: &dyn Clock) {
         let stop_path = format!("{}/stop", self.path);
         let request =
-            if self.remove { Request::delete(&self.path) } else { Request::post(&stop_path, b"") };
+            if self.remove { Request::Delete(&self.path) } else { Request::Post(&stop_path, b"") };
         let mut unavailable_ms = 0;
         for _ in 0..limits::ONE_OFF_RETENTION_MS / limits::TASK_POLL_MS {
             match self.client.call::<IgnoredAny>(request) {
