@@ -65,7 +65,7 @@ impl Io<'_> {
         write!(self.stderr, "{} [y/N] ", sanitize(question))?;
         self.stderr.flush()?;
         let mut answer = String::new();
-        BufReader::new((&mut self.stdin).take(limits::CLI_REPLY_BYTES))
+        BufReader::new((&mut self.stdin).take(limits::MAX_PROMPT_REPLY_BYTES))
             .read_line(&mut answer)
             .map_err(|error| CliError::failed(format!("failed to read the answer: {error}")))?;
         if !answer.ends_with('\n') {

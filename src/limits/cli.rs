@@ -3,14 +3,14 @@
 use super::{ENGINE_WRITE_MS, FAILED_OUTPUT_MS, QUIET_PULL_MS, RETRY_AFTER_S};
 
 /// The CLI's timeout for connecting to the agent's socket.
-pub const CLI_CONNECT_MS: u64 = 5_000;
+pub const CLI_CONNECT_TIMEOUT_MS: u64 = 5_000;
 /// The CLI's timeout for the agent's complete response to one request.
-pub const CLI_ANSWER_MS: u64 = 60_000;
+pub const CLI_RESPONSE_TIMEOUT_MS: u64 = 60_000;
 /// The CLI's response timeout for requests that involve a call to the container engine.
-pub const CLI_ENGINE_MS: u64 = 2 * ENGINE_WRITE_MS + CLI_ANSWER_MS;
+pub const CLI_ENGINE_TIMEOUT_MS: u64 = 2 * ENGINE_WRITE_MS + CLI_RESPONSE_TIMEOUT_MS;
 /// The CLI's timeout for slow image operations: loading an image archive, including stalls during
 /// the upload, and removing many images.
-pub const CLI_LOAD_MS: u64 = QUIET_PULL_MS + CLI_ENGINE_MS;
+pub const CLI_IMAGE_TIMEOUT_MS: u64 = QUIET_PULL_MS + CLI_ENGINE_TIMEOUT_MS;
 /// How long the CLI waits for an agent that is replaying its journal. This matches the longest time
 /// that a replay blocks changes.
 pub const CLI_RECOVERING_MS: u64 = 60_000;
@@ -19,13 +19,13 @@ pub const CLI_RECOVERING_MS: u64 = 60_000;
 pub const CLI_RECOVERING_POLL_MS: u64 = RETRY_AFTER_S * 1_000;
 /// Number of bytes at the start of a log that `bargee run` compares to detect whether the log was
 /// rotated.
-pub const RUN_BEGIN_BYTES: usize = 1_024;
+pub const RUN_LOG_PREFIX_BYTES: usize = 1_024;
 /// How long `bargee run` keeps trying to reconnect to an agent that has stopped responding.
-pub const CLI_AGAIN_MS: u64 = 60_000;
+pub const RUN_RECONNECT_MS: u64 = 60_000;
 /// Maximum size of the user's reply to a prompt on the terminal.
-pub const CLI_REPLY_BYTES: u64 = 1 << 10;
+pub const MAX_PROMPT_REPLY_BYTES: u64 = 1 << 10;
 /// Maximum size of a non-streaming response that the CLI reads from the agent.
-pub const CLI_ANSWER_BYTES: u64 = 64 << 20;
+pub const MAX_CLI_RESPONSE_BYTES: u64 = 64 << 20;
 /// Interval at which `deploy --wait` polls the workload's status.
 pub const DEPLOY_POLL_MS: u64 = 400;
 /// How long `deploy --wait` waits for the output of a failed update before it reports the failure
@@ -45,10 +45,10 @@ pub const TASK_POLL_FIRST_MS: u64 = 20;
 /// Maximum interval at which the CLI polls a task.
 pub const TASK_POLL_MS: u64 = 300;
 /// How long the CLI waits for a task before it prints what the task is waiting for.
-pub const TASK_TELL_MS: u64 = 5_000;
+pub const TASK_NOTICE_MS: u64 = 5_000;
 /// Interval between progress lines of `image pull` and `image load`. Printing every update would be
 /// too much on a slow connection.
-pub const PULL_TELL_MS: u64 = 5_000;
+pub const PROGRESS_LINE_INTERVAL_MS: u64 = 5_000;
 /// How long a CLI command such as `stop` waits for its task to finish.
 pub const TASK_WAIT_MS: u64 = 120_000;
 

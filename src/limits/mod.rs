@@ -21,7 +21,8 @@ pub use self::{
 };
 
 // Relations between the limits of different areas.
-const _: () = assert!(REQUEST_TIMEOUT_MS < PROXY_TIMEOUT_MS && PROXY_TIMEOUT_MS < CLI_ANSWER_MS);
+const _: () =
+    assert!(REQUEST_TIMEOUT_MS < PROXY_TIMEOUT_MS && PROXY_TIMEOUT_MS < CLI_RESPONSE_TIMEOUT_MS);
 const _: () = assert!(CLIENT_POLL_INTERVAL_MS < API_STOP_MS && EXEC_POLL_INTERVAL_MS < API_STOP_MS);
 const _: () = assert!(TRANSITION_BLOCK > 4 * MAX_WORKLOADS as u64);
 const _: () = assert!(RESTART_DELAY_MIN_MS <= RESTART_DELAY_MS);
@@ -40,7 +41,7 @@ const _: () = assert!(
     SINGLE_PROBE_WAIT_MS < PROBES_STOP_MS && CONCURRENT_PROBE_WAIT_MS < SINGLE_PROBE_WAIT_MS
 );
 const _: () = assert!(
-    CLI_ANSWER_MS > REQUEST_TIMEOUT_MS,
+    CLI_RESPONSE_TIMEOUT_MS > REQUEST_TIMEOUT_MS,
     "the agent's 504 must arrive before the client times out"
 );
 const _: () = assert!(STOP_MS + AGENT_LOG_STOP_MS < 5_000, "the agent promises to stop within 5 s");

@@ -20,7 +20,7 @@ use crate::limits;
 use crate::os::http::unix;
 use crate::os::http::upload::{self, UploadError, UploadTimeouts};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(limits::CLI_CONNECT_MS);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(limits::CLI_CONNECT_TIMEOUT_MS);
 
 /// Returns the API path of the workload with this name or UID.
 pub(crate) fn workload_path(name: &str) -> String {
@@ -54,7 +54,7 @@ impl Client {
         Self {
             agent: unix::agent(socket, CONNECT_TIMEOUT),
             socket: socket.to_owned(),
-            timeout: Duration::from_millis(limits::CLI_ANSWER_MS),
+            timeout: Duration::from_millis(limits::CLI_RESPONSE_TIMEOUT_MS),
         }
     }
 
@@ -66,7 +66,7 @@ impl Client {
     /// Sends a request and parses the JSON response.
     pub(crate) fn call<T: DeserializeOwned>(&self, request: Request) -> Result<T, ApiError> {
         let mut body = self.send(request, ResponseKind::Complete)?.into_body();
-        let json = body.with_config().limit(limits::CLI_ANSWER_BYTES).read_to_vec();
+        let json = body.with_config().limit(limits::MAX_CLI_RESPONSE_BYTES).read_to_vec();
         self.parse(&json.map_err(|error| self.connection_error(&error))?)
     }
 
@@ -82,7 +82,7 @@ impl Client {
         source: &mut dyn Read,
         source_error: impl FnOnce(&io::Error) -> CliError,
     ) -> Result<T, ApiError> {
-        let timeout = Duration::from_millis(limits::CLI_LOAD_MS);
+        let timeout = Duration::from_millis(limits::CLI_IMAGE_TIMEOUT_MS);
         let timeouts =
             UploadTimeouts { connect: CONNECT_TIMEOUT, chunk: timeout, response: timeout };
         match upload::upload(&self.socket, path, source, timeouts) {

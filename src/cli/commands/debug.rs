@@ -89,7 +89,7 @@ impl Command {
         match self {
             Self::Threads(_) => Ok(cx.get("/v1/debug/threads")?),
             Self::Profile { seconds, .. } => {
-                cx.client.set_timeout_ms(limits::CLI_LOAD_MS);
+                cx.client.set_timeout_ms(limits::CLI_IMAGE_TIMEOUT_MS);
                 let seconds = encode(seconds.as_deref().unwrap_or_default());
                 Ok(cx.get(&format!("/v1/debug/profile?seconds={seconds}"))?)
             }

@@ -79,7 +79,7 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        cx.client.set_timeout_ms(limits::CLI_ENGINE_MS);
+        cx.client.set_timeout_ms(limits::CLI_ENGINE_TIMEOUT_MS);
         match self {
             Self::Ls => list(cx),
             Self::Pull { image, cancel: true, .. } => {
@@ -174,7 +174,7 @@ impl Read for ProgressReader<'_> {
 }
 
 fn prune(cx: &mut Context, dry_run: bool) -> Result {
-    cx.client.set_timeout_ms(limits::CLI_LOAD_MS);
+    cx.client.set_timeout_ms(limits::CLI_IMAGE_TIMEOUT_MS);
     let pruned: PrunedImages = cx.post(&format!("/v1/images:prune?dryRun={dry_run}"), b"")?;
     let mut errors = ErrorCollector::default();
     for message in &pruned.failed {

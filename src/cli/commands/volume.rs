@@ -29,7 +29,7 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        cx.client.set_timeout_ms(limits::CLI_ENGINE_MS);
+        cx.client.set_timeout_ms(limits::CLI_ENGINE_TIMEOUT_MS);
         match self {
             Self::Ls => list(cx),
             Self::Rm { names } => {

@@ -75,7 +75,7 @@ impl<'a> TransferProgress<'a> {
         Self {
             display: LiveDisplay::new(io),
             clock: io.clock,
-            next_line_ms: io.clock.now_ms() + limits::PULL_TELL_MS,
+            next_line_ms: io.clock.now_ms() + limits::PROGRESS_LINE_INTERVAL_MS,
             last_line: String::new(),
         }
     }
@@ -86,7 +86,7 @@ impl<'a> TransferProgress<'a> {
             display.draw(&[row]);
         } else if now >= self.next_line_ms && row.text != self.last_line {
             let _ = writeln!(stderr, "{}", sanitize(&row.text));
-            self.next_line_ms = now + limits::PULL_TELL_MS;
+            self.next_line_ms = now + limits::PROGRESS_LINE_INTERVAL_MS;
             self.last_line = row.text;
         }
     }

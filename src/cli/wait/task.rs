@@ -36,7 +36,7 @@ pub(crate) fn wait_for_action(
         if elapsed_ms >= limits::TASK_WAIT_MS {
             return Err(timeout_error(&task));
         }
-        if elapsed_ms >= (engine_checks + 1) * limits::TASK_TELL_MS {
+        if elapsed_ms >= (engine_checks + 1) * limits::TASK_NOTICE_MS {
             check_engine(cx, &task)?;
             if engine_checks == 0 {
                 print_current_state(cx, &task);

@@ -233,10 +233,14 @@ impl Reconnect {
         }
         let now_ms = io.clock.now_ms();
         let first_failure_ms = *self.first_failure_ms.get_or_insert_with(|| {
-            io.note(&format!("{}; retrying for {}", error.message, Millis(limits::CLI_AGAIN_MS)));
+            io.note(&format!(
+                "{}; retrying for {}",
+                error.message,
+                Millis(limits::RUN_RECONNECT_MS)
+            ));
             now_ms
         });
-        if now_ms - first_failure_ms >= limits::CLI_AGAIN_MS {
+        if now_ms - first_failure_ms >= limits::RUN_RECONNECT_MS {
             return Err(error);
         }
         io.clock.sleep_ms(limits::TASK_POLL_MS);
@@ -268,7 +272,7 @@ impl Cleanup {
                 }
                 _ => return,
             }
-            if unavailable_ms >= limits::CLI_AGAIN_MS {
+            if unavailable_ms >= limits::RUN_RECONNECT_MS {
                 return;
             }
             clock.sleep_ms(limits::TASK_POLL_MS);

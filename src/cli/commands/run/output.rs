@@ -86,7 +86,7 @@ impl OutputCopier {
             self.waiting_message = message;
             self.waiting_since_ms = Some(now_ms);
         } else if !message.is_empty()
-            && self.waiting_since_ms.is_some_and(|since| now_ms - since >= limits::TASK_TELL_MS)
+            && self.waiting_since_ms.is_some_and(|since| now_ms - since >= limits::TASK_NOTICE_MS)
         {
             self.waiting_since_ms = None;
             io.note(&message);
@@ -143,7 +143,7 @@ impl StreamCursor {
         let new = &bytes[saturating_usize(self.printed - self.position).min(bytes.len())..];
         self.position += bytes.len() as u64;
         self.printed += new.len() as u64;
-        self.prefix.extend(new.iter().take(limits::RUN_BEGIN_BYTES - self.prefix.len()));
+        self.prefix.extend(new.iter().take(limits::RUN_LOG_PREFIX_BYTES - self.prefix.len()));
         new
     }
 }
