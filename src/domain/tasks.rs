@@ -43,12 +43,12 @@ impl Tasks {
         self.open.len()
     }
 
-    pub(crate) fn of(&self, uid: &Uid) -> Vec<TaskId> {
+    pub fn of(&self, uid: &Uid) -> Vec<TaskId> {
         self.open.iter().filter(|(_, open)| open.task.belongs_to(uid)).map(|(id, _)| *id).collect()
     }
 
     /// Rejects the request if the task queue is full.
-    pub(crate) fn check_limit(&self) -> Result<(), Rejection> {
+    pub fn check_limit(&self) -> Result<(), Rejection> {
         if self.open_count() < limits::TASK_QUEUE {
             return Ok(());
         }
@@ -59,7 +59,7 @@ impl Tasks {
     /// Checks that the task queue has space for `action`. An action that supersedes an open task
     /// needs no extra space, so that a workload waiting for an unreachable engine can always be
     /// stopped or removed.
-    pub(crate) fn check_limit_for_action(
+    pub fn check_limit_for_action(
         &self,
         action: &WorkloadAction,
         uid: &Uid,
@@ -123,19 +123,14 @@ impl Tasks {
     }
 
     /// Publishes the progress of a pull task.
-    pub(crate) fn publish_pull_progress(
-        &mut self,
-        cx: &mut Cx,
-        id: TaskId,
-        progress: PullProgress,
-    ) {
+    pub fn publish_pull_progress(&mut self, cx: &mut Cx, id: TaskId, progress: PullProgress) {
         let Some(open) = self.open.get_mut(&id) else { return };
         (open.task.state, open.task.progress) = (TaskState::Running, Some(progress));
         cx.out.emit(Effect::PublishTask(Arc::new(open.task.clone())));
     }
 
     /// Fails a pull task with the pull's error.
-    pub(crate) fn fail_pull(&mut self, cx: &mut Cx, id: TaskId, error: &EngineError) {
+    pub fn fail_pull(&mut self, cx: &mut Cx, id: TaskId, error: &EngineError) {
         if let Some(open) = self.open.get_mut(&id) {
             open.task.pull_error_reason = error.kind.pull_error_reason();
         }
@@ -144,7 +139,7 @@ impl Tasks {
 
     /// Finishes the workload's open tasks as superseded by a later request, and discards any signal
     /// that has not been sent.
-    pub(crate) fn supersede(&mut self, cx: &mut Cx, uid: &Uid, superseded_by: impl Display) {
+    pub fn supersede(&mut self, cx: &mut Cx, uid: &Uid, superseded_by: impl Display) {
         cx.update(uid, |workload, _| drop(workload.take_user_signal()));
         for earlier in self.of(uid) {
             self.end(cx, earlier, TaskState::Superseded, format!("a later {superseded_by}"));
@@ -152,7 +147,7 @@ impl Tasks {
     }
 
     /// Marks the workload's pending tasks as running, because an engine operation was sent for it.
-    pub(crate) fn start(&mut self, cx: &mut Cx, uid: &Uid) {
+    pub fn start(&mut self, cx: &mut Cx, uid: &Uid) {
         if cx.env.suspended {
             // While reconciliation is suspended the operation is only an inspect, which does not
             // advance any task.
@@ -168,7 +163,7 @@ impl Tasks {
 
     /// Finishes the tasks of a deleted workload. Its removal task succeeds, and any others are
     /// superseded.
-    pub(crate) fn end_all_of_removed(&mut self, cx: &mut Cx, uid: &Uid) {
+    pub fn end_all_of_removed(&mut self, cx: &mut Cx, uid: &Uid) {
         for id in self.of(uid) {
             let removal = self.open.get(&id).is_some_and(|o| o.task.action == TaskAction::Remove);
             let state = if removal { TaskState::Done } else { TaskState::Superseded };
@@ -178,7 +173,7 @@ impl Tasks {
 
     /// Discards the user-requested signals that have not been sent yet, and fails their tasks with
     /// `reason`.
-    pub(crate) fn drop_signals(&mut self, cx: &mut Cx, reason: &str) {
+    pub fn drop_signals(&mut self, cx: &mut Cx, reason: &str) {
         let taken = cx.workloads.iter_mut().filter_map(|workload| workload.take_user_signal());
         let tasks: Vec<TaskId> = taken.map(|signal| signal.task).collect();
         for task in tasks {

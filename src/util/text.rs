@@ -70,6 +70,11 @@ macro_rules! display_as_serialized {
 }
 pub(crate) use display_as_serialized;
 
+/// Formats a count with its noun, such as `1 entry` or `3 entries`.
+pub fn count_of(count: usize, singular: &str, plural: &str) -> String {
+    format!("{count} {}", if count == 1 { singular } else { plural })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

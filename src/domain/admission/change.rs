@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::domain::engine::OldManifests;
 use crate::domain::ids::{Origin, Uid, WorkloadKey, format_names};
 use crate::domain::message::Message;
 use crate::domain::protocol::commit::Write;
@@ -15,7 +14,7 @@ use crate::domain::record::{Backoff, Desired, WorkloadRecord};
 use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::registry::Registries;
 use crate::domain::spec::workload::WorkloadManifest;
-use crate::domain::state::Cx;
+use crate::domain::state::{Cx, OldManifests};
 use crate::domain::workload::Workload;
 
 /// One change to the desired state. It is applied in memory only after it has been committed.
@@ -45,7 +44,7 @@ pub(crate) enum PendingChange {
 impl PendingChange {
     /// Returns the existing workload that this change affects, or `None` for a new workload or a
     /// change to the node.
-    pub(crate) fn uid(&self) -> Option<&Uid> {
+    pub fn uid(&self) -> Option<&Uid> {
         match self {
             Self::Insert(_) | Self::Registries(_) | Self::SkipCleanup(_) => None,
             Self::UpdateSpec(uid, ..)
@@ -69,7 +68,7 @@ impl PendingChange {
     }
 
     /// Returns true if this change applies a new manifest for `key`.
-    pub(crate) fn applies_manifest_for(&self, key: &WorkloadKey) -> bool {
+    pub fn applies_manifest_for(&self, key: &WorkloadKey) -> bool {
         match self {
             Self::Insert(record) => record.manifest.key == *key,
             Self::UpdateSpec(_, manifest, _) => manifest.key == *key,
@@ -111,16 +110,13 @@ pub(crate) fn summarize_changes(cx: &Cx, changes: &[PendingChange]) -> String {
 /// Returns the generation that the workload would have after applying `manifest`, and the kind of
 /// change that this makes.
 pub(crate) fn classify_change(workload: &Workload, manifest: &WorkloadManifest) -> (u64, Change) {
-    if same_manifest(&workload.record().manifest, manifest) {
+    let current = &workload.record().manifest;
+    if current.labels == manifest.labels && current.spec == manifest.spec {
         return (workload.record().generation, Change::Unchanged);
     }
     let same_hash = spec_hash(manifest) == *workload.desired_hash();
     let change = if same_hash { Change::UpdatedInPlace } else { Change::Replaced };
     (next_generation(workload.record()), change)
-}
-
-fn same_manifest(a: &WorkloadManifest, b: &WorkloadManifest) -> bool {
-    a.labels == b.labels && a.spec == b.spec
 }
 
 /// Returns a generation higher than both the record's and the current container's, so that the new
@@ -130,6 +126,7 @@ pub(super) fn next_generation(record: &WorkloadRecord) -> u64 {
     record.generation.max(container_generation) + 1
 }
 
+/// Applies a change to the record of the workload that it affects.
 pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange) {
     match change {
         PendingChange::Insert(_) | PendingChange::Registries(_) | PendingChange::SkipCleanup(_) => {
@@ -137,8 +134,8 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
         PendingChange::SetOrigin(_, origin) => record.origin = Some(origin.clone()),
         PendingChange::AcceptEngine(_) => record.engine_lost_since = None,
         PendingChange::CancelRemoval(_) => set_desired_running(record),
-        PendingChange::UpdateSpec(_, manifest, versions) => {
-            record.preserve_revisions(manifest, *versions == OldManifests::Kept);
+        PendingChange::UpdateSpec(_, manifest, old_manifests) => {
+            record.preserve_revisions(manifest, *old_manifests == OldManifests::Kept);
             set_manifest(record, manifest);
             record.one_off = None;
         }
@@ -160,10 +157,7 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
             WorkloadAction::Rebuild => {
                 // A rebuild is not a start request: a workload that has exited stays that way if
                 // the rebuild fails.
-                record.desired = Desired::Running;
-                record.runs.next_start = NextStart::Fresh;
-                reset_backoff(record);
-                reset_one_off_timeout(record);
+                allow_fresh_start(record);
                 record.requests.rebuild.requested += 1;
                 record.runs.restart_count = 0;
                 record.errors.failed_update = None;
@@ -197,17 +191,17 @@ fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
 }
 
 fn set_desired_running(record: &mut WorkloadRecord) {
-    record.desired = Desired::Running;
-    record.runs.next_start = NextStart::Fresh;
-    reset_backoff(record);
-    reset_one_off_timeout(record);
+    allow_fresh_start(record);
     if let Some(exit) = &mut record.runs.last_exit {
         exit.start_requested = true;
     }
 }
 
-/// Clears a one-off run's timed-out flag, so that its next run gets the full timeout again.
-fn reset_one_off_timeout(record: &mut WorkloadRecord) {
+/// Sets the desired state to running, and forgets earlier failures and a one-off run's timeout.
+fn allow_fresh_start(record: &mut WorkloadRecord) {
+    record.desired = Desired::Running;
+    record.runs.next_start = NextStart::Fresh;
+    reset_backoff(record);
     if let Some(one_off) = &mut record.one_off {
         one_off.timed_out = false;
     }

@@ -35,10 +35,8 @@ pub(crate) fn check_workload_limit(cx: &Cx, changes: &[PendingChange]) -> Result
 
 /// Rejects `changes` if they would create a dependency cycle, across workloads of all sources.
 pub(crate) fn check_cycles(cx: &Cx, changes: &[PendingChange]) -> Result<(), Rejection> {
-    match find_cycle(cx, changes) {
-        Some(cycle_keys) => Err(Rejection::Manifest(cycle::describe(&cycle_keys))),
-        None => Ok(()),
-    }
+    let rejection = |keys: Vec<_>| Rejection::Manifest(cycle::describe(&keys));
+    find_cycle(cx, changes).map(rejection).map_or(Ok(()), Err)
 }
 
 /// Returns the workloads of a dependency cycle that would exist after `changes`, if there is
@@ -69,11 +67,8 @@ pub(crate) fn find_cycle(cx: &Cx, changes: &[PendingChange]) -> Option<Vec<Workl
         }
     }
     let depends_on = |key: &WorkloadKey| {
-        let manifest = new.get(key).copied().unwrap_or_else(|| {
-            let workload = cx.workloads.by_key(key)?;
-            Some(&*workload.record().manifest)
-        });
-        manifest.map(|manifest| &manifest.spec.depends_on)
+        let current = || cx.workloads.by_key(key).map(|workload| &*workload.record().manifest);
+        Some(&new.get(key).copied().unwrap_or_else(current)?.spec.depends_on)
     };
     cycle::find(new.keys().copied(), depends_on)
 }

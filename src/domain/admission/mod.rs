@@ -149,8 +149,7 @@ impl Admission {
     pub fn on_committed(&mut self, cx: &mut Cx) -> Option<ChangeSet> {
         let change_set = self.in_flight.take()?;
         for uid in change_set.changes.iter().filter_map(PendingChange::uid) {
-            cx.update(uid, |workload, _| workload.end_commit());
-            cx.workloads.mark(uid);
+            cx.update_and_mark(uid, |workload, _| workload.end_commit());
         }
         Some(change_set)
     }

@@ -10,8 +10,7 @@ use super::checks::{
 };
 use super::{Proposal, Reply};
 use crate::domain::dependencies::DependencyGraph;
-use crate::domain::engine::OldManifests;
-use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey, format_names};
+use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey};
 use crate::domain::mode::NodeMode;
 use crate::domain::protocol::request::{Apply, WorkloadAction};
 use crate::domain::protocol::response::{Applied, AppliedRegistry, Change, Rejection, Response};
@@ -32,25 +31,21 @@ pub(crate) struct Validator<'a> {
     pub dependencies: &'a DependencyGraph,
     pub resources: &'a ResourceManager,
     pub registries: &'a Registries,
-    pub old_manifests: OldManifests,
+
     /// The directory that holds the manifest files, for error messages.
     pub manifests_dir: &'a str,
 }
 
 impl Validator<'_> {
     /// Plans an apply of workload and registry manifests. A dry run has a response but no changes.
-    pub(crate) fn apply(&self, apply: Apply) -> Result<Proposal, Rejection> {
+    pub fn apply(&self, apply: Apply) -> Result<Proposal, Rejection> {
         let mut changes = Vec::new();
         let mut applied = Vec::new();
-        let pruned = if apply.prune { self.workloads_to_prune(&apply) } else { Vec::new() };
+        let pruned = if apply.prune { self.records_to_prune(&apply) } else { Vec::new() };
         for (manifest, new_uid) in apply.manifests.into_iter().zip(apply.uids) {
             let key = manifest.key.clone();
-            let existing = self
-                .cx
-                .workloads
-                .by_key(&key)
-                .or_else(|| find_blocked_removal(self.cx, &key, apply.source));
-            let Some(workload) = existing else {
+            let blocked_removal = || find_blocked_removal(self.cx, &key, apply.source);
+            let Some(workload) = self.cx.workloads.by_key(&key).or_else(blocked_removal) else {
                 let record =
                     WorkloadRecord::new(new_uid, apply.source, manifest, self.cx.env.now.wall_ms);
                 let uid = record.uid.clone();
@@ -60,7 +55,7 @@ impl Validator<'_> {
             };
             let record = workload.record();
             if record.source != apply.source {
-                return Err(Rejection::Conflict(self.source_conflict_message(record)));
+                return Err(self.source_conflict(record));
             }
             let uid = record.uid.clone();
             let (generation, mut change) = match classify_change(workload, &manifest) {
@@ -72,7 +67,11 @@ impl Validator<'_> {
                 other => other,
             };
             if change != Change::Unchanged {
-                changes.push(PendingChange::UpdateSpec(uid.clone(), manifest, self.old_manifests));
+                changes.push(PendingChange::UpdateSpec(
+                    uid.clone(),
+                    manifest,
+                    self.cx.env.old_manifests,
+                ));
             }
             if record.desired == Desired::Deleted {
                 changes.push(PendingChange::CancelRemoval(uid.clone()));
@@ -84,10 +83,11 @@ impl Validator<'_> {
             }
             applied.push(Applied { key, uid, generation, change });
         }
-        for Applied { uid, .. } in &pruned {
+        for WorkloadRecord { uid, manifest, generation, .. } in pruned {
+            let (key, uid, generation) = (manifest.key.clone(), uid.clone(), *generation);
             changes.push(PendingChange::Action(uid.clone(), WorkloadAction::Remove));
+            applied.push(Applied { key, uid, generation, change: Change::Removed });
         }
-        applied.extend(pruned);
         let (registries, change) = self.merge_registries(apply.registries)?;
         changes.extend(change);
         check_workload_limit(self.cx, &changes)?;
@@ -102,7 +102,7 @@ impl Validator<'_> {
     /// Returns the workloads that `--prune` removes: those with the same source and applications as
     /// the applied manifests that are missing from them. One-off runs are never pruned, because
     /// they never came from a file.
-    fn workloads_to_prune(&self, apply: &Apply) -> Vec<Applied> {
+    fn records_to_prune(&self, apply: &Apply) -> Vec<&WorkloadRecord> {
         let kept: BTreeSet<&WorkloadKey> =
             apply.manifests.iter().map(|manifest| &manifest.key).collect();
         let applications: BTreeSet<&DnsLabel> = kept.iter().map(|key| &key.application).collect();
@@ -111,20 +111,12 @@ impl Validator<'_> {
             let is_missing = applications.contains(&key.application) && !kept.contains(key);
             is_missing && record.source == apply.source && record.one_off.is_none()
         };
-        let pruned = self.cx.workloads.active().map(Workload::record).filter(is_pruned);
-        pruned
-            .map(|record| Applied {
-                key: record.manifest.key.clone(),
-                uid: record.uid.clone(),
-                generation: record.generation,
-                change: Change::Removed,
-            })
-            .collect()
+        self.cx.workloads.active().map(Workload::record).filter(is_pruned).collect()
     }
 
     /// Creates a one-off run. The request is idempotent, because a client that missed the response
     /// retries with the same `uid`.
-    pub(crate) fn run(
+    pub fn run(
         &self,
         manifest: Arc<WorkloadManifest>,
         uid: Uid,
@@ -157,32 +149,21 @@ impl Validator<'_> {
     }
 
     /// Plans a change of only the resource limits of a workload at `expected_generation`.
-    pub(crate) fn set_resources(
+    pub fn set_resources(
         &self,
         uid: Uid,
         expected_generation: u64,
         manifest: Arc<WorkloadManifest>,
     ) -> Result<Proposal, Rejection> {
-        let Some(workload) = self.cx.workloads.get(&uid) else {
-            return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
-        };
-        let key = manifest.key.clone();
-        if workload.record().desired == Desired::Deleted {
-            return Err(Rejection::Conflict(format!("{key} is being removed")));
-        }
+        let (workload, key) = (self.active_workload(&uid)?, manifest.key.clone());
         if !workload.record().source.is_editable() {
-            return Err(Rejection::Conflict(self.source_conflict_message(workload.record())));
+            return Err(self.source_conflict(workload.record()));
         }
         if workload.record().generation != expected_generation {
             let text = format!("{key} was modified concurrently; try again");
             return Err(Rejection::Conflict(text));
         }
-        if workload
-            .record()
-            .current
-            .as_ref()
-            .is_some_and(|current| current.spec_hash != *workload.desired_hash())
-        {
+        if workload.record().current.is_some() && !workload.current_has_desired_spec() {
             let text = format!(
                 "{key} is not running its desired spec, because an update is in progress or has \
                  failed; set its limits after the update, or deploy them in its manifest"
@@ -214,11 +195,9 @@ impl Validator<'_> {
     ) -> Result<Proposal, Rejection> {
         let mut all =
             if cascade { self.dependencies.all_dependents(self.cx, uid) } else { Vec::new() };
-        let keys = self.cx.workloads.select(&all).map(|workload| workload.key().to_string());
-        let done_message = match keys.collect::<Vec<_>>().as_slice() {
-            [] => String::new(),
-            keys => format!("including dependents {}", format_names(keys)),
-        };
+        let keys = self.cx.workloads.format_keys(&all);
+        let done_message =
+            if all.is_empty() { keys } else { format!("including dependents {keys}") };
         all.push(uid.clone());
         all.iter().try_for_each(|uid| self.check_action_allowed(action, uid))?;
         self.tasks.check_limit_for_action(action, uid)?;
@@ -229,49 +208,61 @@ impl Validator<'_> {
 
     /// Checks that `action` is currently allowed for the workload.
     fn check_action_allowed(&self, action: &WorkloadAction, uid: &Uid) -> Result<(), Rejection> {
-        let Some(workload) = self.cx.workloads.get(uid) else {
-            return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
-        };
-        let key = workload.key();
-
-        if workload.record().desired == Desired::Deleted && !action.is_removal() {
-            return Err(Rejection::Conflict(format!("{key} is being removed")));
-        }
+        let workload =
+            if action.is_removal() { self.workload(uid)? } else { self.active_workload(uid)? };
         if !workload.record().source.allows(action) {
-            return Err(Rejection::Conflict(self.source_conflict_message(workload.record())));
+            return Err(self.source_conflict(workload.record()));
         }
-        if matches!(action, WorkloadAction::Kill(_)) && workload.stop_state().pending_kill.is_some()
-        {
-            return Err(Rejection::Busy(format!("{key}: another signal is already pending")));
+        if let WorkloadAction::Kill(_) = action {
+            if workload.stop_state().pending_kill.is_some() {
+                let text = format!("{}: another signal is already pending", workload.key());
+                return Err(Rejection::Busy(text));
+            }
+            self.mode.check_signal_not_quiesced(self.cx)?;
         }
-        self.mode.check_signal_not_quiesced(self.cx, action)
+        Ok(())
     }
 
-    /// Builds the error message for a request to change a workload that another source manages.
+    fn workload(&self, uid: &Uid) -> Result<&Workload, Rejection> {
+        let not_found = || Rejection::NotFound(format!("workload {uid} no longer exists"));
+        self.cx.workloads.get(uid).ok_or_else(not_found)
+    }
+
+    /// Returns a workload, or a rejection if it does not exist or is being removed.
+    fn active_workload(&self, uid: &Uid) -> Result<&Workload, Rejection> {
+        let workload = self.workload(uid)?;
+        match workload.record().desired {
+            Desired::Deleted => {
+                Err(Rejection::Conflict(format!("{} is being removed", workload.key())))
+            }
+            _ => Ok(workload),
+        }
+    }
+
+    /// Builds the rejection of a request to change a workload that another source manages.
     /// Each workload key belongs to exactly one source.
-    fn source_conflict_message(&self, record: &WorkloadRecord) -> String {
+    fn source_conflict(&self, record: &WorkloadRecord) -> Rejection {
         let (key, source) = (&record.manifest.key, record.source.as_str());
-        match &record.origin {
+        Rejection::Conflict(match &record.origin {
             Some(Origin { file, .. }) => format!(
                 "{key} is managed by source {source}, in {}/{file}; change it there, or remove \
                  it from that file first",
                 self.manifests_dir
             ),
             None => format!("{key} is managed by source {source}"),
-        }
+        })
     }
 
     /// Handles a user's request to remove a registry.
-    pub(crate) fn remove_registry(&self, name: &DnsLabel) -> Result<Proposal, Rejection> {
+    pub fn remove_registry(&self, name: &DnsLabel) -> Result<Proposal, Rejection> {
         let mut all = self.registries.clone();
         let Some(registry) = all.remove(name) else {
-            let name = name.as_str();
             return Err(Rejection::NotFound(format!("registry {name} not found")));
         };
         if !registry.source.is_editable() {
-            return Err(source_conflict(&registry));
+            return Err(registry_conflict(&registry));
         }
-        let (name, host) = (name.as_str(), &registry.host);
+        let host = &registry.host;
         let text = format!("removed registry {name}; pulls from {host} no longer use credentials");
         let change = PendingChange::Registries(Arc::new(all));
         Ok(Proposal::new(vec![change], Response::Done(text)))
@@ -290,7 +281,7 @@ impl Validator<'_> {
                 None => Change::Created,
                 Some(existing) if *existing == registry => Change::Unchanged,
                 Some(existing) if existing.source != registry.source => {
-                    return Err(source_conflict(existing));
+                    return Err(registry_conflict(existing));
                 }
                 Some(_) => Change::UpdatedInPlace,
             };
@@ -319,7 +310,7 @@ impl Validator<'_> {
     }
 }
 
-fn source_conflict(existing: &Registry) -> Rejection {
+fn registry_conflict(existing: &Registry) -> Rejection {
     let (name, source) = (existing.name.as_str(), existing.source.as_str());
     let file = existing.origin.as_ref().map(|origin| format!(", in {}", origin.file));
     let file = file.unwrap_or_default();

@@ -32,13 +32,20 @@ pub(crate) struct DependencyGraph {
 }
 
 impl DependencyGraph {
-    fn dependents_of(&self, key: &WorkloadKey) -> impl Iterator<Item = &Uid> {
-        self.dependents.get(key).into_iter().flatten()
+    /// Returns the workloads that depend on `key`, each with its dependency on that key.
+    fn dependents_of<'a>(
+        &self,
+        cx: &'a Cx,
+        key: &WorkloadKey,
+    ) -> impl Iterator<Item = (&'a Workload, Dependency)> {
+        let dependents = cx.workloads.select(self.dependents.get(key).into_iter().flatten());
+        dependents
+            .filter_map(|other| Some((other, *other.record().manifest.spec.depends_on.get(key)?)))
     }
 
-    /// Adds a new or changed workload to the dependency index. Marks its dependencies as due, because
-    /// their readiness is only tracked while they have dependents.
-    pub(crate) fn index(&mut self, cx: &mut Cx, uid: &Uid) {
+    /// Adds a new or changed workload to the dependency index. Marks its dependencies as due,
+    /// because their readiness is only tracked while they have dependents.
+    pub fn index(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         for key in workload.record().manifest.spec.depends_on.keys() {
             self.dependents.entry(key.clone()).or_default().insert(uid.clone());
@@ -52,7 +59,7 @@ impl DependencyGraph {
 
     /// Removes a workload from the dependency index before it is deleted or its spec changes. Marks
     /// as due the workloads whose stop or removal it may have blocked.
-    pub(crate) fn unindex(&mut self, cx: &mut Cx, uid: &Uid) {
+    pub fn unindex(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         let blocked = blocked_dependencies(cx, workload);
         for key in workload.record().manifest.spec.depends_on.keys() {
@@ -65,7 +72,7 @@ impl DependencyGraph {
     }
 
     /// Returns how the workload's dependencies and dependents currently restrict it.
-    pub(crate) fn gate(&self, cx: &Cx, workload: &Workload) -> DependencyGate {
+    pub fn gate(&self, cx: &Cx, workload: &Workload) -> DependencyGate {
         match workload.record().desired {
             Desired::Running if !workload.dependencies().stopped_for.is_empty() => {
                 DependencyGate::StopForDependencyUpdate
@@ -82,7 +89,7 @@ impl DependencyGraph {
 
     /// Records whether the workload's old revision should keep being restarted while its new
     /// revision waits for dependencies.
-    pub(crate) fn update_old_revision_active(&self, cx: &mut Cx, uid: &Uid) {
+    pub fn update_old_revision_active(&self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
         if cx.workloads.get_mut(uid).is_some_and(|workload| workload.reconsider_old_revision(now))
             && let Some(workload) = cx.workloads.get(uid)
@@ -96,7 +103,7 @@ impl DependencyGraph {
     /// Returns true if the workload's dependents allow it to execute `decision` now. Also records
     /// that the workload was admitted to start, so that its later restarts do not wait for
     /// dependencies again.
-    pub(crate) fn allows(&self, cx: &mut Cx, uid: &Uid, decision: &Decision) -> bool {
+    pub fn allows(&self, cx: &mut Cx, uid: &Uid, decision: &Decision) -> bool {
         if !self.stop_dependents_for_update(cx, uid, decision) {
             return false;
         }
@@ -116,13 +123,7 @@ impl DependencyGraph {
 
     /// Records which workloads this workload is waiting for, for its status. `is_waiting` is true
     /// if it has work to do but is blocked by dependencies or dependents.
-    pub(crate) fn record_waits(
-        &self,
-        cx: &mut Cx,
-        uid: &Uid,
-        is_waiting: bool,
-        engine_ready: bool,
-    ) {
+    pub fn record_waits(&self, cx: &mut Cx, uid: &Uid, is_waiting: bool, engine_ready: bool) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         let is_state_known = !workload.is_busy() && engine_ready;
         let is_stopped_for_update = !workload.dependencies().stopped_for.is_empty()
@@ -159,13 +160,12 @@ impl DependencyGraph {
 
     /// Recomputes the workload's readiness as its dependents see it. If it changed, marks the
     /// workloads that wait on it as due.
-    pub(crate) fn notify_dependents(&self, cx: &mut Cx, uid: &Uid) {
+    pub fn notify_dependents(&self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         let Some(status) = workload.status() else { return };
-
         let key = workload.key();
         let has_no_edges = workload.record().manifest.spec.depends_on.is_empty()
-            && self.dependents_of(key).next().is_none();
+            && !self.dependents.contains_key(key);
         if has_no_edges {
             return;
         }
@@ -186,7 +186,7 @@ impl DependencyGraph {
         let updating_dependencies =
             workload.dependencies().affected_by.iter().filter(|_| blocking_changed);
         let mut to_mark: Vec<Uid> = updating_dependencies.cloned().collect();
-        let dependents = self.dependents_of(key).filter_map(|uid| cx.workloads.get(uid));
+        let dependents = self.dependents_of(cx, key).map(|(other, _)| other);
         let waiting = dependents.filter(|workload| !workload.dependencies().unmet.is_empty());
         to_mark.extend(waiting.map(|workload| workload.uid().clone()));
         to_mark.extend(blocked_dependencies(cx, workload));
@@ -209,28 +209,16 @@ fn unmet_dependencies<'a>(
 ) -> impl Iterator<Item = UnmetDependency> + 'a {
     let is_waiting = workload.record().desired == Desired::Running && !workload.is_admitted();
     let all = workload.record().manifest.spec.depends_on.iter().filter(move |_| is_waiting);
-    all.filter_map(|(key, dependency)| check_dependency(cx, workload, key, *dependency))
-}
-
-fn check_dependency(
-    cx: &Cx,
-    workload: &Workload,
-    key: &WorkloadKey,
-    dependency: Dependency,
-) -> Option<UnmetDependency> {
-    let Dependency { condition, on_update } = dependency;
-    let other = cx.workloads.by_key(key);
-    let readiness = other.map(|other| other.dependencies().readiness).unwrap_or_default();
-    // If a running workload and its dependency are both being updated, wait for the
-    // dependency's update, so that the workload is replaced only once.
-    let updates_together =
-        on_update != OnUpdate::Ignore && readiness.update_pending && workload.is_alive();
-    let is_replaced = updates_together && readiness.meets(condition);
-    let is_met = readiness.meets(condition) && !is_replaced;
-    (!is_met).then(|| UnmetDependency {
-        key: key.clone(),
-        condition,
-        is_being_replaced: is_replaced,
+    all.filter_map(|(key, &Dependency { condition, on_update })| {
+        let other = cx.workloads.by_key(key);
+        let readiness = other.map(|other| other.dependencies().readiness).unwrap_or_default();
+        // If a running workload and its dependency are both being updated, wait for the
+        // dependency's update, so that the workload is replaced only once.
+        let updates_together =
+            on_update != OnUpdate::Ignore && readiness.update_pending && workload.is_alive();
+        let is_being_replaced = updates_together && readiness.meets(condition);
+        let is_met = readiness.meets(condition) && !is_being_replaced;
+        (!is_met).then(|| UnmetDependency { key: key.clone(), condition, is_being_replaced })
     })
 }
 

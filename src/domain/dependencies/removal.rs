@@ -33,47 +33,37 @@ impl DependencyGraph {
             let blocking = affected.filter(|other| needs_dependencies(cx, other));
             return blocking.map(|other| other.key().clone()).collect();
         }
-        let others = self.dependents_of(key).filter_map(|uid| cx.workloads.get(uid));
-        let blocking = others.filter(|other| {
-            let edge = other.record().manifest.spec.depends_on.get(key);
-            let should_run = other.record().desired == Desired::Running;
+        let blocking = self.dependents_of(cx, key).filter(|(other, edge)| {
             let blocks = match workload.record().desired {
                 // A cascading stop waits only for the dependents that are being stopped too.
-                Desired::Stopped => other.is_alive() && !should_run,
+                Desired::Stopped => other.is_alive() && other.record().desired != Desired::Running,
                 _ => needs_dependencies(cx, other),
             };
-            edge.is_some_and(|edge| edge.condition.requires_running()) && blocks
+            edge.condition.requires_running() && blocks
         });
-        blocking.map(|other| other.key().clone()).collect()
+        blocking.map(|(other, _)| other.key().clone()).collect()
     }
 
     /// Returns the workloads that need `uid` to be running, directly or transitively.
-    pub(crate) fn all_dependents(&self, cx: &Cx, uid: &Uid) -> Vec<Uid> {
+    pub fn all_dependents(&self, cx: &Cx, uid: &Uid) -> Vec<Uid> {
         let mut found = BTreeSet::from([uid.clone()]);
         let mut order = Vec::new();
         let mut stack = vec![uid.clone()];
         while let Some(workload) = stack.pop().and_then(|uid| cx.workloads.get(&uid)) {
-            let key = workload.key();
-            for uid in self.dependents_of(key) {
-                let Some(other) = cx.workloads.get(uid) else { continue };
-                let edge = other.record().manifest.spec.depends_on.get(key);
-                let needs_running = edge.is_some_and(|edge| edge.condition.requires_running());
+            for (other, edge) in self.dependents_of(cx, workload.key()) {
                 // Follow dependents that are being removed, because their removal may be waiting
                 // for their own dependents. Skip dependents that have finished or stopped, because
                 // they do not need the dependency anymore.
-                let should_run = other.record().desired == Desired::Running;
-                let is_unaffected = match other.record().desired {
+                let (uid, desired) = (other.uid(), other.record().desired);
+                let is_affected = match desired {
                     Desired::Running => {
-                        let is_active = other.is_alive() || will_start(cx, other);
-                        !is_active && !other.is_engine_lost()
+                        other.is_alive() || will_start(cx, other) || other.is_engine_lost()
                     }
-                    Desired::Stopped => true,
-                    Desired::Deleted => false,
+                    Desired::Stopped => false,
+                    Desired::Deleted => true,
                 };
-                if needs_running && !is_unaffected && found.insert(uid.clone()) {
-                    if should_run {
-                        order.push(uid.clone());
-                    }
+                if edge.condition.requires_running() && is_affected && found.insert(uid.clone()) {
+                    order.extend((desired == Desired::Running).then(|| uid.clone()));
                     stack.push(uid.clone());
                 }
             }

@@ -61,54 +61,41 @@ impl DependencyGraph {
             return true;
         }
         let previous = workload.dependencies().affected_dependents.clone();
-        let AffectedDependents { all, must_wait, until } = self.find_affected_dependents(cx, uid);
-        let alive = |uid: &&Uid| cx.workloads.get(uid).is_some_and(|workload| workload.is_alive());
-        let running: BTreeSet<Uid> = all.iter().filter(alive).cloned().collect();
+        let AffectedDependents { all, must_wait, until } =
+            self.find_affected_dependents(cx, workload);
+        let running = cx.workloads.select(&all).filter(|other| other.is_alive());
+        let running: BTreeSet<Uid> = running.map(Workload::uid).cloned().collect();
         // Release the dependents that no longer depend on this workload. If the update must wait
         // for some dependent, release all of them, so that they are not down during that wait.
-        previous
-            .iter()
-            .filter(|o| must_wait || !all.contains(o))
-            .for_each(|o| release_from_update(cx, o, uid));
+        for other in previous.iter().filter(|other| must_wait || !all.contains(other)) {
+            release_from_update(cx, other, uid);
+        }
         for other in previous.difference(&all) {
             cx.update(other, |workload, _| workload.leave_update_of(uid));
         }
         for other in all.difference(&previous) {
             cx.update(other, |workload, _| workload.join_update_of(uid));
         }
-        let may_stop = all
-            .iter()
-            .filter(|other| !must_wait && !self.has_running_dependent(cx, other, &running));
-        let to_stop: Vec<Uid> =
-            may_stop.filter(|other| !is_stopped_for_update_of(cx, other, uid)).cloned().collect();
-        for other in &to_stop {
-            cx.update(other, |workload, _| workload.stop_for_update_of(uid));
-            cx.workloads.mark(other);
+        for other_uid in all.iter().filter(|_| !must_wait) {
+            let Some(other) = cx.workloads.get(other_uid) else { continue };
+            // A dependent is stopped only after its own dependents.
+            let is_needed =
+                self.dependents_of(cx, other.key()).any(|(outer, _)| running.contains(outer.uid()));
+            if !is_needed && !other.dependencies().stopped_for.contains(uid) {
+                cx.update_and_mark(other_uid, |other, _| other.stop_for_update_of(uid));
+            }
         }
         cx.update(uid, |workload, _| workload.on_update_planned(all, until));
         running.is_empty() && !must_wait
     }
 
-    /// Returns true if one of the `running` workloads depends on `uid` and therefore has to be
-    /// stopped first.
-    fn has_running_dependent(&self, cx: &Cx, uid: &Uid, running: &BTreeSet<Uid>) -> bool {
-        let Some(workload) = cx.workloads.get(uid) else { return false };
-        self.dependents_of(workload.key()).any(|other| running.contains(other))
-    }
-
-    /// Finds all direct and transitive dependents that must stop or finish before `uid` is updated.
-    fn find_affected_dependents(&self, cx: &Cx, uid: &Uid) -> AffectedDependents {
+    /// Finds all direct and transitive dependents that must stop or finish before a workload is
+    /// updated.
+    fn find_affected_dependents(&self, cx: &Cx, updated: &Workload) -> AffectedDependents {
         let mut found = AffectedDependents::default();
-        let mut stack = vec![uid.clone()];
-        while let Some(uid) = stack.pop() {
-            let Some(key) = cx.workloads.get(&uid).map(|workload| workload.key()) else {
-                continue;
-            };
-            for other in self.dependents_of(key) {
-                let Some(workload) = cx.workloads.get(other) else { continue };
-                let Some(edge) = workload.record().manifest.spec.depends_on.get(key) else {
-                    continue;
-                };
+        let mut stack = vec![updated.key()];
+        while let Some(key) = stack.pop() {
+            for (workload, edge) in self.dependents_of(cx, key) {
                 let is_blocked = workload.record().desired != Desired::Running
                     && !workload.dependencies().blocking_dependents.is_empty();
                 if is_blocked || !workload.is_alive() && !will_start(cx, workload) {
@@ -132,19 +119,13 @@ impl DependencyGraph {
                     true => is_job || workload.dependencies().readiness.preparing_update,
                     false => needs_dependencies(cx, workload),
                 };
-                if found.all.insert(other.clone()) && restarts {
-                    stack.push(other.clone());
+                if found.all.insert(workload.uid().clone()) && restarts {
+                    stack.push(workload.key());
                 }
             }
         }
         found
     }
-}
-
-fn is_stopped_for_update_of(cx: &Cx, uid: &Uid, other: &Uid) -> bool {
-    cx.workloads
-        .get(uid)
-        .is_some_and(|workload| workload.dependencies().stopped_for.contains(other))
 }
 
 /// Returns whether the workload is a running job, which would have to start over if it were
@@ -171,8 +152,7 @@ fn is_running_job(cx: &Cx, workload: &Workload) -> (bool, Option<BootInstant>) {
 /// minute.
 pub(crate) fn release_affected_dependents(cx: &mut Cx, uid: &Uid) {
     let Some(workload) = cx.workloads.get_mut(uid) else { return };
-    let affected = workload.take_affected_dependents();
-    for other in affected {
+    for other in workload.take_affected_dependents() {
         cx.update(&other, |workload, _| workload.leave_update_of(uid));
         release_from_update(cx, &other, uid);
     }

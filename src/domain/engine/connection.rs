@@ -4,20 +4,19 @@
 use std::mem;
 
 use super::EngineMonitor;
-use super::lost_processes::recheck_lost;
-use crate::domain::ids::{ContainerId, ListId, Uid};
+use crate::domain::ids::{ListId, Uid};
 use crate::domain::protocol::effect::Effect;
 use crate::domain::protocol::event::ContainerEvent;
 use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::state::Cx;
+use crate::domain::state::{Cx, OldManifests};
 use crate::domain::status::condition::ConditionType;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::workload::{EventOutcome, Workload};
 use crate::limits;
 
 impl EngineMonitor {
-    pub(crate) fn on_stream_up(&mut self, cx: &mut Cx, info: EngineInfo) {
+    pub fn on_stream_up(&mut self, cx: &mut Cx, info: EngineInfo) {
         self.identity.invalidate();
         self.stream_up = true;
         self.stream_since = cx.now();
@@ -26,16 +25,18 @@ impl EngineMonitor {
         self.missed_events &= !info.capabilities.live_restore;
         self.identity.set_reported_kind(&info.name);
         cx.env.capabilities = info.capabilities;
+        let needed = info.capabilities.recreate_on_restart || info.capabilities.agent_runs_probes;
+        cx.env.old_manifests = if needed { OldManifests::Kept } else { OldManifests::Dropped };
         self.info = info;
-        self.has_info = true;
-
         // Only a container list can show what happened before the event stream was opened.
         self.next_list_at = Some(cx.now());
         self.list_in_flight = None;
-        recheck_lost(cx);
+        // A container whose process was lost may have been restarted while the stream was down. A
+        // list cannot show that, because it says `running` either way.
+        cx.workloads.mark_if(Workload::recheck_lost_processes);
     }
 
-    pub(crate) fn on_stream_down(&mut self, cx: &mut Cx, error: &EngineError) {
+    pub fn on_stream_down(&mut self, cx: &mut Cx, error: &EngineError) {
         let is_unreachable =
             matches!(error.kind, EngineErrorKind::Unreachable | EngineErrorKind::Timeout);
         // An unreachable engine without live restore may have stopped its containers, whether or
@@ -54,7 +55,7 @@ impl EngineMonitor {
         } else {
             let text = format!("the engine's event stream is down, polling instead: {error}");
             cx.warn_condition(ConditionType::EventStreamDegraded, text);
-            if self.identity.is_verified() {
+            if self.identity.verified {
                 self.schedule_relist(cx);
             } else {
                 self.next_list_at = Some(cx.now());
@@ -62,7 +63,7 @@ impl EngineMonitor {
         }
     }
 
-    pub(crate) fn on_stream_lost(&mut self) {
+    pub fn on_stream_lost(&mut self) {
         // A stream that could not even be opened says nothing new about the engine's identity.
         if self.stream_up {
             self.identity.invalidate();
@@ -87,12 +88,8 @@ impl EngineMonitor {
         if self.up {
             return;
         }
-        let info = &self.info;
-        let text = format!(
-            "connected to container engine {} {} (API {})",
-            info.name, info.version, info.api_version
-        );
-        cx.out.info(text);
+        let EngineInfo { name, version, api_version, .. } = &self.info;
+        cx.out.info(format!("connected to container engine {name} {version} (API {api_version})"));
         self.up = true;
         self.error.clear();
         self.unreachable_since = None;
@@ -101,7 +98,7 @@ impl EngineMonitor {
         cx.workloads.mark_all();
     }
 
-    pub(crate) fn on_container_event(&mut self, cx: &mut Cx, event: &ContainerEvent) {
+    pub fn on_container_event(&mut self, cx: &mut Cx, event: &ContainerEvent) {
         if mem::take(&mut self.stream_unreliable) {
             // The event stream delivers events again. List the containers once more to catch up on
             // the events it missed.
@@ -110,14 +107,13 @@ impl EngineMonitor {
         handle_container_event(cx, event);
     }
 
-    /// Sets a deadline by which the agent's own start of a container must appear on the event
-    /// stream. A missed deadline marks the stream as unreliable.
-    pub(crate) fn expect_start_event(&self, cx: &mut Cx, uid: &Uid, id: &ContainerId) {
-        let deadline = self.stream_up.then(|| cx.deadline_in(limits::START_EVENT_MS));
-        cx.update(uid, |workload, _| workload.expect_start_event(id, deadline));
+    /// Returns the deadline by which a start that the agent made at `now` must appear on the event
+    /// stream, or `None` if the stream is down. A missed deadline marks the stream as unreliable.
+    pub fn start_event_deadline(&self, now: BootInstant) -> Option<BootInstant> {
+        self.stream_up.then(|| now + Millis(limits::START_EVENT_MS))
     }
 
-    pub(crate) fn check_start_event_received(&mut self, cx: &mut Cx, uid: &Uid) {
+    pub fn check_start_event_received(&mut self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
         let Some(deadline) = workload.take_missed_start_event(now) else { return };
@@ -138,7 +134,7 @@ impl EngineMonitor {
 
     /// Requests a container list when one is due: once a minute, or every 5 s while the event
     /// stream is down or unreliable.
-    pub(crate) fn check_list_deadline(&mut self, cx: &mut Cx) {
+    pub fn check_list_deadline(&mut self, cx: &mut Cx) {
         let due = self.next_list_at.is_some_and(|at| at <= cx.now());
         if !due || self.list_in_flight.is_some() {
             return;
@@ -146,20 +142,14 @@ impl EngineMonitor {
         self.last_list_id += 1;
         let id = ListId(self.last_list_id);
         self.list_in_flight = Some((id, cx.workloads.activity_seq()));
-        if !self.identity.is_verified() {
+        if !self.identity.verified {
             cx.out.emit(Effect::Identify);
         }
         cx.out.emit(Effect::List(id));
     }
 
-    pub(super) fn next_list_time(&self, cx: &Cx, failed: bool) -> Option<BootInstant> {
-        let must_poll = failed || !self.stream_up || self.stream_unreliable;
-        let interval = if must_poll { cx.env.timing.retry } else { cx.env.timing.full_compare };
-        Some(cx.now() + interval)
-    }
-
     /// Schedules a container list call within the retry interval (5 s), unless one is due sooner.
-    pub(crate) fn schedule_relist(&mut self, cx: &mut Cx) {
+    pub fn schedule_relist(&mut self, cx: &Cx) {
         let soon = cx.retry_at();
         self.next_list_at = Some(self.next_list_at.map_or(soon, |at| at.min(soon)));
     }
@@ -176,12 +166,9 @@ impl EngineMonitor {
 /// Handles a hint that a container has changed: flags it for inspection and marks its workload
 /// as due.
 pub(crate) fn handle_container_event(cx: &mut Cx, event: &ContainerEvent) {
-    let known = cx.workloads.container_owners().get(&event.id).or_else(|| {
-        // The container's ID is not indexed until its create call returns, so fall back to the
-        // workload UID in the event.
-        cx.workloads.contains(&event.uid).then_some(&event.uid)
-    });
-    let Some(uid) = known.cloned() else { return };
+    // The container's ID is not indexed until its create call returns, so fall back to the workload
+    // UID in the event.
+    let uid = cx.workloads.container_owners().get(&event.id).unwrap_or(&event.uid).clone();
     let activity_seq = cx.workloads.activity_seq();
     let Some(workload) = cx.workloads.get_mut(&uid) else { return };
     match workload.on_container_event(event, activity_seq) {

@@ -7,7 +7,7 @@ use super::EngineMonitor;
 use crate::domain::ids::{ContainerName, StoreId, Uid, WorkloadKey};
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::Write;
-use crate::domain::protocol::response::{Rejection, Response};
+use crate::domain::protocol::response::{Outcome, Rejection, Response};
 use crate::domain::record::Desired;
 use crate::domain::record::container::ContainerRecord;
 use crate::domain::spec::hash::is_comparable;
@@ -37,15 +37,10 @@ impl EngineMonitor {
         cx.commit(CommitKind::MarkComplete, vec![Write::MarkComplete]);
     }
 
-    /// Returns how many containers of another store are waiting to be adopted by a workload.
-    fn unadopted_count(&self, cx: &Cx) -> usize {
-        if cx.store.is_complete() { 0 } else { self.unclaimed.len() }
-    }
-
     /// While the store is new, lets a workload adopt a container that another store created with
     /// the same key and spec. With `force`, which the user requests, the spec may differ. Returns
     /// the name of the adopted container.
-    pub(crate) fn adopt(&mut self, cx: &mut Cx, uid: &Uid, force: bool) -> Option<ContainerName> {
+    pub fn adopt(&mut self, cx: &mut Cx, uid: &Uid, force: bool) -> Option<ContainerName> {
         if cx.store.is_complete() || self.unclaimed.is_empty() {
             return None;
         }
@@ -64,17 +59,16 @@ impl EngineMonitor {
         if !force && (*hash != *workload.desired_hash() || !is_comparable(hash)) {
             return None;
         }
-        let (key, mut instance) = (key.clone(), ContainerRecord::from_summary(found));
+        let (key, mut container) = (key.clone(), ContainerRecord::from_summary(found));
         if force {
             // The user wants this store's spec to win, even if the other store had reached a higher
             // generation.
-            instance.generation = instance.generation.min(workload.record().generation);
+            container.generation = container.generation.min(workload.record().generation);
         }
-        let name = instance.name.clone();
-        let id = found.id.clone();
+        let (name, id) = (container.name.clone(), found.id.clone());
         self.unclaimed.remove(&key);
-        let text = format!("{key}: adopting container {} from another store", instance.name);
-        workload.adopt_foreign(instance);
+        let text = format!("{key}: adopting container {name} from another store");
+        workload.adopt_foreign(container);
         cx.workloads.index_container(&id, uid);
         cx.out.info(text);
         Some(name)
@@ -82,11 +76,7 @@ impl EngineMonitor {
 
     /// Adopts containers that another store created, even if their spec differs from the
     /// workload's.
-    pub(crate) fn handle_adopt(
-        &mut self,
-        cx: &mut Cx,
-        uid: Option<Uid>,
-    ) -> Result<Response, Rejection> {
+    pub fn handle_adopt(&mut self, cx: &mut Cx, uid: Option<Uid>) -> Outcome {
         let uids: Vec<Uid> = match uid {
             Some(uid) if !cx.workloads.contains(&uid) => {
                 return Err(Rejection::NotFound(format!("workload {uid} no longer exists")));
@@ -101,19 +91,16 @@ impl EngineMonitor {
                 cx.workloads.mark(&uid);
             }
         }
+        let names = adopted.join(", ");
         let mut text = match adopted.len() {
             0 => "nothing was adopted".to_owned(),
-            1 => format!(
-                "adopted {}; it will be updated if it differs from its manifest",
-                adopted[0]
-            ),
+            1 => format!("adopted {names}; it will be updated if it differs from its manifest"),
             n => format!(
-                "adopted {n} containers ({}); they will be updated if they differ from their \
-                 manifests",
-                adopted.join(", ")
+                "adopted {n} containers ({names}); they will be updated if they differ from their \
+                 manifests"
             ),
         };
-        let unadopted = self.unadopted_count(cx);
+        let unadopted = if cx.store.is_complete() { 0 } else { self.unclaimed.len() };
         if unadopted > 0 {
             text.push_str(&format!(
                 "; unknown containers without a matching workload: {unadopted}; deploy a \
@@ -124,9 +111,9 @@ impl EngineMonitor {
     }
 
     /// Reports the containers that a new store does not know as a node condition.
-    pub(crate) fn update_foreign_condition(&self, cx: &mut Cx) {
+    pub fn update_foreign_condition(&self, cx: &mut Cx) {
         if !cx.store.is_complete() && !self.unclaimed.is_empty() {
-            let names = self.unclaimed.values().map(|l| l.labels.container_name.as_str());
+            let names = self.unclaimed.values().map(|found| found.labels.container_name.as_str());
             let text = format!(
                 "the store is new or has lost data, and these containers are unknown to it: {}; \
                  they are left untouched until you deploy a workload with the same name and \

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::mem;
 
 use super::EngineMonitor;
-use crate::domain::ids::{EngineId, EngineKind, Uid, format_names};
+use super::full_compare::owner_of;
+use crate::domain::ids::{EngineId, EngineKind, Uid};
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::Write;
 use crate::domain::record::Desired;
@@ -15,12 +16,12 @@ use crate::domain::runtime::container::ContainerSummary;
 use crate::domain::state::Cx;
 use crate::domain::status::condition::ConditionType;
 use crate::domain::time::BootInstant;
-use crate::domain::workload::Workload;
+use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
 /// Tracks whether the responding engine is the one that holds this store's containers.
 #[derive(Debug, Default)]
-pub(super) struct EngineIdentity {
+pub(crate) struct EngineIdentity {
     /// The ID of the engine that holds this store's containers.
     known_id: Option<EngineId>,
     /// The kind of engine: Docker, Podman or containerd.
@@ -35,11 +36,11 @@ pub(super) struct EngineIdentity {
     /// The ID reported by the engine that is currently responding.
     reported_id: Option<EngineId>,
     /// True if a container list has been checked since the engine last could have been replaced.
-    verified: bool,
+    pub(super) verified: bool,
     /// The workloads that are waiting for their original engine to return.
     waiting: BTreeSet<Uid>,
     /// The earliest time at which one of the waiting workloads gives up on its original engine.
-    wait_deadline: Option<BootInstant>,
+    pub(super) wait_deadline: Option<BootInstant>,
     /// True if the set of waiting workloads or one of their specs has changed, so that the node
     /// condition must be updated.
     changed: bool,
@@ -48,9 +49,9 @@ pub(super) struct EngineIdentity {
 }
 
 impl EngineIdentity {
-    /// Creates the state from the engine ID and kind in the store. A configured engine kind takes
+    /// Creates the state from the engine ID and kind in the store. A `configured` kind takes
     /// precedence over the stored one.
-    pub(crate) fn new(
+    pub fn new(
         known_id: Option<EngineId>,
         known_kind: Option<EngineKind>,
         configured: Option<EngineKind>,
@@ -68,23 +69,10 @@ impl EngineIdentity {
         self.kind_needs_write = !self.kind_persisted;
     }
 
-    /// Returns true if the responding engine has been checked against the known one, whether or not
-    /// it turned out to be the same.
-    pub(super) fn is_verified(&self) -> bool {
-        self.verified
-    }
-
     /// Marks the engine's identity as unverified, because the engine may be replaced from now on.
     pub(super) fn invalidate(&mut self) {
         self.verified = false;
         self.reported_id = None;
-    }
-
-    fn id_differs(&self) -> bool {
-        self.known_id
-            .as_ref()
-            .zip(self.reported_id.as_ref())
-            .is_some_and(|(known, reported)| known != reported)
     }
 }
 
@@ -96,7 +84,7 @@ impl EngineMonitor {
     }
 
     /// Records the ID that the responding engine reports.
-    pub(crate) fn set_reported_id(&mut self, id: Option<EngineId>) {
+    pub fn set_reported_id(&mut self, id: Option<EngineId>) {
         self.identity.reported_id = id;
         // The node condition for the waiting workloads includes the reported engine ID.
         self.identity.changed |= !self.identity.waiting.is_empty();
@@ -104,24 +92,36 @@ impl EngineMonitor {
 
     /// Records that a workload's desired state has changed, which may change how long it waits for
     /// its original engine.
-    pub(crate) fn on_spec_changed(&mut self, uid: &Uid) {
+    pub fn on_spec_changed(&mut self, uid: &Uid) {
         self.identity.changed |= self.identity.waiting.contains(uid);
     }
 
     /// Removes a workload from those waiting for their original engine.
-    pub(crate) fn stop_waiting(&mut self, uid: &Uid) {
+    pub fn stop_waiting(&mut self, uid: &Uid) {
         self.identity.changed |= self.identity.waiting.remove(uid);
     }
 
     /// Returns the workloads that are waiting for their original engine to return.
-    pub(crate) fn lost_workloads<'a>(&self, cx: &'a Cx) -> Vec<&'a Workload> {
+    pub fn lost_workloads<'a>(&self, cx: &'a Cx) -> Vec<&'a Uid> {
         let waiting = cx.workloads.select(&self.identity.waiting);
-        waiting.filter(|workload| workload.is_engine_lost()).collect()
+        waiting.filter(|workload| workload.is_engine_lost()).map(Workload::uid).collect()
+    }
+
+    /// Records whether the engine ID was persisted. A failed write is retried the next time the
+    /// engine's identity is verified.
+    pub fn on_id_persisted(&mut self, written: bool) {
+        self.identity.id_persisted = written;
+    }
+
+    /// Records whether the engine kind was persisted. A failed write is retried the next time the
+    /// engine connects.
+    pub fn on_kind_persisted(&mut self, written: bool) {
+        self.identity.kind_persisted = written;
     }
 
     /// Resumes a workload's wait for its original engine after an agent restart. After a reboot,
     /// the wait starts over.
-    pub(crate) fn restore_wait(&mut self, cx: &mut Cx, workload: &mut Workload) {
+    pub fn restore_wait(&mut self, cx: &Cx, workload: &mut Workload) {
         let Some(since) = &workload.record().engine_lost_since else { return };
         if since.boot != cx.env.boot {
             workload.mark_engine_lost(cx.env.context());
@@ -132,7 +132,7 @@ impl EngineMonitor {
 
     /// Returns true if the workload's containers may be on a different engine, so that a "not
     /// found" result proves nothing.
-    pub(crate) fn may_be_on_lost_engine(&self, cx: &Cx, uid: &Uid) -> bool {
+    pub fn may_be_on_lost_engine(&self, cx: &Cx, uid: &Uid) -> bool {
         !self.identity.verified
             || cx.workloads.get(uid).is_some_and(|workload| workload.is_engine_lost())
     }
@@ -146,15 +146,24 @@ impl EngineMonitor {
         self.identity.id_needs_check = true;
         // Requests that arrived in the meantime were waiting for this verification.
         cx.workloads.mark_all();
-        let present_uids = workloads_with_containers(cx, items);
+        // The new container of an update does not count, because it may have just been created on a
+        // replacement engine.
+        let present = items.iter().filter_map(|summary| {
+            let record = owner_of(cx, summary)?.record();
+            record
+                .next
+                .as_ref()
+                .is_none_or(|next| !next.matches(summary))
+                .then(|| record.uid.clone())
+        });
+        let present_uids: BTreeSet<Uid> = present.collect();
         if present_uids.iter().any(|uid| self.identity.waiting.contains(uid)) {
             cx.out.info("the original container engine is back with its containers");
             self.end_wait(cx, |_| true);
         }
         let recorded = cx.workloads.iter().filter(|workload| {
             let record = workload.record();
-            let has_container = record.current.as_ref().is_some_and(|current| current.id.is_some());
-            has_container
+            workload.container_id(Slot::Current).is_some()
                 && record.desired != Desired::Deleted
                 && record.engine_lost_since.is_none()
         });
@@ -162,8 +171,7 @@ impl EngineMonitor {
         let all_missing = !recorded.iter().any(|uid| present_uids.contains(uid));
         if all_missing && self.is_replaced(cx, &recorded) {
             for uid in recorded {
-                cx.update(&uid, |workload, context| workload.mark_engine_lost(context));
-                cx.workloads.mark(&uid);
+                cx.update_and_mark(&uid, Workload::mark_engine_lost);
                 self.identity.waiting.insert(uid);
             }
             self.identity.changed = true;
@@ -177,7 +185,12 @@ impl EngineMonitor {
     /// containers of the `recorded` workloads.
     fn is_replaced(&self, cx: &Cx, recorded: &[Uid]) -> bool {
         let identity = &self.identity;
-        if identity.id_differs() {
+        if identity
+            .known_id
+            .as_ref()
+            .zip(identity.reported_id.as_ref())
+            .is_some_and(|(a, b)| a != b)
+        {
             return !recorded.is_empty();
         }
         if self.up {
@@ -195,35 +208,28 @@ impl EngineMonitor {
         recorded.len() >= threshold && recorded.iter().any(is_unfinished)
     }
 
-    /// Ends the wait for the original engine for the workloads that match `filter`, marks them as
-    /// due, and returns their keys.
-    fn end_wait(&mut self, cx: &mut Cx, filter: impl Fn(&Workload) -> bool) -> Vec<String> {
-        let mut keys = Vec::new();
-        for uid in self.identity.waiting.clone() {
-            let Some(workload) = cx.workloads.get_mut(&uid).filter(|workload| filter(workload))
-            else {
-                continue;
-            };
-            workload.clear_engine_lost();
-            keys.push(workload.key().to_string());
-            self.stop_waiting(&uid);
-            cx.workloads.mark(&uid);
-        }
-        keys
+    /// Ends the wait for the original engine for the workloads that match `filter`, and returns
+    /// them.
+    fn end_wait(&mut self, cx: &mut Cx, filter: impl Fn(&Workload) -> bool) -> Vec<Uid> {
+        let ended = cx.workloads.select(&self.identity.waiting).filter(|workload| filter(workload));
+        let ended: Vec<Uid> = ended.map(Workload::uid).cloned().collect();
+        ended.iter().for_each(|uid| self.accept_replacement(cx, uid));
+        ended
     }
 
     /// Ends the wait for the original engine for workloads whose wait has timed out. Only workloads
     /// without named volumes time out.
-    pub(crate) fn expire_waits(&mut self, cx: &mut Cx) {
+    pub fn expire_waits(&mut self, cx: &mut Cx) {
         let now = cx.now();
         if !self.is_ready() || self.identity.wait_deadline.is_none_or(|at| at > now) {
             return;
         }
-        let keys = self
-            .end_wait(cx, |workload| workload.engine_lost_deadline().is_some_and(|at| at <= now));
-        if !keys.is_empty() {
+        let is_over =
+            |workload: &Workload| workload.engine_lost_deadline().is_some_and(|at| at <= now);
+        let ended = self.end_wait(cx, is_over);
+        if !ended.is_empty() {
             let minutes = limits::ENGINE_REPLACED_MS / 60_000;
-            let keys = format_names(&keys);
+            let keys = cx.workloads.format_keys(&ended);
             let text = format!(
                 "the original container engine did not return within {minutes} minutes; \
                  recreating: {keys}"
@@ -232,23 +238,17 @@ impl EngineMonitor {
         }
     }
 
-    /// Returns the earliest time at which a workload stops waiting for its original engine.
-    pub(super) fn wait_deadline(&self) -> Option<BootInstant> {
-        self.identity.wait_deadline.filter(|_| self.is_ready())
-    }
-
-    /// Ends a workload's wait for its original engine, after the user's confirmation has been
-    /// committed.
-    pub(crate) fn on_replacement_accepted(&mut self, cx: &mut Cx, uid: &Uid) {
-        cx.update(uid, |workload, _| workload.clear_engine_lost());
+    /// Ends a workload's wait for its original engine, so that its container is recreated on the
+    /// current one.
+    pub fn accept_replacement(&mut self, cx: &mut Cx, uid: &Uid) {
+        cx.update_and_mark(uid, |workload, _| workload.clear_engine_lost());
         self.stop_waiting(uid);
-        cx.workloads.mark(uid);
     }
 
     /// Updates the node condition for a replaced engine and persists the engine kind. Also persists
     /// the engine ID, once no workload is waiting for another engine. If the ID has changed,
     /// `on_new_engine` first receives the images that a migration pulled onto the new engine.
-    pub(crate) fn sync_identity(
+    pub fn sync_identity(
         &mut self,
         cx: &mut Cx,
         on_new_engine: impl FnOnce(&mut Cx, &ManagedImages),
@@ -263,7 +263,6 @@ impl EngineMonitor {
             identity.kind_persisted = true;
             cx.commit(CommitKind::EngineKind, vec![Write::SetEngineKind(kind)]);
         }
-        let identity = &mut self.identity;
         let can_persist =
             identity.id_needs_check && identity.verified && identity.waiting.is_empty();
         let Some(reported_id) = identity.reported_id.as_ref().filter(|_| can_persist) else {
@@ -282,41 +281,18 @@ impl EngineMonitor {
         }
     }
 
-    /// Records whether the engine ID was persisted. A failed write is retried the next time the
-    /// engine's identity is verified.
-    pub(crate) fn on_id_persisted(&mut self, written: bool) {
-        self.identity.id_persisted = written;
-    }
-
-    /// Records whether the engine kind was persisted. A failed write is retried the next time the
-    /// engine connects.
-    pub(crate) fn on_kind_persisted(&mut self, written: bool) {
-        self.identity.kind_persisted = written;
-    }
-
     fn update_replaced_condition(&mut self, cx: &mut Cx) {
         let waiting = self.lost_workloads(cx);
-        self.identity.wait_deadline =
-            waiting.iter().filter_map(|workload| workload.engine_lost_deadline()).min();
+        let deadline = |uid: &Uid| cx.workloads.get(uid)?.engine_lost_deadline();
+        self.identity.wait_deadline = waiting.iter().filter_map(|uid| deadline(uid)).min();
         if waiting.is_empty() {
             if cx.out.conditions.clear(ConditionType::EngineReplaced) {
                 cx.out.info("no workload is waiting for the original container engine anymore");
             }
             return;
         }
-        let keys = |has_volumes: bool| {
-            let matching = waiting
-                .iter()
-                .filter(|workload| workload.engine_lost_deadline().is_none() == has_volumes);
-            matching.map(|workload| workload.key().to_string()).collect::<Vec<_>>()
-        };
-        let text = self.replaced_message(&keys(false), &keys(true));
-        if cx.out.conditions.message(ConditionType::EngineReplaced) != Some(&text) {
-            cx.warn_condition(ConditionType::EngineReplaced, text);
-        }
-    }
-
-    fn replaced_message(&self, without_volumes: &[String], with_volumes: &[String]) -> String {
+        let (with_volumes, without_volumes): (Vec<_>, Vec<_>) =
+            waiting.into_iter().partition(|uid| deadline(uid).is_none());
         let identity = &self.identity;
         let mut text = match (&identity.known_id, &identity.reported_id) {
             (Some(known), Some(reported)) if known != reported => format!(
@@ -330,33 +306,15 @@ impl EngineMonitor {
         text.push_str("; the workloads resume if the original engine or its disk returns");
         if !without_volumes.is_empty() {
             let minutes = limits::ENGINE_REPLACED_MS / 60_000;
-            let keys = format_names(without_volumes);
+            let keys = cx.workloads.format_keys(without_volumes);
             text.push_str(&format!("; recreated automatically after {minutes} min: {keys}"));
         }
         if !with_volumes.is_empty() {
-            let keys = format_names(with_volumes);
+            let keys = cx.workloads.format_keys(with_volumes);
             text.push_str(&format!(
                 "; recreated only after `bargee confirm`, because of named volumes: {keys}"
             ));
         }
-        text
+        cx.warn_condition(ConditionType::EngineReplaced, text);
     }
-}
-
-/// Returns the workloads that have a container in the list. The new container of an update does
-/// not count, because it may have just been created on a replacement engine.
-fn workloads_with_containers(cx: &Cx, items: &[ContainerSummary]) -> BTreeSet<Uid> {
-    let mut present_uids = BTreeSet::new();
-    for summary in items {
-        let by_label = || {
-            let ours = summary.labels.store == cx.env.store && !summary.misnamed;
-            ours.then_some(&summary.labels.uid)
-        };
-        let uid = cx.workloads.container_owners().get(&summary.id).or_else(by_label);
-        let Some(workload) = uid.and_then(|uid| cx.workloads.get(uid)) else { continue };
-        if workload.record().next.as_ref().is_none_or(|next| !next.matches(summary)) {
-            present_uids.insert(workload.uid().clone());
-        }
-    }
-    present_uids
 }

@@ -12,14 +12,17 @@ use crate::domain::workload::Workload;
 impl EngineMonitor {
     /// Returns the inspect result for a container of `workload`, with the state replaced by
     /// `ProcessLost` if the process of that run is known to be gone.
-    pub(crate) fn override_if_lost(
+    pub fn override_if_lost(
         &self,
         workload: &Workload,
         details: ContainerDetails,
     ) -> ContainerDetails {
-        let is_lost = self.lost_processes.get(&details.id) == Some(&details.started_at_ns);
-        if !(is_lost || is_recorded_as_lost(workload, &details)) || !details.state.claims_process()
-        {
+        // The recorded exit covers a lost process that an earlier agent process detected.
+        let is_lost = self.lost_processes.get(&details.id) == Some(&details.started_at_ns)
+            || workload
+                .exit_of(&details)
+                .is_some_and(|exit| exit.reason == ExitReason::ProcessLost);
+        if !is_lost || !details.state.claims_process() {
             return details;
         }
         ContainerDetails { state: ContainerState::ProcessLost, pid: 0, ..details }
@@ -27,13 +30,12 @@ impl EngineMonitor {
 
     /// Handles a report that the PID which the engine gave for a container no longer exists or
     /// belongs to another process.
-    pub(crate) fn on_process_gone(&mut self, cx: &mut Cx, id: &ContainerId, pid: u32) {
+    pub fn on_process_gone(&mut self, cx: &mut Cx, id: &ContainerId, pid: u32) {
         let Some(uid) = cx.workloads.container_owners().get(id).cloned() else { return };
         let activity_seq = cx.workloads.activity_seq();
         let Some(workload) = cx.workloads.get_mut(&uid) else { return };
         let Some(slot) = workload.slot_of(id) else { return };
-        let seen =
-            workload.observation(slot).details().filter(|seen| seen.id == *id && seen.pid == pid);
+        let seen = workload.details(slot).filter(|seen| seen.id == *id && seen.pid == pid);
         let Some(seen) = seen.filter(|seen| seen.state.claims_process()) else { return };
         let started_at_ns = seen.started_at_ns;
         workload.on_process_gone(slot, activity_seq);
@@ -42,16 +44,4 @@ impl EngineMonitor {
         self.lost_processes.insert(id.clone(), started_at_ns);
         cx.workloads.mark(&uid);
     }
-}
-
-/// Inspects the containers with lost processes again. One may have been restarted while the event
-/// stream was down, which a container list cannot show because it says `running` either way.
-pub(super) fn recheck_lost(cx: &mut Cx) {
-    cx.workloads.mark_if(Workload::recheck_lost_processes);
-}
-
-/// Returns true if the workload's last recorded exit says that the process of this run was lost,
-/// possibly as detected by an earlier agent process.
-fn is_recorded_as_lost(workload: &Workload, details: &ContainerDetails) -> bool {
-    workload.exit_of(details).is_some_and(|exit| exit.reason == ExitReason::ProcessLost)
 }

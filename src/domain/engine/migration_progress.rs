@@ -39,7 +39,7 @@ impl EngineMonitor {
         self.migration.pending_confirmation.is_some()
     }
 
-    pub(crate) fn on_migration_progress(&mut self, cx: &mut Cx, progress: MigrationProgress) {
+    pub fn on_migration_progress(&mut self, cx: &mut Cx, progress: MigrationProgress) {
         match progress {
             MigrationProgress::Waiting(text) => {
                 self.migration.pending_confirmation = None;
@@ -82,24 +82,25 @@ impl EngineMonitor {
 
     /// Records the user's confirmation that the listed named volumes may stay on the old engine.
     /// Returns `None` if the migration is not waiting for confirmation.
-    pub(crate) fn confirm_migration(&mut self) -> Option<String> {
+    pub fn confirm_migration(&mut self) -> Option<String> {
         let (to, volumes) = self.migration.pending_confirmation.take()?;
         self.migration.confirmed_volumes = volumes;
         let to = to.as_str();
         Some(format!("migrating to {to}; named volumes will start empty there"))
     }
 
-    /// Returns the migration state to commit in order to skip the cleanup of previous engines, and a
-    /// message for the user.
-    pub(crate) fn plan_cleanup_skip(&self) -> (EngineMigration, String) {
+    /// Returns the migration state to commit in order to skip the cleanup of previous engines, and
+    /// a message for the user.
+    pub fn plan_cleanup_skip(&self) -> (EngineMigration, String) {
         let mut after = self.migration.persisted.clone();
         let engines = mem::take(&mut after.old_engines).into_keys().map(EngineKind::as_str);
         let engines = engines.collect::<Vec<_>>().join(" and ");
         (after, format!("skipped the cleanup of the containers left on {engines}"))
     }
 
-    /// Forgets the containers on previous engines, after the user's confirmation has been committed.
-    pub(crate) fn on_cleanup_skipped(&mut self, cx: &mut Cx) {
+    /// Forgets the containers on previous engines, after the user's confirmation has been
+    /// committed.
+    pub fn on_cleanup_skipped(&mut self, cx: &mut Cx) {
         self.migration.persisted.old_engines.clear();
         cx.out.conditions.clear(ConditionType::OldEngineCleanupPending);
         // Progress that was reported during that commit has written the previous engines again.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::domain::ids::{ContainerId, EngineId, EngineKind, ListId, StoreId, WorkloadKey};
+use crate::domain::ids::{ContainerId, ListId, StoreId, WorkloadKey};
 use crate::domain::record::migration::EngineMigration;
 use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::container::ContainerSummary;
@@ -15,8 +15,8 @@ use migration_progress::MigrationState;
 pub(crate) mod connection;
 mod foreign;
 pub(crate) mod full_compare;
-mod identity;
-pub(crate) mod lost_processes;
+pub(crate) mod identity;
+mod lost_processes;
 pub mod migration;
 pub(crate) mod migration_planner;
 mod migration_progress;
@@ -28,8 +28,8 @@ pub(crate) mod pid_check;
 pub(crate) struct EngineMonitor {
     up: bool,
     info: EngineInfo,
-    /// True once the engine has reported its `info` since the agent started.
-    has_info: bool,
+
+    /// Why the engine is unreachable. Empty if it is reachable.
     error: String,
     unreachable_since: Option<BootInstant>,
     stream_up: bool,
@@ -41,6 +41,7 @@ pub(crate) struct EngineMonitor {
     /// True if the event stream was lost in an engine outage. Exits first seen in the next
     /// container list then count as interruptions.
     missed_events: bool,
+    /// True once a container list has succeeded since the agent started.
     listed: bool,
     /// The container list call in flight, and the value of `activity_seq` when it was sent.
     list_in_flight: Option<(ListId, u64)>,
@@ -58,30 +59,13 @@ pub(crate) struct EngineMonitor {
     migration: MigrationState,
 }
 
-/// Whether existing containers keep their own copy of the manifest when a workload's spec changes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum OldManifests {
-    /// Each container record keeps its manifest, because the container may have to be recreated
-    /// from it.
-    Kept,
-    /// The old manifests are discarded, because the existing containers are all that is needed.
-    Dropped,
-}
-
 impl EngineMonitor {
-    /// Creates the state of an engine that has not been contacted yet, from the engine ID and kind
-    /// in the store. A `configured` kind takes precedence over the stored one.
-    pub fn new(
-        now: BootInstant,
-        known_id: Option<EngineId>,
-        known_kind: Option<EngineKind>,
-        configured: Option<EngineKind>,
-        migration: EngineMigration,
-    ) -> Self {
+    /// Creates the state of an engine that has not been contacted yet.
+    pub fn new(now: BootInstant, identity: EngineIdentity, migration: EngineMigration) -> Self {
         Self {
             unreachable_since: Some(now),
             error: "not connected yet".to_owned(),
-            identity: EngineIdentity::new(known_id, known_kind, configured),
+            identity,
             migration: MigrationState::new(migration),
             ..Self::default()
         }
@@ -94,8 +78,8 @@ impl EngineMonitor {
 
     /// Returns true if the engine is reachable and its containers have been listed since it last
     /// reconnected or was replaced.
-    pub(crate) fn is_ready(&self) -> bool {
-        self.up && self.listed && self.identity.is_verified()
+    pub fn is_ready(&self) -> bool {
+        self.up && self.listed && self.identity.verified
     }
 
     /// Returns true if events were lost in an outage and no container list has arrived since.
@@ -103,21 +87,11 @@ impl EngineMonitor {
         self.missed_events
     }
 
-    /// Returns whether containers must keep their own manifest when the spec changes. They must if
-    /// the engine recreates containers to restart them, if the agent runs the health checks, or if
-    /// the engine's capabilities are not known yet.
-    pub(crate) fn old_manifest_policy(&self) -> OldManifests {
-        let capabilities = &self.info.capabilities;
-        let needed = capabilities.recreate_on_restart || capabilities.agent_runs_probes;
-        let dropped = self.has_info && !needed;
-        if dropped { OldManifests::Dropped } else { OldManifests::Kept }
-    }
-
     /// Returns when the next container list is due, or a workload stops waiting for its original
     /// engine.
     pub fn next_deadline(&self) -> Option<BootInstant> {
         let list = self.next_list_at.filter(|_| self.list_in_flight.is_none());
-        list.into_iter().chain(self.wait_deadline()).min()
+        list.into_iter().chain(self.identity.wait_deadline.filter(|_| self.is_ready())).min()
     }
 
     /// Returns a node status in which only the fields about the engine are filled in.

@@ -36,7 +36,7 @@ pub(crate) struct GarbageCollector {
 impl GarbageCollector {
     /// Defers `decision` to the end of the reconcile pass if it only cleans up an exited container.
     /// Returns true if it was deferred.
-    pub(crate) fn try_defer(
+    pub fn try_defer(
         &mut self,
         workload: &Workload,
         decision: &Decision,

@@ -5,14 +5,15 @@ use std::mem;
 
 use super::GarbageCollector;
 use crate::domain::ids::{DnsLabel, OperationId};
-use crate::domain::protocol::operation::{OperationKind, OperationResult};
+use crate::domain::protocol::operation::OperationKind;
 use crate::domain::record::Desired;
 use crate::domain::runtime::container::app_network_name;
 use crate::domain::runtime::error::EngineError;
 use crate::domain::state::Cx;
 
 impl GarbageCollector {
-    /// Returns true while the application's network is being removed, so that no container may join it.
+    /// Returns true while the application's network is being removed, so that no container may join
+    /// it.
     pub fn is_removing_network(&self, application: &DnsLabel) -> bool {
         self.networks_being_removed.contains(application)
     }
@@ -35,31 +36,22 @@ impl GarbageCollector {
 
     /// Records that an orphaned container of `application` was removed, so that its network may now
     /// be unused.
-    pub(crate) fn note_possibly_unused_network(&mut self, application: DnsLabel) {
+    pub fn note_possibly_unused_network(&mut self, application: DnsLabel) {
         self.network_candidates.insert(application);
     }
 
-    /// Handles the result of removing an unused network. Returns false if `operation` was not such
-    /// a removal.
-    pub(crate) fn on_operation_done(
-        &mut self,
-        cx: &mut Cx,
-        operation: OperationId,
-        result: &Result<OperationResult, EngineError>,
-    ) -> bool {
-        let Some(application) = self.network_operations.remove(&operation) else {
-            return false;
-        };
-        if let Err(error) = result {
+    /// Handles the result of removing an unused network. Ignores the results of other operations.
+    pub fn on_operation_done(&mut self, cx: &mut Cx, id: OperationId, error: Option<&EngineError>) {
+        let Some(application) = self.network_operations.remove(&id) else { return };
+        if let Some(error) = error {
             cx.out.warn(format!("failed to remove an unused network: {error}"));
         }
         self.finish_network_removal(cx, &application);
-        true
     }
 
     /// Records that the removal of an application's network has finished or failed, and marks the
     /// workloads that were waiting for it as due.
-    pub(crate) fn finish_network_removal(&mut self, cx: &mut Cx, application: &DnsLabel) {
+    pub fn finish_network_removal(&mut self, cx: &mut Cx, application: &DnsLabel) {
         self.networks_being_removed.remove(application);
         cx.workloads.mark_if(|workload| {
             workload.key().application == *application

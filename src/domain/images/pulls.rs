@@ -9,6 +9,7 @@ use super::ImageManager;
 use crate::domain::ids::{PullId, TaskId, Uid};
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::effect::Effect;
+use crate::domain::protocol::response::{Outcome, Rejection, Response};
 use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::image_ref::host_of;
 use crate::domain::spec::workload::Image;
@@ -27,17 +28,22 @@ pub(super) struct Pulls {
     /// The pulls, in the order in which they were requested.
     all: BTreeMap<PullId, Pull>,
     by_image: BTreeMap<Image, PullId>,
-    by_workload: BTreeMap<Uid, PullId>,
-    by_task: BTreeMap<TaskId, PullId>,
+    by_waiter: BTreeMap<Waiter, PullId>,
+}
+
+/// Something that waits for an image. Each waits for at most one image at a time.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Waiter {
+    /// The task of a user who requested the pull directly.
+    Task(TaskId),
+    Workload(Uid),
 }
 
 /// The pull of one image.
 #[derive(Debug)]
-pub(crate) struct Pull {
+struct Pull {
     image: Image,
-    waiting: BTreeSet<Uid>,
-    /// The tasks of users who requested this pull directly.
-    tasks: BTreeSet<TaskId>,
+    waiters: BTreeSet<Waiter>,
     /// True if the pull fetched an image that was not present under this name before.
     is_new_image: bool,
     phase: PullPhase,
@@ -49,110 +55,57 @@ pub(crate) struct Pull {
 }
 
 impl Pulls {
-    /// Returns the pull of `image`, queuing a new one if none exists.
-    fn get_or_queue(&mut self, image: &Image) -> PullId {
-        let existing = self.by_image.get(image).copied();
-        existing.unwrap_or_else(|| {
+    /// Adds a waiter to the pull of `image`, which is queued first if it does not exist. The pull
+    /// gets the longest stall timeout of its waiters. Returns the pull's phase.
+    fn join(&mut self, waiter: Waiter, image: &Image, stall_timeout: Millis) -> PullPhase {
+        let id = *self.by_image.entry(image.clone()).or_insert_with(|| {
             self.last_id += 1;
-            let (id, image) = (PullId(self.last_id), image.clone());
-            let pull = Pull {
-                image: image.clone(),
-                waiting: BTreeSet::new(),
-                tasks: BTreeSet::new(),
-                is_new_image: false,
-                phase: PullPhase::Queued,
-                progress: PullProgress::default(),
-                last_progress_at: BootInstant(0),
-                stall_timeout: Millis(0),
-            };
-            self.all.insert(id, pull);
-            self.by_image.insert(image, id);
-            id
-        })
+            PullId(self.last_id)
+        });
+        let pull = self.all.entry(id).or_insert_with(|| Pull {
+            image: image.clone(),
+            waiters: BTreeSet::new(),
+            is_new_image: false,
+            phase: PullPhase::Queued,
+            progress: PullProgress::default(),
+            last_progress_at: BootInstant(0),
+            stall_timeout,
+        });
+        pull.stall_timeout = pull.stall_timeout.max(stall_timeout);
+        pull.waiters.insert(waiter.clone());
+        self.by_waiter.insert(waiter, id);
+        pull.phase
     }
 
-    /// Adds workload `uid` to those waiting for `image`. A workload waits for at most one image at
-    /// a time.
-    pub(crate) fn join(&mut self, uid: &Uid, image: &Image, stall_timeout: Millis) {
-        let id = self.get_or_queue(image);
-        if let Some(pull) = self.all.get_mut(&id) {
-            pull.waiting.insert(uid.clone());
-            pull.stall_timeout = pull.stall_timeout.max(stall_timeout);
-        }
-        self.by_workload.insert(uid.clone(), id);
-    }
-
-    /// Adds an `image pull` request to those waiting for `image`, and raises the pull's stall
-    /// timeout to `stall_timeout` if it is shorter.
-    pub(super) fn join_task(&mut self, task: TaskId, image: &Image, stall_timeout: Millis) {
-        let id = self.get_or_queue(image);
-        if let Some(pull) = self.all.get_mut(&id) {
-            pull.tasks.insert(task);
-            pull.stall_timeout = pull.stall_timeout.max(stall_timeout);
-        }
-        self.by_task.insert(task, id);
-    }
-
-    /// Returns the tasks that are waiting for a pull of the named image.
-    pub(super) fn tasks_of(&self, image: &str) -> Vec<TaskId> {
-        let pulls = self.all.values().filter(|pull| *pull.image.name == *image);
-        pulls.flat_map(|pull| &pull.tasks).copied().collect()
-    }
-
-    /// Records that the pull fetched a new image.
-    pub(super) fn mark_new_image(&mut self, id: PullId) {
-        if let Some(pull) = self.all.get_mut(&id) {
-            pull.is_new_image = true;
-        }
-    }
-
-    /// Stops workload `uid` from waiting for its pull.
-    fn leave(&mut self, out: &mut Outbox, uid: &Uid) {
-        let Some(id) = self.by_workload.remove(uid) else { return };
-        self.remove_waiter(out, id, |pull| pull.waiting.remove(uid));
-    }
-
-    /// Stops `task` from waiting for its pull.
-    pub(super) fn leave_task(&mut self, out: &mut Outbox, task: TaskId) {
-        let Some(id) = self.by_task.remove(&task) else { return };
-        self.remove_waiter(out, id, |pull| pull.tasks.remove(&task));
-    }
-
-    /// Removes one waiter from a pull with `remove`, and cancels the pull if that was the last one.
-    fn remove_waiter(
-        &mut self,
-        out: &mut Outbox,
-        id: PullId,
-        remove: impl FnOnce(&mut Pull) -> bool,
-    ) {
+    /// Removes a waiter from its pull, and cancels the pull if that was the last one.
+    fn leave(&mut self, out: &mut Outbox, waiter: &Waiter) {
+        let Some(id) = self.by_waiter.remove(waiter) else { return };
         let Some(pull) = self.all.get_mut(&id) else { return };
-        remove(pull);
-        let is_unneeded = pull.waiting.is_empty() && pull.tasks.is_empty();
-        if is_unneeded && self.remove(id).is_some_and(|pull| pull.phase != PullPhase::Queued) {
+        pull.waiters.remove(waiter);
+        if pull.waiters.is_empty()
+            && self.remove(id).is_some_and(|pull| pull.phase != PullPhase::Queued)
+        {
             out.emit(Effect::CancelPull(id));
         }
     }
 
     /// Removes a pull, which frees its slot.
-    pub(crate) fn remove(&mut self, id: PullId) -> Option<Pull> {
+    fn remove(&mut self, id: PullId) -> Option<Pull> {
         let pull = self.all.remove(&id)?;
         self.by_image.remove(&pull.image);
-        for uid in &pull.waiting {
-            self.by_workload.remove(uid);
-        }
-        for task in &pull.tasks {
-            self.by_task.remove(task);
+        for waiter in &pull.waiters {
+            self.by_waiter.remove(waiter);
         }
         Some(pull)
     }
 
-    pub(crate) fn of(&self, uid: &Uid) -> Option<&Pull> {
-        self.all.get(self.by_workload.get(uid)?)
+    fn of(&self, uid: &Uid) -> Option<&Pull> {
+        self.all.get(self.by_waiter.get(&Waiter::Workload(uid.clone()))?)
     }
 
     /// Returns the next queued pull for which both a global slot and a slot for its registry are
     /// free.
-    pub(crate) fn next(&self) -> Option<PullId> {
+    fn next(&self) -> Option<PullId> {
         let busy = |pull: &&Pull| pull.phase != PullPhase::Queued;
         if self.all.values().filter(busy).count() >= limits::PULLERS {
             return None;
@@ -188,107 +141,135 @@ impl ImageManager {
 
     /// Makes the workload wait for its image. There is only one pull per image, so it joins a pull
     /// that already exists.
-    pub(crate) fn begin_pull(&mut self, cx: &mut Cx, tasks: &mut Tasks, uid: &Uid) {
-        let Some(workload) = cx.workloads.get_mut(uid) else { return };
-        let (image, stall_timeout) = (
-            workload.image_to_pull(),
-            stall_timeout_after(cx.env.timing.pull_stall, workload.pull().stalls),
-        );
+    pub fn begin_pull(&mut self, cx: &mut Cx, tasks: &mut Tasks, uid: &Uid) {
+        let Some(workload) = cx.workloads.get(uid) else { return };
+        let image = workload.image_to_pull();
+        // The stall timeout doubles with each earlier stall, up to a maximum.
+        let factor = 2_u64.saturating_pow(workload.pull().stalls);
+        let timeout =
+            cx.env.timing.pull_stall.0.saturating_mul(factor).min(limits::PULL_STALL_MAX_MS);
         self.leave_pull(cx, tasks, uid);
-        self.pulls.join(uid, &image, stall_timeout);
-        let phase = self.pulls.of(uid).map(|pull| pull.phase);
-        cx.update(uid, |workload, _| workload.begin_pull(phase.unwrap_or_default()));
+        let phase = self.pulls.join(Waiter::Workload(uid.clone()), &image, Millis(timeout));
+        cx.update(uid, |workload, _| workload.begin_pull(phase));
         self.start_queued_pulls(cx, tasks);
         tasks.start(cx, uid);
     }
 
+    /// Handles a user's request to pull an image, whether or not a workload uses it.
+    pub fn handle_pull(&mut self, cx: &mut Cx, tasks: &mut Tasks, image: &Image) -> Outcome {
+        if cx.env.suspended {
+            let text =
+                "reconciliation is paused, so nothing can be pulled; run `bargee resume` first";
+            return Err(Rejection::Conflict(text.to_owned()));
+        }
+        tasks.check_limit()?;
+        let task = tasks.open_for_pull(cx, &image.name);
+        self.pulls.join(Waiter::Task(task), image, cx.env.timing.pull_stall);
+        self.start_queued_pulls(cx, tasks);
+        Ok(Response::Accepted(task))
+    }
+
+    /// Cancels the pulls of `image` that users requested. The download continues if a workload is
+    /// also waiting for it.
+    pub fn handle_cancel_pull(&mut self, cx: &mut Cx, tasks: &mut Tasks, image: &str) -> Outcome {
+        let pulls = self.pulls.all.values().filter(|pull| *pull.image.name == *image);
+        let mut waiters: Vec<_> = pulls.flat_map(|pull| pull.waiters.clone()).collect();
+        waiters.retain(|waiter| matches!(waiter, Waiter::Task(_)));
+        if waiters.is_empty() {
+            let text = format!("no user-requested pull of {image} is in progress");
+            return Err(Rejection::NotFound(text));
+        }
+        self.abort(cx, tasks, waiters, "canceled by a user");
+        Ok(Response::Done(format!("canceled the pull of {image}")))
+    }
+
+    /// Cancels all pulls and fails their tasks, because the agent is shutting down.
+    pub fn cancel_all_pulls(&mut self, cx: &mut Cx, tasks: &mut Tasks) {
+        let mut waiters: Vec<_> = self.pulls.by_waiter.keys().cloned().collect();
+        waiters.sort_by_key(|waiter| matches!(waiter, Waiter::Task(_)));
+        self.abort(cx, tasks, waiters, "the agent is shutting down");
+    }
+
+    /// Ends these waits, failing tasks with `reason`, and cancels each pull that has no other
+    /// waiter.
+    fn abort(&mut self, cx: &mut Cx, tasks: &mut Tasks, waiters: Vec<Waiter>, reason: &str) {
+        for waiter in waiters {
+            match &waiter {
+                Waiter::Task(task) => tasks.end(cx, *task, TaskState::Failed, reason.to_owned()),
+                Waiter::Workload(uid) => cx.update(uid, |workload, _| workload.leave_pull()),
+            }
+            self.pulls.leave(&mut cx.out, &waiter);
+        }
+        self.start_queued_pulls(cx, tasks);
+    }
+
     /// Stops the workload from waiting for a pull that it no longer needs.
-    pub(crate) fn leave_pull_if_unneeded(&mut self, cx: &mut Cx, tasks: &mut Tasks, uid: &Uid) {
+    pub fn leave_pull_if_unneeded(&mut self, cx: &mut Cx, tasks: &mut Tasks, uid: &Uid) {
         let Some(pull) = self.pulls.of(uid) else { return };
         let Some(workload) = cx.workloads.get(uid) else { return };
-        let is_same = pull.image == workload.image_to_pull();
-        if is_same && workload.needs_pull() {
-            return;
+        if pull.image != workload.image_to_pull() || !workload.needs_pull() {
+            cx.update(uid, |workload, _| workload.leave_pull());
+            self.leave_pull(cx, tasks, uid);
         }
-        cx.update(uid, |workload, _| workload.leave_pull());
-        self.leave_pull(cx, tasks, uid);
     }
 
     /// Stops the workload from waiting for any pull, and cancels the pull if nothing else is
     /// waiting for it.
-    pub(crate) fn leave_pull(&mut self, cx: &mut Cx, tasks: &mut Tasks, uid: &Uid) {
-        self.pulls.leave(&mut cx.out, uid);
+    pub fn leave_pull(&mut self, cx: &mut Cx, tasks: &mut Tasks, uid: &Uid) {
+        self.pulls.leave(&mut cx.out, &Waiter::Workload(uid.clone()));
         self.start_queued_pulls(cx, tasks);
     }
 
-    /// Cancels all pulls and fails their tasks, because the agent is shutting down.
-    pub(crate) fn cancel_all_pulls(&mut self, cx: &mut Cx, tasks: &mut Tasks) {
-        let waiting: Vec<Uid> = self.pulls.by_workload.keys().cloned().collect();
-        for uid in waiting {
-            cx.update(&uid, |workload, _| workload.leave_pull());
-            self.leave_pull(cx, tasks, &uid);
-        }
-        let ids = self.pulls.by_task.keys().copied().collect();
-        self.abort_pull_tasks(cx, tasks, ids, "the agent is shutting down");
-    }
-
     /// Starts queued pulls while slots are free.
-    pub(crate) fn start_queued_pulls(&mut self, cx: &mut Cx, tasks: &mut Tasks) {
+    pub fn start_queued_pulls(&mut self, cx: &mut Cx, tasks: &mut Tasks) {
         if cx.env.suspended {
             return;
         }
         while let Some(id) = self.pulls.next() {
-            self.set_pull_phase(cx, tasks, id, PullPhase::Downloading);
+            self.set_phase(cx, tasks, id, PullPhase::Downloading);
             if let Some(pull) = self.pulls.all.get(&id) {
                 cx.out.emit(Effect::Pull(id, pull.image.clone()));
             }
         }
     }
 
-    fn set_pull_phase(&mut self, cx: &mut Cx, tasks: &mut Tasks, id: PullId, phase: PullPhase) {
+    /// Moves a pull to its next phase. Only downloading can stall; syncing to disk takes as long as
+    /// the disk needs.
+    pub fn set_phase(&mut self, cx: &mut Cx, tasks: &mut Tasks, id: PullId, phase: PullPhase) {
         let Some(pull) = self.pulls.all.get_mut(&id) else { return };
-        pull.phase = phase;
-        pull.last_progress_at = cx.now();
-        for uid in pull.waiting.clone() {
-            cx.update(&uid, |workload, _| workload.on_pull_advanced(phase));
-            cx.workloads.mark(&uid);
-        }
-        self.publish_progress(cx, tasks, id);
-    }
-
-    fn publish_progress(&self, cx: &mut Cx, tasks: &mut Tasks, id: PullId) {
-        let Some(pull) = self.pulls.all.get(&id) else { return };
-        let progress = pull.progress;
-        for task in pull.tasks.clone() {
-            tasks.publish_pull_progress(cx, task, progress);
+        (pull.phase, pull.last_progress_at) = (phase, cx.now());
+        for waiter in &pull.waiters {
+            match waiter {
+                Waiter::Task(task) => tasks.publish_pull_progress(cx, *task, pull.progress),
+                Waiter::Workload(uid) => {
+                    cx.update_and_mark(uid, |workload, _| workload.on_pull_advanced(phase))
+                }
+            }
         }
     }
 
-    pub(crate) fn on_pull_progress(
-        &mut self,
-        cx: &mut Cx,
-        tasks: &mut Tasks,
-        id: PullId,
-        progress: PullProgress,
-    ) {
+    /// Records the progress of a download, which also restarts its stall timeout.
+    pub fn on_progress(&mut self, cx: &mut Cx, tasks: &mut Tasks, id: PullId, new: PullProgress) {
         let Some(pull) = self.pulls.all.get_mut(&id) else { return };
         pull.last_progress_at = cx.now();
-        let has_changed = mem::replace(&mut pull.progress, progress) != progress;
-        for uid in pull.waiting.clone() {
-            cx.workloads.mark(&uid);
-        }
-        if has_changed {
-            self.publish_progress(cx, tasks, id);
+        let has_changed = mem::replace(&mut pull.progress, new) != new;
+        for waiter in &pull.waiters {
+            match waiter {
+                Waiter::Task(task) if has_changed => tasks.publish_pull_progress(cx, *task, new),
+                Waiter::Task(_) => {}
+                Waiter::Workload(uid) => cx.workloads.mark(uid),
+            }
         }
     }
 
-    /// Records that the image is downloaded and is being synced to disk. This phase has no timeout,
-    /// because it takes as long as the disk needs.
-    pub(crate) fn on_pull_syncing(&mut self, cx: &mut Cx, tasks: &mut Tasks, id: PullId) {
-        self.set_pull_phase(cx, tasks, id, PullPhase::Syncing);
+    /// Records that a pull fetched an image that was not on the device before, so bargee may prune
+    /// it.
+    pub fn on_image_pulled(&mut self, cx: &mut Cx, id: PullId, image: &str) {
+        self.pulls.all.entry(id).and_modify(|pull| pull.is_new_image = true);
+        self.change_managed(cx, |managed| managed.add(image));
     }
 
-    pub(crate) fn on_pull_done(
+    pub fn on_pull_done(
         &mut self,
         cx: &mut Cx,
         tasks: &mut Tasks,
@@ -296,31 +277,35 @@ impl ImageManager {
         result: &Result<(), EngineError>,
     ) {
         let Some(pull) = self.pulls.remove(id) else { return };
-        self.record_pull_result(cx, &pull.image.name, result);
+        self.record_result(
+            cx.env.now,
+            &pull.image.name,
+            result.as_ref().copied().map_err(|error| error.kind),
+        );
         let outcome = if pull.is_new_image { "was pulled" } else { "is up to date" };
         let message = format!("{} {outcome}", pull.image.name);
-        for &task in &pull.tasks {
-            match result {
-                Ok(()) => tasks.end(cx, task, TaskState::Done, message.clone()),
-                Err(error) => tasks.fail_pull(cx, task, error),
+        for waiter in &pull.waiters {
+            match (waiter, result) {
+                (Waiter::Task(task), Ok(())) => {
+                    tasks.end(cx, *task, TaskState::Done, message.clone())
+                }
+                (Waiter::Task(task), Err(error)) => tasks.fail_pull(cx, *task, error),
+                (Waiter::Workload(uid), _) => cx.update_and_mark(uid, |workload, context| {
+                    workload.on_pull_done(&pull.image, result, context)
+                }),
             }
         }
-        if !pull.tasks.is_empty() && cx.store.has_unsaved_images() {
-            // No engine operation follows a user-requested pull, so the set of pulled images needs a
-            // commit of its own.
+        if matches!(pull.waiters.first(), Some(Waiter::Task(_))) && cx.store.has_unsaved_images() {
+            // No engine operation follows a user-requested pull, so the set of pulled images needs
+            // a commit of its own.
             cx.commit(CommitKind::Bookkeeping, Vec::new());
         }
-        for uid in pull.waiting {
-            cx.workloads.mark(&uid);
-            cx.update(&uid, |workload, context| {
-                workload.on_pull_done(&pull.image, result, context)
-            });
-        }
+
         self.start_queued_pulls(cx, tasks);
     }
 
     /// Cancels and fails the pulls that have made no progress within their stall timeout.
-    pub(crate) fn fail_stalled_pulls(&mut self, cx: &mut Cx, tasks: &mut Tasks) {
+    pub fn fail_stalled_pulls(&mut self, cx: &mut Cx, tasks: &mut Tasks) {
         let now = cx.now();
         let stalled: Vec<PullId> =
             self.pulls.stall_deadlines().filter(|(_, at)| *at <= now).map(|(id, _)| id).collect();
@@ -333,11 +318,4 @@ impl ImageManager {
             self.on_pull_done(cx, tasks, id, &Err(error));
         }
     }
-}
-
-/// Returns the stall timeout for a pull after `stalls` earlier stalls. The timeout doubles with
-/// each stall, up to a maximum.
-fn stall_timeout_after(initial: Millis, stalls: u32) -> Millis {
-    let longer = initial.0.saturating_mul(2_u64.saturating_pow(stalls));
-    Millis(longer.min(limits::PULL_STALL_MAX_MS))
 }

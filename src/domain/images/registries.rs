@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use super::ImageManager;
 use crate::domain::protocol::effect::Effect;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::EngineErrorKind;
 use crate::domain::spec::image_ref::host_of;
 use crate::domain::spec::registry::{Registries, Registry};
 use crate::domain::state::Cx;
 use crate::domain::status::node::{LastPull, RegistryStatus};
+use crate::domain::time::Now;
 
 impl ImageManager {
     pub fn registries(&self) -> &Registries {
@@ -31,7 +32,7 @@ impl ImageManager {
     /// Activates a committed set of registries. Workloads that are backing off after a failure
     /// retry immediately if their registry changed, because wrong credentials may have been the
     /// cause.
-    pub(crate) fn set_registries(&mut self, cx: &mut Cx, configured: Arc<Registries>) {
+    pub fn set_registries(&mut self, cx: &mut Cx, configured: Arc<Registries>) {
         let before = mem::replace(&mut self.registries, configured.clone());
         let differs = |a: &Registries, b: &Registries| -> BTreeSet<String> {
             let new = a.iter().filter(|(name, registry)| b.get(*name) != Some(*registry));
@@ -41,15 +42,20 @@ impl ImageManager {
         changed.extend(differs(&configured, &before));
         self.last_pull.retain(|host, _| !changed.contains(host));
         cx.out.emit(Effect::UseRegistries(configured));
-        retry_pulls_of(cx, &changed);
+        let is_affected = |image: &str| changed.contains(host_of(image));
+        cx.workloads.retry_failed_starts(|workload| is_affected(&workload.image_to_pull().name));
+        cx.workloads.mark_if(|workload| {
+            is_affected(&workload.record().manifest.spec.image)
+                && workload.retry_update_now(cx.env.context())
+        });
     }
 
     /// Records the result of a pull for the registry of `image`, if that registry is configured.
-    pub(super) fn record_pull_result(
+    pub(super) fn record_result(
         &mut self,
-        cx: &mut Cx,
+        now: Now,
         image: &str,
-        result: &Result<(), EngineError>,
+        result: Result<(), EngineErrorKind>,
     ) {
         let host = host_of(image);
         if !self.registries.values().any(|registry| registry.host == host) {
@@ -58,27 +64,13 @@ impl ImageManager {
         let outcome = match result {
             Ok(()) => "ok",
             // An unreachable engine or a panic says nothing about the registry.
-            Err(EngineError {
-                kind: EngineErrorKind::Unreachable | EngineErrorKind::Panicked,
-                ..
-            }) => return,
-            Err(error) => {
-                error.kind.pull_error_reason().map_or("failed", |trouble| trouble.as_str())
-            }
+            Err(EngineErrorKind::Unreachable | EngineErrorKind::Panicked) => return,
+            Err(kind) => kind.pull_error_reason().map_or("failed", |reason| reason.as_str()),
         };
         let existing = self.last_pull.get(host);
         if existing.is_none_or(|last| last.result != outcome) {
-            let last = LastPull { result: outcome, since: cx.env.now };
+            let last = LastPull { result: outcome, since: now };
             self.last_pull.insert(host.to_owned(), last);
         }
     }
-}
-
-fn retry_pulls_of(cx: &mut Cx, hosts: &BTreeSet<String>) {
-    cx.workloads
-        .retry_failed_starts(|workload| hosts.contains(host_of(&workload.image_to_pull().name)));
-    cx.workloads.mark_if(|workload| {
-        let image = &workload.record().manifest.spec.image;
-        hosts.contains(host_of(image)) && workload.retry_update_now(cx.env.context())
-    });
 }

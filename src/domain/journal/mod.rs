@@ -6,6 +6,7 @@
 //! `OrphanCleanup` removes the containers that belong to no workload.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::mem;
 use std::sync::Arc;
 
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, Uid};
@@ -17,6 +18,7 @@ use crate::domain::record::journal_entry::{Entry, Intent, Seq};
 use crate::domain::state::Cx;
 use crate::domain::status::node::JournalCounts;
 use crate::domain::time::BootInstant;
+use crate::domain::workload::Workload;
 use orphans::OrphanCleanup;
 use replay::Replay;
 
@@ -38,7 +40,7 @@ pub(crate) struct Journal {
     /// The journal entry for each container name, until the commit that resolves it is sent.
     by_container_name: HashMap<ContainerName, Seq>,
     /// The journal changes contained in each commit that is in flight.
-    deltas: BTreeMap<CommitId, JournalDelta>,
+    in_flight: BTreeMap<CommitId, Transaction>,
     /// Journal entries to resolve with each workload's next commit, because an earlier attempt to
     /// resolve them failed.
     pending_resolutions: BTreeMap<Uid, Vec<Seq>>,
@@ -56,19 +58,13 @@ pub(crate) struct Journal {
     orphan_candidates: BTreeMap<ContainerId, BootInstant>,
 }
 
-/// The journal changes contained in one commit.
+/// The writes of one commit, and the journal entries that they affect.
 #[derive(Debug, Default)]
-struct JournalDelta {
+struct Transaction {
+    writes: Vec<Write>,
     appended: Option<Seq>,
     resolved: Vec<Seq>,
     claimed: Vec<Seq>,
-}
-
-impl JournalDelta {
-    /// Returns the delta of a commit that resolves the given journal entries.
-    fn resolving(resolved: Vec<Seq>) -> Self {
-        Self { resolved, ..Self::default() }
-    }
 }
 
 /// The data that must be durable before an engine operation is sent.
@@ -80,6 +76,13 @@ pub(crate) enum WriteAhead {
     Record,
     /// The workload's record, and a journal entry that describes the operation.
     Intent(Intent),
+}
+
+impl WriteAhead {
+    /// Returns `Record` if `is_needed` is true, and `Nothing` otherwise.
+    pub fn record_if(is_needed: bool) -> Self {
+        if is_needed { Self::Record } else { Self::Nothing }
+    }
 }
 
 impl Journal {
@@ -94,8 +97,8 @@ impl Journal {
 
     /// Returns true if there is a journal entry for this container name that is not already being
     /// resolved.
-    pub fn has_entry_for(&self, instance: &ContainerName) -> bool {
-        self.by_container_name.contains_key(instance)
+    pub fn has_entry_for(&self, name: &ContainerName) -> bool {
+        self.by_container_name.contains_key(name)
     }
 
     /// Returns the journal's next timer. Orphan cleanup timers count only if `engine_available` is
@@ -105,112 +108,107 @@ impl Journal {
         [self.replay.next_deadline(), cleanup, self.retry_at].into_iter().flatten().min()
     }
 
-    /// Appends the writes that resolve a journal entry. The entry is claimed first if necessary,
+    /// Adds the writes that resolve a journal entry. The entry is claimed first if necessary,
     /// because only the process whose token it carries may resolve it.
-    fn push_resolution(&self, seq: Seq, writes: &mut Vec<Write>) {
+    fn resolve(&self, transaction: &mut Transaction, seq: Seq) {
         let entry = self.entries.get(&seq).filter(|_| self.unclaimed.contains(&seq));
-        writes.extend(entry.map(|entry| Write::JournalClaim((**entry).clone())));
-        writes.push(Write::JournalResolve(seq));
+        transaction.writes.extend(entry.map(|entry| Write::JournalClaim((**entry).clone())));
+        transaction.writes.push(Write::JournalResolve(seq));
+        transaction.resolved.push(seq);
+    }
+
+    fn container_name(&self, seq: Seq) -> Option<&ContainerName> {
+        self.entries.get(&seq)?.intent.container_name()
     }
 
     /// Returns true if the journal entry exists and is not being resolved.
     fn is_unresolved(&self, seq: Seq) -> bool {
-        let instance = self.entries.get(&seq).and_then(|entry| entry.intent.container_name());
-        instance.is_some_and(|instance| self.by_container_name.get(instance) == Some(&seq))
+        self.container_name(seq).and_then(|name| self.by_container_name.get(name)) == Some(&seq)
     }
 
     /// Removes a journal entry from memory and from all indexes.
     fn remove_entry(&mut self, seq: Seq) -> Option<Arc<Entry>> {
+        let is_unresolved = self.is_unresolved(seq);
         let entry = self.entries.remove(&seq)?;
-        if let Some(instance) = entry.intent.container_name()
-            && self.by_container_name.get(instance) == Some(&seq)
-        {
-            self.by_container_name.remove(instance);
+        if let Some(name) = entry.intent.container_name().filter(|_| is_unresolved) {
+            self.by_container_name.remove(name);
         }
         self.failing.remove(&seq);
         self.unclaimed.remove(&seq);
-        self.replay.remove(seq);
+        self.replay.unblock(seq);
+        self.replay.unresolved.remove(&seq);
         Some(entry)
     }
 
-    /// Creates a journal entry and adds its write to `writes`. The entry is published once it is
-    /// durable.
-    fn append_entry(&mut self, cx: &mut Cx, intent: Intent, writes: &mut Vec<Write>) -> Seq {
-        self.last_seq += 1;
-        let seq = Seq(self.last_seq);
-        if let Some(container_name) = intent.container_name() {
-            self.by_container_name.insert(container_name.clone(), seq);
-        }
-        let token = self.token.clone();
-        let at_ms = cx.env.now.wall_ms;
-        let entry = Entry { seq, intent, token, at_ms, attempts: 0, error: String::new() };
-        writes.push(Write::JournalAppend(entry.clone()));
-        self.entries.insert(seq, Arc::new(entry));
-        seq
+    /// Removes a journal entry that was deleted from the store, and returns it.
+    fn unpublish_entry(&mut self, cx: &mut Cx, seq: Seq) -> Option<Arc<Entry>> {
+        self.remove_entry(seq).inspect(|_| cx.out.emit(Effect::PublishEntry(seq, None)))
     }
 
-    /// Adds to `writes` the resolutions of the workload's finished journal entries, so that they
-    /// are committed together with its record. Returns their sequence numbers.
-    fn collect_resolutions(&mut self, cx: &mut Cx, uid: &Uid, writes: &mut Vec<Write>) -> Vec<Seq> {
+    /// Adds the resolutions of the workload's finished journal entries, so that they are committed
+    /// together with its record.
+    fn resolve_for(&mut self, cx: &mut Cx, transaction: &mut Transaction, uid: &Uid) {
         let mut seqs = self.pending_resolutions.remove(uid).unwrap_or_default();
-        if let Some(workload) = cx.workloads.get_mut(uid) {
-            for container_name in workload.take_resolved_names() {
-                seqs.extend(self.by_container_name.remove(&container_name));
-            }
-        }
-        seqs.iter().for_each(|&seq| self.push_resolution(seq, writes));
-        seqs
+        let names = cx.workloads.get_mut(uid).into_iter().flat_map(Workload::take_resolved_names);
+        seqs.extend(names.filter_map(|name| self.by_container_name.remove(&name)));
+        seqs.into_iter().for_each(|seq| self.resolve(transaction, seq));
     }
 
-    /// Commits the records of the given workloads, the journal resolutions that follow from them, and a
-    /// new journal entry for `intent` if one is given.
-    pub(crate) fn commit_records<'a>(
-        &'a mut self,
-        cx: &'a mut Cx,
+    /// Commits the records of the given workloads, the journal resolutions that follow from them,
+    /// and a new journal entry for `intent` if one is given. That entry is published once it is
+    /// durable.
+    pub fn commit_records<'a>(
+        &mut self,
+        cx: &mut Cx,
         kind: CommitKind,
         uids: impl IntoIterator<Item = &'a Uid>,
         intent: Option<Intent>,
     ) -> CommitId {
-        let (mut writes, mut delta) = (Vec::new(), JournalDelta::default());
+        let mut transaction = Transaction::default();
         for uid in uids {
             let Some(workload) = cx.workloads.get_mut(uid) else { continue };
-
-            writes.push(Write::Update(workload.begin_write()));
+            transaction.writes.push(Write::Update(workload.begin_write()));
             cx.store.cancel_flush(uid);
-            delta.resolved.extend(self.collect_resolutions(cx, uid, &mut writes));
+            self.resolve_for(cx, &mut transaction, uid);
         }
-        delta.appended = intent.map(|intent| self.append_entry(cx, intent, &mut writes));
-        self.commit_with_delta(cx, kind, writes, delta)
+        if let Some(intent) = intent {
+            self.last_seq += 1;
+            let (seq, token, at_ms) = (Seq(self.last_seq), self.token.clone(), cx.env.now.wall_ms);
+            self.by_container_name.extend(intent.container_name().map(|name| (name.clone(), seq)));
+            let entry = Entry { seq, intent, token, at_ms, attempts: 0, error: String::new() };
+            transaction.writes.push(Write::JournalAppend(entry.clone()));
+            transaction.appended = Some(seq);
+            self.entries.insert(seq, Arc::new(entry));
+        }
+        self.commit(cx, kind, transaction)
     }
 
     /// Commits the deletion of a workload's record, and resolves its finished journal entries.
-    pub(crate) fn commit_deletion(&mut self, cx: &mut Cx, uid: &Uid) -> CommitId {
+    pub fn commit_deletion(&mut self, cx: &mut Cx, uid: &Uid) -> CommitId {
         cx.store.cancel_flush(uid);
-        let mut writes = vec![Write::Delete(uid.clone())];
-        let delta = JournalDelta::resolving(self.collect_resolutions(cx, uid, &mut writes));
-        self.commit_with_delta(cx, CommitKind::DeleteRecord(uid.clone()), writes, delta)
+        let mut transaction = Transaction::default();
+        transaction.writes.push(Write::Delete(uid.clone()));
+        self.resolve_for(cx, &mut transaction, uid);
+        self.commit(cx, CommitKind::DeleteRecord(uid.clone()), transaction)
     }
 
-    /// Sends a commit and remembers its journal changes, so that they can be applied or undone when it
-    /// finishes.
-    fn commit_with_delta(
-        &mut self,
-        cx: &mut Cx,
-        kind: CommitKind,
-        writes: Vec<Write>,
-        delta: JournalDelta,
-    ) -> CommitId {
-        let commit = cx.commit(kind, writes);
-        self.deltas.insert(commit, delta);
+    /// Sends a transaction and remembers its journal changes, so that they can be applied or undone
+    /// when it finishes.
+    fn commit(&mut self, cx: &mut Cx, kind: CommitKind, mut transaction: Transaction) -> CommitId {
+        let commit = cx.commit(kind, mem::take(&mut transaction.writes));
+        self.in_flight.insert(commit, transaction);
         commit
     }
 
     /// Resolves the workload's finished journal entries, unless another commit is about to do so.
     /// This is not delayed, because a container that is still in the journal after a crash gets
     /// removed.
-    pub(crate) fn resolve_finished_entries(&mut self, cx: &mut Cx, uid: &Uid) {
-        self.schedule_late_create_checks(cx, uid);
-        let can_write = !cx.store.is_failing();
+    pub fn resolve_finished_entries(&mut self, cx: &mut Cx, uid: &Uid) {
+        for name in
+            cx.workloads.get_mut(uid).map(Workload::take_names_to_recheck).unwrap_or_default()
+        {
+            self.schedule_late_create_check(cx, name);
+        }
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
         let has_resolved = workload.retain_resolved_names(|name| self.has_entry_for(name));
         // The commit that deletes the workload's record is about to resolve its entries too.
@@ -218,41 +216,38 @@ impl Journal {
         if workload.has_pending_commit() || is_being_deleted || !has_resolved {
             return;
         }
-        if !can_write {
+        if cx.store.is_failing() {
             // The next flush of the workload's record resolves the entries, once the store
             // recovers.
-            workload.mark_dirty();
-            return;
+            return workload.mark_dirty();
         }
         self.commit_records(cx, CommitKind::Bookkeeping, [uid], None);
     }
 
     /// Applies the journal changes of a finished commit if it is durable. Otherwise undoes them or
     /// schedules a retry.
-    pub(crate) fn on_committed(&mut self, cx: &mut Cx, commit: CommitId, durable: bool) {
-        let Some(delta) = self.deltas.remove(&commit) else { return };
+    pub fn on_committed(&mut self, cx: &mut Cx, commit: CommitId, durable: bool) {
+        let Some(changes) = self.in_flight.remove(&commit) else { return };
         if durable {
-            if let Some(seq) = delta.appended
-                && let Some(entry) = self.entries.get(&seq)
-            {
-                cx.out.emit(Effect::PublishEntry(seq, Some(entry.clone())));
+            if let Some(entry) = changes.appended.and_then(|seq| self.entries.get(&seq)) {
+                cx.out.emit(Effect::PublishEntry(entry.seq, Some(entry.clone())));
             }
-            for seq in delta.resolved {
+            for seq in changes.resolved {
                 self.unpublish_entry(cx, seq);
             }
-            for seq in delta.claimed {
+            for seq in changes.claimed {
                 self.unclaimed.remove(&seq);
             }
             return;
         }
-        if let Some(seq) = delta.appended {
+        if let Some(seq) = changes.appended {
             self.remove_entry(seq);
         }
-        self.unclaimed.extend(&delta.claimed);
-        for &seq in &delta.resolved {
+        self.unclaimed.extend(&changes.claimed);
+        for &seq in &changes.resolved {
             self.defer_resolution(cx, seq);
         }
-        if !(delta.resolved.is_empty() && delta.claimed.is_empty()) {
+        if !(changes.resolved.is_empty() && changes.claimed.is_empty()) {
             self.retry_at = Some(cx.retry_at());
         }
     }
@@ -268,7 +263,7 @@ impl Journal {
 
     /// Retries the journal claims and resolutions that failed. Resolutions for a workload that
     /// still exists wait for the next write of its record instead.
-    pub(crate) fn retry_failed_writes(&mut self, cx: &mut Cx) {
+    pub fn retry_failed_writes(&mut self, cx: &mut Cx) {
         if self.retry_at.take_if(|at| *at <= cx.now()).is_none() {
             return;
         }
@@ -277,23 +272,11 @@ impl Journal {
         for seq in unresolved {
             self.claim_entries(cx, &[seq]);
         }
-        let deleted_uids =
-            self.pending_resolutions.keys().filter(|uid| !cx.workloads.contains(*uid));
-        for uid in deleted_uids.cloned().collect::<Vec<Uid>>() {
-            let mut writes = Vec::new();
-            let resolved = self.collect_resolutions(cx, &uid, &mut writes);
-            self.commit_with_delta(
-                cx,
-                CommitKind::Bookkeeping,
-                writes,
-                JournalDelta::resolving(resolved),
-            );
-        }
-    }
-
-    fn unpublish_entry(&mut self, cx: &mut Cx, seq: Seq) {
-        if self.remove_entry(seq).is_some() {
-            cx.out.emit(Effect::PublishEntry(seq, None));
+        let deleted = self.pending_resolutions.keys().filter(|uid| !cx.workloads.contains(uid));
+        for uid in deleted.cloned().collect::<Vec<Uid>>() {
+            let mut transaction = Transaction::default();
+            self.resolve_for(cx, &mut transaction, &uid);
+            self.commit(cx, CommitKind::Bookkeeping, transaction);
         }
     }
 
@@ -308,21 +291,18 @@ impl Journal {
 
     /// Records that the operation of a container's journal entry failed and will be retried. Each
     /// distinct error is logged once.
-    pub(crate) fn fail_entry(&mut self, cx: &mut Cx, container_name: &ContainerName, cause: &str) {
-        let Some(seq) = self.by_container_name.get(container_name).copied() else { return };
+    pub fn fail_entry(&mut self, cx: &mut Cx, name: &ContainerName, cause: &str) {
+        let Some(seq) = self.by_container_name.get(name).copied() else { return };
         self.replay.unblock(seq);
-        let Some(entry) = self.entries.get(&seq).filter(|e| e.error != cause) else {
+        let Some(entry) = self.entries.get(&seq).filter(|entry| entry.error != cause) else {
             return;
         };
         let mut entry = (**entry).clone();
         entry.attempts = entry.attempts.saturating_add(1);
         cause.clone_into(&mut entry.error);
-        let kind = entry.intent.kind();
-        let text = format!(
-            "failed to resolve journal entry {} ({kind} {container_name}), will retry: {cause}",
-            seq.0
-        );
-        cx.out.warn(text);
+        let (number, kind) = (seq.0, entry.intent.kind());
+        let text = format!("failed to resolve journal entry {number} ({kind} {name}), will retry");
+        cx.out.warn(format!("{text}: {cause}"));
         self.publish_entry(cx, entry);
         if !cx.store.is_failing() {
             self.claim_entries(cx, &[seq]);
@@ -332,18 +312,14 @@ impl Journal {
     /// Rewrites the given journal entries in the store with their current contents and this
     /// process's token.
     fn claim_entries(&mut self, cx: &mut Cx, seqs: &[Seq]) {
-        let Self { entries, dropping, .. } = &*self;
-        let seqs = seqs.iter().copied().filter(|seq| !dropping.contains(seq));
-        let known = seqs.filter_map(|seq| entries.get(&seq));
-        let (claimed, writes): (Vec<Seq>, Vec<Write>) =
-            known.map(|entry| (entry.seq, Write::JournalClaim((**entry).clone()))).unzip();
-        if !writes.is_empty() {
-            self.commit_with_delta(
-                cx,
-                CommitKind::Bookkeeping,
-                writes,
-                JournalDelta { claimed, ..JournalDelta::default() },
-            );
+        let mut transaction = Transaction::default();
+        let seqs = seqs.iter().filter(|seq| !self.dropping.contains(seq));
+        for entry in seqs.filter_map(|seq| self.entries.get(seq)) {
+            transaction.claimed.push(entry.seq);
+            transaction.writes.push(Write::JournalClaim((**entry).clone()));
+        }
+        if !transaction.writes.is_empty() {
+            self.commit(cx, CommitKind::Bookkeeping, transaction);
         }
     }
 }

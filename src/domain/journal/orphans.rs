@@ -2,17 +2,17 @@
 //! them, containers named by a journal entry whose workload is gone, and orphans. Each is
 //! inspected, stopped and removed independently, without blocking any workload.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::mem;
 
-use super::{Journal, JournalDelta};
-use crate::domain::ids::{ContainerId, ContainerName, DnsLabel, OperationId, Uid};
+use super::{Journal, Transaction};
+use crate::domain::ids::{ContainerId, ContainerName, DnsLabel, OperationId};
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::operation::{ContainerRef, OperationKind, OperationResult, Signal};
-use crate::domain::record::journal_entry::{Intent, Seq};
+use crate::domain::record::journal_entry::Intent;
 use crate::domain::runtime::container::{ContainerDetails, ContainerSummary};
 use crate::domain::runtime::error::EngineError;
-use crate::domain::state::Cx;
+use crate::domain::state::{Cx, PriorityQueue};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::workload::restart::backoff;
 use crate::limits;
@@ -22,12 +22,13 @@ use crate::limits;
 pub(super) struct OrphanCleanup {
     items: BTreeMap<ContainerName, Orphan>,
     /// The containers waiting for their next engine operation, ordered by when it is due.
-    queue: BTreeSet<(BootInstant, ContainerName)>,
+    queue: PriorityQueue<ContainerName, BootInstant>,
     operations: HashMap<OperationId, ContainerName>,
 }
 
-#[derive(Debug)]
-struct Orphan {
+/// The progress of removing one container that has no workload.
+#[derive(Debug, Default)]
+pub(super) struct Orphan {
     container: Option<ContainerId>,
     /// The container's application, whose network may become unused once the container is removed.
     application: Option<DnsLabel>,
@@ -38,52 +39,45 @@ struct Orphan {
     signaled: bool,
     /// The number of failed attempts, which determines the backoff.
     failed_attempts: usize,
-    /// When the container's next engine operation is due, or `None` while one is in flight.
-    due: Option<BootInstant>,
+
     /// True if the container is waiting because the last attempt failed.
     is_retry: bool,
 }
 
+impl Orphan {
+    /// Returns the state of the container that a replayed journal entry names.
+    pub(super) fn from_intent(intent: &Intent) -> Self {
+        match intent {
+            Intent::Remove { container, .. } | Intent::Replace { container, .. } => {
+                Self { container: container.clone(), ..Self::default() }
+            }
+            _ => Self { may_be_created_late: true, ..Self::default() },
+        }
+    }
+}
+
 impl OrphanCleanup {
-    pub(crate) fn next_deadline(&self) -> Option<BootInstant> {
-        let has_free_slot = self.operations.len() < limits::MAX_ORPHAN_OPERATIONS;
-        self.queue.first().map(|(at, _)| *at).filter(|_| has_free_slot)
+    /// Starts removing the container `name`, beginning with an inspect at time `at`.
+    pub(super) fn add(&mut self, name: &ContainerName, orphan: Orphan, at: BootInstant) {
+        self.items.insert(name.clone(), orphan);
+        self.queue.set(name, at);
     }
 
-    pub(crate) fn pop_due(&mut self, now: BootInstant) -> Option<ContainerName> {
-        let (at, name) = self.queue.pop_first()?;
-        if at > now {
-            self.queue.insert((at, name));
-            return None;
-        }
-        if let Some(item) = self.items.get_mut(&name) {
-            item.due = None;
-            item.is_retry = false;
-        }
-        Some(name)
-    }
-
-    /// Schedules the next engine operation for container `name` at time `at`.
-    fn schedule(&mut self, name: ContainerName, at: BootInstant) {
-        let Some(item) = self.items.get_mut(&name) else { return };
-        if let Some(before) = item.due.replace(at) {
-            self.queue.remove(&(before, name.clone()));
-        }
-        self.queue.insert((at, name));
-    }
-
-    pub(crate) fn remove(&mut self, name: &ContainerName) {
-        if let Some(at) = self.items.remove(name).and_then(|item| item.due) {
-            self.queue.remove(&(at, name.clone()));
-        }
+    pub(super) fn remove(&mut self, name: &ContainerName) {
+        self.items.remove(name);
+        self.queue.remove(name);
     }
 
     /// Makes the container's next operation due immediately, if it is only waiting to retry a
     /// failed attempt.
     pub(super) fn retry_now(&mut self, name: &ContainerName, now: BootInstant) {
         if self.items.get(name).is_some_and(|item| item.is_retry) {
-            self.schedule(name.clone(), now);
+            self.queue.set(name, now);
         }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<BootInstant> {
+        self.queue.lowest().filter(|_| self.operations.len() < limits::MAX_ORPHAN_OPERATIONS)
     }
 }
 
@@ -93,55 +87,34 @@ impl Journal {
         !self.orphan_cleanup.items.is_empty()
     }
 
-    /// Starts removing a container that belongs to no workload at time `at`. Set
-    /// `may_be_created_late` if an interrupted create may still produce it.
-    pub(crate) fn schedule_orphan_cleanup(
-        &mut self,
-        name: ContainerName,
-        container: Option<ContainerId>,
-        may_be_created_late: bool,
-        at: BootInstant,
-    ) {
-        let orphan_cleanup = &mut self.orphan_cleanup;
-        orphan_cleanup.remove(&name);
-        let item = Orphan {
-            container,
-            application: None,
-            may_be_created_late,
-            signaled: false,
-            failed_attempts: 0,
-            due: None,
-            is_retry: false,
-        };
-        orphan_cleanup.items.insert(name.clone(), item);
-        orphan_cleanup.schedule(name, at);
+    /// Starts removing an orphaned container, now that the journal entry for its removal is
+    /// durable.
+    pub fn on_orphan_journaled(&mut self, cx: &Cx, name: &ContainerName, id: ContainerId) {
+        let orphan = Orphan { container: Some(id), ..Orphan::default() };
+        self.orphan_cleanup.add(name, orphan, cx.now());
     }
 
     /// Returns true if the container is already being removed as an orphan, so that no workload
     /// should claim it.
-    pub(crate) fn is_orphan_being_removed(&self, name: &ContainerName) -> bool {
+    pub fn is_orphan_being_removed(&self, name: &ContainerName) -> bool {
         self.orphan_cleanup.items.contains_key(name)
     }
 
     /// Sends the inspect operations that are due for orphaned containers.
-    pub(crate) fn run_orphan_cleanup(&mut self, cx: &mut Cx) {
+    pub fn run_orphan_cleanup(&mut self, cx: &mut Cx) {
         while self.orphan_cleanup.operations.len() < limits::MAX_ORPHAN_OPERATIONS {
-            let Some(name) = self.orphan_cleanup.pop_due(cx.now()) else { break };
-            let Some(item) = self.orphan_cleanup.items.get(&name) else { continue };
+            let Some(name) = self.orphan_cleanup.queue.pop_if(|at| *at <= cx.now()) else { break };
+            let Some(item) = self.orphan_cleanup.items.get_mut(&name) else { continue };
+            item.is_retry = false;
             let op = OperationKind::Inspect(ContainerRef::new(item.container.as_ref(), &name));
-            self.start_replay_timer(cx, &name);
-            self.send_orphan_operation(cx, name, op);
+            self.start_replay_timer(cx.now(), &name);
+            self.orphan_cleanup.operations.insert(cx.out.run(op), name);
         }
-    }
-
-    fn send_orphan_operation(&mut self, cx: &mut Cx, name: ContainerName, op: OperationKind) {
-        let id = cx.out.run(op);
-        self.orphan_cleanup.operations.insert(id, name);
     }
 
     /// Handles the result of an operation on an orphaned container. Returns the application of
     /// a container that was removed, because its network may now be unused.
-    pub(crate) fn on_operation_done(
+    pub fn on_operation_done(
         &mut self,
         cx: &mut Cx,
         operation: OperationId,
@@ -160,7 +133,7 @@ impl Journal {
                 self.schedule_late_create_check(cx, name);
             }
             Ok(OperationResult::Signaled) => {
-                self.orphan_cleanup.schedule(name, now + Millis(limits::STOP_GRACE_MS));
+                self.orphan_cleanup.queue.set(&name, now + Millis(limits::STOP_GRACE_MS));
             }
             // The container was removed or never existed.
             Ok(_) => self.finish_orphan_cleanup(cx, &name),
@@ -168,7 +141,7 @@ impl Journal {
                 item.failed_attempts = item.failed_attempts.saturating_add(1);
                 item.is_retry = true;
                 let at = now + backoff::removal_delay(item.failed_attempts);
-                self.orphan_cleanup.schedule(name.clone(), at);
+                self.orphan_cleanup.queue.set(&name, at);
                 self.fail_entry(cx, &name, &error.to_string());
             }
         }
@@ -186,46 +159,37 @@ impl Journal {
         if !ours || owned {
             return self.finish_orphan_cleanup(cx, &name);
         }
-        let is_suspended = cx.env.suspended;
+
         let Some(item) = self.orphan_cleanup.items.get_mut(&name) else { return };
         let id = details.id.clone();
         item.container = Some(id.clone());
         item.application = labels.map(|labels| labels.key.application.clone());
         item.may_be_created_late &= details.is_partially_created();
-        if is_suspended {
-            let now = cx.now();
-            return self.orphan_cleanup.schedule(name, now);
+        if cx.env.suspended {
+            return self.orphan_cleanup.queue.set(&name, cx.now());
         }
-        if details.state.is_live() && !item.signaled {
-            item.signaled = true;
-            let signal = details.stop_signal.as_deref().map(Signal::from_name).unwrap_or_default();
-            return self.send_orphan_operation(cx, name, OperationKind::Signal(id, signal));
-        }
-        self.send_orphan_operation(cx, name, OperationKind::Remove(ContainerRef::Id(id)));
+        let op = if details.state.is_live() && !mem::replace(&mut item.signaled, true) {
+            let signal = details.stop_signal.as_deref().map(Signal::from_name);
+            OperationKind::Signal(id, signal.unwrap_or_default())
+        } else {
+            OperationKind::Remove(ContainerRef::Id(id))
+        };
+        self.orphan_cleanup.operations.insert(cx.out.run(op), name);
     }
 
     fn finish_orphan_cleanup(&mut self, cx: &mut Cx, name: &ContainerName) {
         self.orphan_cleanup.items.remove(name);
         if let Some(seq) = self.by_container_name.remove(name) {
-            self.resolve_orphan_entry(cx, seq);
+            let mut transaction = Transaction::default();
+            self.resolve(&mut transaction, seq);
+            self.commit(cx, CommitKind::Bookkeeping, transaction);
         }
-    }
-
-    fn resolve_orphan_entry(&mut self, cx: &mut Cx, seq: Seq) {
-        let mut writes = Vec::new();
-        self.push_resolution(seq, &mut writes);
-        self.commit_with_delta(
-            cx,
-            CommitKind::Bookkeeping,
-            writes,
-            JournalDelta::resolving(vec![seq]),
-        );
     }
 
     /// Removes containers that have this store's labels but appear in no record and no journal
     /// entry, once they have been listed for two full compares. Never runs while the store is new
     /// or may be missing records.
-    pub(crate) fn sweep_orphans(&mut self, cx: &mut Cx, orphans: &[ContainerSummary]) {
+    pub fn sweep_orphans(&mut self, cx: &mut Cx, orphans: &[ContainerSummary]) {
         if cx.env.suspended {
             return;
         }
@@ -249,31 +213,10 @@ impl Journal {
                  no workload"
             );
             cx.out.warn(text);
-            self.journal_orphan_removal(
-                cx,
-                candidate.labels.uid.clone(),
-                name.clone(),
-                candidate.id.clone(),
-            );
+            let (uid, id) = (candidate.labels.uid.clone(), candidate.id.clone());
+            let intent =
+                Intent::Remove { uid, container_name: name.clone(), container: Some(id.clone()) };
+            self.commit_records(cx, CommitKind::OrphanRemoval(name.clone(), id), [], Some(intent));
         }
-    }
-
-    fn journal_orphan_removal(
-        &mut self,
-        cx: &mut Cx,
-        uid: Uid,
-        container_name: ContainerName,
-        id: ContainerId,
-    ) {
-        let container = Some(id.clone());
-        let intent = Intent::Remove { uid, container_name: container_name.clone(), container };
-        let mut writes = Vec::new();
-        let appended = Some(self.append_entry(cx, intent, &mut writes));
-        self.commit_with_delta(
-            cx,
-            CommitKind::OrphanRemoval(container_name, id),
-            writes,
-            JournalDelta { appended, ..JournalDelta::default() },
-        );
     }
 }

@@ -2,30 +2,31 @@
 //! completed before changes are accepted. All entries are replayed in parallel, and one that takes
 //! too long blocks only its own workload.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::mem;
 
 use super::Journal;
-use crate::domain::ids::{ContainerId, ContainerName, Uid};
+use super::orphans::Orphan;
+use crate::domain::ids::ContainerName;
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
-use crate::domain::state::Cx;
+use crate::domain::state::{Cx, PriorityQueue};
 use crate::domain::status::node::ReplayProgress;
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
+use crate::util::text::count_of;
 
 /// The progress of the journal replay at startup.
 #[derive(Debug, Default)]
-pub(crate) struct Replay {
+pub(super) struct Replay {
     /// The number of readable journal entries found at startup.
     total: usize,
     /// The replayed entries that still keep the agent from accepting changes.
     blocking: BTreeSet<Seq>,
     /// The entries found at startup that have not been resolved yet.
-    unresolved: BTreeSet<Seq>,
+    pub(super) unresolved: BTreeSet<Seq>,
     /// The replay deadline of each journal entry: 32 s after the first engine operation for its
     /// container was sent.
-    deadline_by_entry: BTreeMap<Seq, BootInstant>,
-    deadlines: BTreeSet<(BootInstant, Seq)>,
+    deadlines: PriorityQueue<Seq, BootInstant>,
     /// True once the agent accepts changes.
     accepts_changes: bool,
     /// When the replay stops waiting for an unreachable engine.
@@ -40,43 +41,31 @@ impl Replay {
     /// awaits a recheck for a late create.
     pub(super) fn unblock(&mut self, seq: Seq) {
         self.blocking.remove(&seq);
-        if let Some(at) = self.deadline_by_entry.remove(&seq) {
-            self.deadlines.remove(&(at, seq));
-        }
+        self.deadlines.remove(&seq);
     }
 
-    /// Removes a journal entry that no longer exists from the replay.
-    pub(crate) fn remove(&mut self, seq: Seq) {
-        self.unblock(seq);
-        self.unresolved.remove(&seq);
+    /// Stops all entries from blocking changes. Returns their number for a message, if there were
+    /// any.
+    fn unblock_all(&mut self) -> Option<String> {
+        let count = mem::take(&mut self.blocking).len();
+        (count > 0).then(|| count_of(count, "entry", "entries"))
     }
 
-    /// Sets a journal entry's replay deadline when its first engine operation is sent.
-    fn start_timer(&mut self, seq: Seq, deadline: BootInstant) {
-        if self.blocking.contains(&seq) && !self.deadline_by_entry.contains_key(&seq) {
-            self.deadline_by_entry.insert(seq, deadline);
-            self.deadlines.insert((deadline, seq));
-        }
-    }
-
-    pub(crate) fn next_deadline(&self) -> Option<BootInstant> {
-        if self.accepts_changes {
-            return None;
-        }
-        let entry = self.deadlines.first().map(|(at, _)| *at);
-        [entry, self.engine_deadline, Some(self.overall_deadline)].into_iter().flatten().min()
+    pub(super) fn next_deadline(&self) -> Option<BootInstant> {
+        let all = [self.deadlines.lowest(), self.engine_deadline, Some(self.overall_deadline)];
+        all.into_iter().flatten().min().filter(|_| !self.accepts_changes)
     }
 }
 
 impl Journal {
     /// Returns true once the journal replay has finished or timed out, so that changes are
     /// accepted.
-    pub(crate) fn accepts_changes(&self) -> bool {
+    pub fn accepts_changes(&self) -> bool {
         self.replay.accepts_changes
     }
 
     /// Returns the progress of the replay, or `None` once the agent accepts changes.
-    pub(crate) fn replay_progress(&self) -> Option<ReplayProgress> {
+    pub fn replay_progress(&self) -> Option<ReplayProgress> {
         let replay = &self.replay;
         let done = replay.total - replay.blocking.len();
         (!replay.accepts_changes).then_some(ReplayProgress { done, total: replay.total })
@@ -84,7 +73,7 @@ impl Journal {
 
     /// Starts replaying the journal entries that an earlier agent process left, in order. Called
     /// once at startup, before any event is handled.
-    pub(crate) fn start_replay(&mut self, cx: &mut Cx, engine_ready: bool, entries: Vec<Entry>) {
+    pub fn start_replay(&mut self, cx: &mut Cx, entries: Vec<Entry>) {
         self.replay.engine_deadline = Some(cx.deadline_in(limits::REPLAY_ENTRY_MS));
         self.replay.overall_deadline = cx.deadline_in(limits::REPLAY_MS);
         let mut seqs = Vec::new();
@@ -107,99 +96,73 @@ impl Journal {
             self.replay.unresolved.insert(seq);
             let intent = entry.intent.clone();
             self.publish_entry(cx, entry);
-            let container_name = intent.container_name().cloned();
-            let before = container_name.and_then(|name| self.by_container_name.insert(name, seq));
-            if let Some(before) = before {
+            let Some((uid, name)) = intent.uid().zip(intent.container_name()) else { continue };
+            if let Some(before) = self.by_container_name.insert(name.clone(), seq) {
                 // A commit with an unknown outcome left an older entry for the same container. The
                 // newer entry supersedes it.
                 self.replay.unblock(before);
                 self.retry_at = Some(cx.now());
                 self.defer_resolution(cx, before);
             }
-            self.replay_intent(cx, &intent);
+            // Schedule the removal of the container. If the workload's record owns it, the entry is
+            // only resolved.
+            if cx.workloads.contains(uid) {
+                cx.update_and_mark(uid, |workload, _| workload.replay(&intent));
+            } else {
+                self.orphan_cleanup.add(name, Orphan::from_intent(&intent), cx.now());
+            }
         }
         self.replay.total = seqs.len();
         self.unclaimed.extend(&seqs);
         self.claim_entries(cx, &seqs);
-        self.check_replay(cx, engine_ready);
+        self.check_replay(cx, false);
     }
 
-    /// Replays one journal entry by scheduling the removal of the container it names. If the
-    /// workload's record owns that container, the entry is only resolved.
-    fn replay_intent(&mut self, cx: &mut Cx, intent: &Intent) {
-        let (Some(uid), Some(container_name)) = (intent.uid(), intent.container_name()) else {
-            return;
-        };
-        let Some(workload) = cx.workloads.get_mut(uid) else {
-            let may_be_created_late = matches!(intent, Intent::Create { .. });
-            return self.schedule_orphan_cleanup(
-                container_name.clone(),
-                container_of(intent).cloned(),
-                may_be_created_late,
-                cx.now(),
-            );
-        };
-        workload.replay(intent);
-        cx.workloads.mark(uid);
-    }
-
-    /// Starts the replay timeout of a container's journal entry when an engine operation is sent
-    /// for it. Does nothing once the replay has ended.
-    pub(crate) fn start_replay_timer(&mut self, cx: &mut Cx, container_name: &ContainerName) {
-        if self.accepts_changes() {
-            return;
-        }
-        let deadline = cx.deadline_in(limits::REPLAY_ENTRY_MS);
-        if let Some(&seq) = self.by_container_name.get(container_name) {
-            self.replay.start_timer(seq, deadline);
+    /// Starts the replay timeout of a container's journal entry when the first engine operation is
+    /// sent for it. Does nothing once the replay has ended.
+    pub fn start_replay_timer(&mut self, now: BootInstant, name: &ContainerName) {
+        let Some(seq) = self.by_container_name.get(name) else { return };
+        let Replay { accepts_changes, blocking, deadlines, .. } = &mut self.replay;
+        if !*accepts_changes && blocking.contains(seq) && deadlines.get(seq).is_none() {
+            deadlines.set(seq, now + Millis(limits::REPLAY_ENTRY_MS));
         }
     }
 
     /// Starts accepting changes once every replayed journal entry is resolved, has failed, or only
     /// awaits a recheck for a late create, and after 60 s at the latest.
-    pub(crate) fn check_replay(&mut self, cx: &mut Cx, engine_ready: bool) {
+    pub fn check_replay(&mut self, cx: &mut Cx, engine_ready: bool) {
         if self.replay.accepts_changes {
             return;
         }
         if cx.env.suspended {
-            return self.defer_replay(cx);
+            // Nothing is inspected or removed while reconciliation is suspended, and nothing is
+            // created that could conflict with an unfinished entry, so accept changes right away.
+            self.replay.accepts_changes = true;
+            if let Some(left) = self.replay.unblock_all() {
+                let text = "journal replay is deferred until reconciliation resumes";
+                cx.out.info(format!("{text}: {left} remaining"));
+            }
+            return;
         }
         let now = cx.now();
-        while let Some(&(at, seq)) = self.replay.deadlines.first() {
-            if at > now {
-                break;
+        while let Some(seq) = self.replay.deadlines.pop_if(|at| *at <= now) {
+            self.replay.unblock(seq);
+            if let Some(name) = self.container_name(seq).cloned() {
+                let timeout = Millis(limits::REPLAY_ENTRY_MS);
+                self.fail_entry(cx, &name, &format!("timed out after {timeout}"));
             }
-            let reason = format!("timed out after {}", Millis(limits::REPLAY_ENTRY_MS));
-            self.fail_replay(cx, seq, &reason);
         }
         let waited = self.replay.engine_deadline.take_if(|at| *at <= now).is_some();
-        if waited && !engine_ready {
-            let remaining = mem::take(&mut self.replay.blocking);
-            if !remaining.is_empty() {
-                let text = format!(
-                    "journal replay is waiting for the container engine: {} remaining",
-                    format_entry_count(remaining.len())
-                );
-                cx.out.warn(text);
-            }
+        if waited
+            && !engine_ready
+            && let Some(left) = self.replay.unblock_all()
+        {
+            cx.out.warn(format!(
+                "journal replay is waiting for the container engine: {left} remaining"
+            ));
         }
         if self.replay.blocking.is_empty() || self.replay.overall_deadline <= now {
             self.start_accepting_changes(cx);
-        }
-    }
-
-    /// Accepts changes without finishing the journal replay, because reconciliation is suspended.
-    /// Nothing is inspected or removed in that state, and nothing is created that could conflict
-    /// with an unfinished entry.
-    fn defer_replay(&mut self, cx: &mut Cx) {
-        self.replay.accepts_changes = true;
-        let remaining = mem::take(&mut self.replay.blocking).len();
-        if remaining > 0 {
-            let text = format!(
-                "journal replay is deferred until reconciliation resumes: {} remaining",
-                format_entry_count(remaining)
-            );
-            cx.out.info(text);
         }
     }
 
@@ -208,30 +171,13 @@ impl Journal {
         replay.accepts_changes = true;
         let (total, resolved) = (replay.total, replay.total - replay.unresolved.len());
         if resolved < total {
-            let text = format!(
-                "journal replay resolved {}; continuing with {} more in the background",
-                format_entry_count(resolved),
-                total - resolved
-            );
-            cx.out.info(text);
+            let (left, resolved) = (total - resolved, count_of(resolved, "entry", "entries"));
+            cx.out.info(format!(
+                "journal replay resolved {resolved}; continuing with {left} more in the background"
+            ));
         } else if total > 0 {
-            cx.out.info(format!("journal replay finished: {}", format_entry_count(total)));
-        }
-    }
-
-    fn fail_replay(&mut self, cx: &mut Cx, seq: Seq, reason: &str) {
-        self.replay.unblock(seq);
-        let Some(entry) = self.entries.get(&seq) else { return };
-        let Some(container_name) = entry.intent.container_name().cloned() else { return };
-        self.fail_entry(cx, &container_name, reason);
-    }
-
-    /// Schedules a recheck for each of the workload's container names that an interrupted create
-    /// may still produce, after the first inspect found nothing.
-    pub(super) fn schedule_late_create_checks(&mut self, cx: &mut Cx, uid: &Uid) {
-        let Some(workload) = cx.workloads.get_mut(uid) else { return };
-        for name in workload.take_names_to_recheck() {
-            self.schedule_late_create_check(cx, name);
+            cx.out
+                .info(format!("journal replay finished: {}", count_of(total, "entry", "entries")));
         }
     }
 
@@ -241,17 +187,6 @@ impl Journal {
         let Some(&seq) = self.by_container_name.get(&name) else { return };
         self.replay.unblock(seq);
         let at = cx.now() + cx.env.timing.late_create;
-        self.schedule_orphan_cleanup(name, None, false, at);
-    }
-}
-
-fn format_entry_count(count: usize) -> String {
-    if count == 1 { "1 entry".to_owned() } else { format!("{count} entries") }
-}
-
-fn container_of(intent: &Intent) -> Option<&ContainerId> {
-    match intent {
-        Intent::Remove { container, .. } | Intent::Replace { container, .. } => container.as_ref(),
-        Intent::Create { .. } | Intent::Unreadable { .. } => None,
+        self.orphan_cleanup.add(&name, Orphan::default(), at);
     }
 }

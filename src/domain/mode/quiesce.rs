@@ -9,7 +9,6 @@ use super::drain::draining_rejection;
 use crate::domain::ids::RequestId;
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::{CommitError, Write};
-use crate::domain::protocol::request::WorkloadAction;
 use crate::domain::protocol::response::{Rejection, Response};
 use crate::domain::record::quiesce::Quiesce;
 use crate::domain::state::Cx;
@@ -19,33 +18,29 @@ use crate::domain::time::Millis;
 impl NodeMode {
     /// Restores the quiesce recorded in the store, unless it has expired or the host has rebooted.
     /// Called once at startup, before any event is handled.
-    pub(crate) fn restore_quiesce(&mut self, cx: &mut Cx, stored: Option<Quiesce>) {
+    pub fn restore_quiesce(&mut self, cx: &mut Cx, stored: Option<Quiesce>) {
         let Some(stored) = stored else { return };
-        if stored.boot != cx.env.boot {
+        let is_rebooted = stored.boot != cx.env.boot;
+        if is_rebooted || stored.is_expired(cx.env.context()) {
             cx.commit(CommitKind::Bookkeeping, vec![Write::Quiesce(None)]);
-            return cx.out.info("reconciliation resumed: the host was rebooted");
+            let reason = if is_rebooted { "the host was rebooted" } else { "the pause expired" };
+            return cx.out.info(format!("reconciliation resumed: {reason}"));
         }
-        if stored.is_expired(cx.env.context()) {
-            cx.commit(CommitKind::Bookkeeping, vec![Write::Quiesce(None)]);
-            return cx.out.info("reconciliation resumed: the pause expired");
-        }
-        let remaining = stored.until.since(cx.now());
-        let text =
-            format!("reconciliation is still paused for another {} s", remaining.0.div_ceil(1_000));
-        cx.out.info(text);
+        let remaining = stored.until.since(cx.now()).0.div_ceil(1_000);
+        cx.out.info(format!("reconciliation is still paused for another {remaining} s"));
         self.quiesced = Some(stored);
         cx.env.suspended = true;
     }
 
     /// Commits a pause of reconciliation. The request is answered once the commit has finished.
-    pub(crate) fn handle_quiesce(&self, cx: &mut Cx, request_id: RequestId, duration: Millis) {
+    pub fn handle_quiesce(&self, cx: &mut Cx, request_id: RequestId, duration: Millis) {
         let quiesce = Quiesce::begin(self.quiesced.as_ref(), duration, cx.env.context());
         let write = Write::Quiesce(Some(quiesce.clone()));
         cx.commit(CommitKind::Quiesce(request_id, Some(quiesce)), vec![write]);
     }
 
     /// Commits the end of a pause. The request is answered once the commit has finished.
-    pub(crate) fn handle_resume(&self, cx: &mut Cx, request_id: RequestId) {
+    pub fn handle_resume(&self, cx: &mut Cx, request_id: RequestId) {
         if self.quiesced.is_none() && !cx.store.has_quiesce_in_flight() {
             let text = "reconciliation is not paused, so there is nothing to resume".to_owned();
             return cx.out.respond(request_id, Response::Done(text));
@@ -54,7 +49,7 @@ impl NodeMode {
     }
 
     /// Handles the result of committing a quiesce or resume request, and responds to the request.
-    pub(crate) fn on_quiesce_written(
+    pub fn on_quiesce_written(
         &mut self,
         cx: &mut Cx,
         tasks: &mut Tasks,
@@ -92,16 +87,8 @@ impl NodeMode {
 
     /// Rejects a kill request while reconciliation is quiesced. A signal is not desired state that
     /// could be queued, so it is sent immediately or not at all.
-    pub(crate) fn check_signal_not_quiesced(
-        &self,
-        cx: &Cx,
-        action: &WorkloadAction,
-    ) -> Result<(), Rejection> {
-        let Some(quiesced) =
-            self.quiesced.as_ref().filter(|_| matches!(action, WorkloadAction::Kill(_)))
-        else {
-            return Ok(());
-        };
+    pub fn check_signal_not_quiesced(&self, cx: &Cx) -> Result<(), Rejection> {
+        let Some(quiesced) = &self.quiesced else { return Ok(()) };
         let remaining = quiesced.until.since(cx.now()).0.div_ceil(1_000);
         Err(Rejection::Conflict(format!(
             "reconciliation is paused for another {remaining} s, and signals cannot be queued; \
@@ -128,7 +115,7 @@ impl NodeMode {
     }
 
     /// Ends the quiesce if it has expired.
-    pub(crate) fn end_quiesce_if_expired(&mut self, cx: &mut Cx) {
+    pub fn end_quiesce_if_expired(&mut self, cx: &mut Cx) {
         if self.quiesced.as_ref().is_some_and(|quiesced| quiesced.is_expired(cx.env.context())) {
             // An expired quiesce in the store has no effect, so clearing it is optional. Skip that
             // if it could overwrite a longer quiesce that is being committed.

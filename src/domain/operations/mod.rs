@@ -85,21 +85,21 @@ impl Operations {
     pub fn finish(
         &mut self,
         cx: &mut Cx,
-        operation: OperationId,
+        id: OperationId,
         timed_out: bool,
     ) -> Option<(Uid, InFlight)> {
-        let uid = self.owners.remove(&operation)?;
-        self.start_limiter.end(operation);
+        let uid = self.owners.remove(&id)?;
+        self.start_limiter.end(id);
         let activity_seq = cx.workloads.activity_seq();
         let workload = cx.workloads.get_mut(&uid)?;
-        let in_flight = workload.finish_operation(operation, timed_out, activity_seq)?;
-        self.release(cx, operation);
+        let in_flight = workload.finish_operation(id, timed_out, activity_seq)?;
+        self.release(cx, id);
         cx.workloads.mark(&uid);
         Some((uid, in_flight))
     }
 
-    /// Forgets an operation and frees its slots. If it had the slot for workloads whose engine calls
-    /// time out, marks those workloads as due.
+    /// Forgets an operation and frees its slots. If it had the slot for workloads whose engine
+    /// calls time out, marks those workloads as due.
     fn release(&mut self, cx: &mut Cx, operation: OperationId) {
         self.owners.remove(&operation);
         self.start_limiter.end(operation);
@@ -108,48 +108,26 @@ impl Operations {
         }
     }
 
-    /// Handles the result of the commit that was written ahead of an operation.
-    pub fn on_write_ahead_done(
-        &mut self,
-        cx: &mut Cx,
-        uid: &Uid,
-        operation: OperationId,
-        durable: bool,
-    ) {
-        if !durable {
-            self.cancel(cx, uid, operation);
-        } else {
-            cx.update(uid, |workload, _| workload.on_write_ahead_committed(operation));
+    /// Handles the result of the commit that was written ahead of an operation. If it failed, an
+    /// operation that was still waiting is never sent, and the workload is planned again later.
+    pub fn on_committed(&mut self, cx: &mut Cx, uid: &Uid, id: OperationId, durable: bool) {
+        let Some(workload) = cx.workloads.get_mut(uid) else { return };
+        if durable {
+            workload.on_write_ahead_committed(id);
+        } else if workload.on_write_ahead_failed(id, cx.env.context()) {
+            self.release(cx, id);
         }
         cx.workloads.mark(uid);
     }
 
-    /// Cancels an engine operation whose write-ahead commit failed. The operation was never sent,
-    /// and the workload is planned again later.
-    fn cancel(&mut self, cx: &mut Cx, uid: &Uid, operation: OperationId) {
-        let workload = cx.workloads.get_mut(uid);
-        if workload
-            .is_some_and(|workload| workload.on_write_ahead_failed(operation, cx.env.context()))
-        {
-            self.release(cx, operation);
-        }
-    }
-
-    /// Lets a container start proceed without its commit if it has waited too long for the store.
-    pub(crate) fn release_overdue_start(&self, cx: &mut Cx, uid: &Uid) {
-        let now = cx.now();
-        if let Some(start) =
-            cx.workloads.get_mut(uid).and_then(|workload| workload.take_overdue_start(now))
-        {
-            cx.out.emit(Effect::Release(start));
-        }
-    }
-
-    /// Stops waiting for the log output of a failed update once the read's deadline has passed. A
-    /// result that arrives later is ignored.
-    pub(crate) fn abandon_overdue_output_read(&mut self, cx: &mut Cx, uid: &Uid) {
+    /// Ends the waits of a workload's operation that have taken too long. A start stops waiting for
+    /// the store. A read of a failed update's output is abandoned, and its late result is ignored.
+    pub fn end_overdue_waits(&mut self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
+        if let Some(start) = workload.take_overdue_start(now) {
+            cx.out.emit(Effect::Release(start));
+        }
         if let Some(read) = workload.take_overdue_output_read(now) {
             self.release(cx, read);
         }
@@ -157,7 +135,7 @@ impl Operations {
 
     /// Returns true if the workload must wait because its engine calls have been timing out. All
     /// such workloads share a single operation slot.
-    pub(crate) fn must_wait_for_slow_slot(&self, workload: &Workload) -> bool {
+    pub fn must_wait_for_slow_slot(&self, workload: &Workload) -> bool {
         workload.calls_time_out() && self.slow_operation.is_some()
     }
 }

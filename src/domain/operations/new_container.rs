@@ -1,106 +1,71 @@
 //! Builds the description of a container to create: its network, labels and environment.
 
-use std::collections::BTreeMap;
-
-use crate::domain::ids::{ContainerName, EngineKind, WorkloadKey};
+use crate::domain::ids::{EngineKind, ImageId};
 use crate::domain::protocol::operation::{AppNetwork, NewContainer};
-use crate::domain::record::WorkloadRecord;
+use crate::domain::record::container::ContainerRecord;
 use crate::domain::runtime::container::{app_network_name, label};
 use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::redact::secret_names;
 use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::workload::Network;
-use crate::domain::state::Cx;
+use crate::domain::state::Env;
+use crate::domain::workload::Workload;
 
-/// Describes the container to create for `record`, on an engine of the given kind.
+/// Describes how to create `container` for a workload, on an engine of the given kind.
 pub(crate) fn new_container(
-    cx: &Cx,
-    record: &WorkloadRecord,
-    name: ContainerName,
+    env: &Env,
+    workload: &Workload,
+    container: ContainerRecord,
     engine: Option<EngineKind>,
 ) -> NewContainer {
-    let manifest = &record.manifest;
-    let key = &manifest.key;
-    let (network_name, labels) = match &manifest.spec.network {
-        Network::Bridge => {
-            let name = app_network_name(&cx.env.store, &key.application);
-            (Some(name), Some(network_labels(cx, key)))
-        }
-        Network::Named(name) => (Some(name.clone()), None),
-        Network::Host | Network::None => (None, None),
-    };
-    let network = network_name.map(|name| AppNetwork {
-        name,
-        labels,
-        aliases: vec![key.name.to_string(), format!("{}.{}", key.name, key.application)],
-    });
-    let mut labels = container_labels(cx, record, &name);
+    let manifest = workload.manifest_for_create();
+    let (key, source) = (&manifest.key, workload.record().source.as_str());
+    let owner_labels = [
+        (label::STORE, env.store.as_str()),
+        (label::NODE, &env.node),
+        (label::APPLICATION, key.application.as_str()),
+    ];
+    let (generation, hash) = (container.generation.to_string(), spec_hash(&manifest));
+    let mut labels = manifest.labels.clone();
+    labels.extend(owned(owner_labels).chain(owned([
+        (label::UID, workload.uid().as_str()),
+        (label::NAME, key.name.as_str()),
+        (label::INSTANCE, container.name.as_str()),
+        (label::GENERATION, &generation),
+        (label::SPEC_HASH, hash.as_str()),
+        (label::SOURCE, source),
+    ])));
     labels.extend(secret_names(&manifest.spec).map(|names| (label::SECRETS.to_owned(), names)));
+    let mut variables = manifest.spec.env.clone();
+    variables.extend(owned([
+        ("BARGEE_UID", workload.uid().as_str()),
+        ("BARGEE_NAME", key.name.as_str()),
+        ("BARGEE_APPLICATION", key.application.as_str()),
+        ("BARGEE_NODE", &env.node),
+        ("BARGEE_SOURCE", source),
+        ("BARGEE_ENGINE", engine.map_or("", EngineKind::as_str)),
+    ]));
+    let aliases = vec![key.name.to_string(), format!("{}.{}", key.name, key.application)];
+    let network = match &manifest.spec.network {
+        Network::Bridge => {
+            let name = app_network_name(&env.store, &key.application);
+            Some(AppNetwork { name, labels: Some(owned(owner_labels).collect()), aliases })
+        }
+        Network::Named(name) => Some(AppNetwork { name: name.clone(), labels: None, aliases }),
+        Network::Host | Network::None => None,
+    };
     NewContainer {
+        name: container.name,
+        image_id: container.image_id.map(ImageId::new),
         labels,
-        env: environment(cx, record, engine),
-        name,
-        manifest: manifest.clone(),
-        image_id: None,
+        env: variables,
         network,
         volume_prefix: volume_prefix(&key.application),
-        ports_to_check: Vec::new(),
+        ports_to_check: workload.ports_to_check(),
+        manifest,
     }
 }
 
-fn network_labels(cx: &Cx, key: &WorkloadKey) -> BTreeMap<String, String> {
-    [
-        (label::STORE.to_owned(), cx.env.store.to_string()),
-        (label::NODE.to_owned(), cx.env.node.clone()),
-        (label::APPLICATION.to_owned(), key.application.to_string()),
-    ]
-    .into_iter()
-    .collect()
-}
-
-fn container_labels(
-    cx: &Cx,
-    record: &WorkloadRecord,
-    name: &ContainerName,
-) -> BTreeMap<String, String> {
-    let key = &record.manifest.key;
-    let hash = spec_hash(&record.manifest);
-    let mut labels = record.manifest.labels.clone();
-    labels.extend(
-        [
-            (label::UID, record.uid.to_string()),
-            (label::APPLICATION, key.application.to_string()),
-            (label::NAME, key.name.to_string()),
-            (label::INSTANCE, name.to_string()),
-            (label::GENERATION, record.generation.to_string()),
-            (label::SPEC_HASH, hash.to_string()),
-            (label::STORE, cx.env.store.to_string()),
-            (label::NODE, cx.env.node.clone()),
-            (label::SOURCE, record.source.as_str().to_owned()),
-        ]
-        .map(|(name, value)| (name.to_owned(), value)),
-    );
-    labels
-}
-
-fn environment(
-    cx: &Cx,
-    record: &WorkloadRecord,
-    engine: Option<EngineKind>,
-) -> BTreeMap<String, String> {
-    let key = &record.manifest.key;
-    let engine = engine.map_or("", EngineKind::as_str);
-    let mut env = record.manifest.spec.env.clone();
-    env.extend(
-        [
-            ("BARGEE_UID", record.uid.to_string()),
-            ("BARGEE_NAME", key.name.to_string()),
-            ("BARGEE_APPLICATION", key.application.to_string()),
-            ("BARGEE_NODE", cx.env.node.clone()),
-            ("BARGEE_SOURCE", record.source.as_str().to_owned()),
-            ("BARGEE_ENGINE", engine.to_owned()),
-        ]
-        .map(|(name, value)| (name.to_owned(), value)),
-    );
-    env
+fn owned<const N: usize>(pairs: [(&str, &str); N]) -> impl Iterator<Item = (String, String)> {
+    pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()))
 }

@@ -135,7 +135,8 @@ impl Persistence {
         self.dirty.insert(uid.clone());
     }
 
-    /// Takes a workload's record out of the next flush, because another commit writes or deletes it.
+    /// Takes a workload's record out of the next flush, because another commit writes or deletes
+    /// it.
     pub fn cancel_flush(&mut self, uid: &Uid) {
         self.dirty.remove(uid);
     }

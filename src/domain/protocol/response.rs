@@ -15,6 +15,9 @@ pub enum Response {
     Rejected(Rejection),
 }
 
+/// The response to a request that is handled without a commit, or the reason for rejecting it.
+pub(crate) type Outcome = Result<Response, Rejection>;
+
 /// The effect of an apply, or of a dry run, on one workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Applied {

@@ -9,7 +9,7 @@ use crate::domain::spec::registry::Registry;
 use crate::domain::spec::workload::{ValidationError, WorkloadManifest};
 
 /// The location of the manifests directory.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ManifestDirPath {
     pub path: Arc<str>,
     /// True if the user did not configure this path, so a missing directory is not an error.

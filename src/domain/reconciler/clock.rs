@@ -13,8 +13,8 @@ impl Reconciler {
         if jump_ms.unsigned_abs() < limits::CLOCK_JUMP_MS {
             return;
         }
-        let (direction, amount) =
-            (if jump_ms > 0 { "forward" } else { "back" }, format_duration(jump_ms.unsigned_abs()));
+        let direction = if jump_ms > 0 { "forward" } else { "back" };
+        let amount = format_duration(jump_ms.unsigned_abs());
         let text = format!(
             "the wall clock jumped {direction} by {amount}; earlier timestamps use the old time, \
              and timers are not affected"

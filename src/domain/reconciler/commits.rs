@@ -2,7 +2,7 @@
 //! workload records.
 
 use super::Reconciler;
-use crate::domain::ids::{CommitId, Uid};
+use crate::domain::ids::CommitId;
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::commit::CommitError;
 use crate::domain::protocol::effect::Effect;
@@ -23,15 +23,18 @@ impl Reconciler {
         match commit_kind {
             CommitKind::DesiredState => self.on_changes_committed(result),
             CommitKind::BeforeOperation(uid, operation) => {
-                self.operations.on_write_ahead_done(&mut self.cx, &uid, operation, result.is_ok());
+                self.operations.on_committed(&mut self.cx, &uid, operation, result.is_ok());
             }
             CommitKind::ObservedState(uids) if result.is_err() => {
                 uids.iter().for_each(|uid| self.cx.rewrite_record(uid));
             }
-            CommitKind::DeleteRecord(uid) => self.on_record_deleted(&uid, result.is_ok()),
+            CommitKind::DeleteRecord(uid) if result.is_ok() => self.remove(&uid),
+            CommitKind::DeleteRecord(uid) => {
+                self.cx.update_and_mark(&uid, Workload::on_record_deletion_failed)
+            }
             CommitKind::ObservedState(_) | CommitKind::Bookkeeping => {}
             CommitKind::OrphanRemoval(name, id) if result.is_ok() => {
-                self.journal.schedule_orphan_cleanup(name, Some(id), false, self.cx.now())
+                self.journal.on_orphan_journaled(&self.cx, &name, id)
             }
             // The journal entry was not written. The next full compare finds the orphaned container
             // again.
@@ -50,15 +53,6 @@ impl Reconciler {
         }
     }
 
-    fn on_record_deleted(&mut self, uid: &Uid, deleted: bool) {
-        if deleted {
-            self.tasks.end_all_of_removed(&mut self.cx, uid);
-            return self.remove(uid);
-        }
-        self.cx.update(uid, Workload::on_record_deletion_failed);
-        self.cx.workloads.mark(uid);
-    }
-
     /// Writes the records with unsaved observed state in one commit, if a flush is due.
     pub(super) fn flush(&mut self) {
         let mut uids = self.cx.store.take_due_flush(self.cx.now(), self.cx.env.timing.row_write);
@@ -70,12 +64,8 @@ impl Reconciler {
             !workload.has_pending_commit()
         });
         if !uids.is_empty() {
-            self.journal.commit_records(
-                &mut self.cx,
-                CommitKind::ObservedState(uids.clone()),
-                &uids,
-                None,
-            );
+            let kind = CommitKind::ObservedState(uids.clone());
+            self.journal.commit_records(&mut self.cx, kind, &uids, None);
         }
     }
 

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use crate::domain::admission::Admission;
 use crate::domain::dependencies::{DependencyGraph, release_affected_dependents};
 use crate::domain::engine::EngineMonitor;
+use crate::domain::engine::identity::EngineIdentity;
 use crate::domain::gc::GarbageCollector;
 use crate::domain::ids::{BootId, EngineId, EngineKind, StoreId, Uid, WorkloadKey};
 use crate::domain::images::ImageManager;
@@ -36,14 +37,14 @@ use crate::domain::runtime::capabilities::Capabilities;
 use crate::domain::sources::Sources;
 use crate::domain::sources::directory::DirectorySource;
 use crate::domain::spec::registry::Registries;
-use crate::domain::state::{Cx, Env, Outbox, WorkloadTable};
+use crate::domain::state::{Cx, Env, OldManifests, Outbox, WorkloadTable};
 use crate::domain::status::condition::ConditionType;
 use crate::domain::status::node::NodeStatus;
 use crate::domain::status::transition::TransitionReason;
 use crate::domain::tasks::Tasks;
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Timing;
-use crate::domain::workload::Workload;
+use crate::domain::workload::{PullPhase, Workload};
 
 pub use pass::PassStats;
 
@@ -142,21 +143,18 @@ impl Reconciler {
             now,
             timing,
             capabilities: Capabilities::default(),
+            old_manifests: OldManifests::Kept,
             suspended: false,
         };
+        let identity =
+            EngineIdentity::new(initial.known_engine, initial.known_engine_kind, initial.engine);
         let mut store = Persistence::default();
         store.set_complete(initial.store_complete);
         let mut reconciler = Self {
             cx: Cx { env, workloads: WorkloadTable::default(), store, out: Outbox::default() },
             admission: Admission::default(),
             dependencies: DependencyGraph::default(),
-            engine: EngineMonitor::new(
-                now.instant,
-                initial.known_engine,
-                initial.known_engine_kind,
-                initial.engine,
-                initial.migration,
-            ),
+            engine: EngineMonitor::new(now.instant, identity, initial.migration),
             gc: GarbageCollector::default(),
             images: ImageManager::new(initial.registries, initial.pulled),
             journal: Journal::new(initial.token, initial.next_seq),
@@ -179,10 +177,10 @@ impl Reconciler {
             reconciler.cx.out.warn(text);
         }
         reconciler.restore_workloads(records);
-        let Self { cx, engine, journal, mode, resources, .. } = &mut reconciler;
+        let Self { cx, journal, mode, resources, .. } = &mut reconciler;
         resources.assign_cpus(cx);
         mode.restore_quiesce(cx, initial.quiesce);
-        journal.start_replay(cx, engine.is_ready(), initial.entries);
+        journal.start_replay(cx, initial.entries);
         reconciler.run_pass();
         reconciler.sync_engine_identity();
         reconciler.publish_status();
@@ -197,7 +195,7 @@ impl Reconciler {
             let context = self.cx.env.context();
             workload.restore(context);
             workload.reschedule_update_after_boot(context);
-            self.engine.restore_wait(&mut self.cx, &mut workload);
+            self.engine.restore_wait(&self.cx, &mut workload);
             self.insert(workload);
         }
     }
@@ -207,40 +205,33 @@ impl Reconciler {
         self.update_clock(now);
         self.cx.workloads.advance_activity_seq();
         self.transition_reason = event.transition_reason(!self.admission.is_idle());
+        let Self { cx, engine, images, tasks, .. } = self;
         match event {
             Event::Deadline => {}
             Event::Stopping => self.on_stopping(),
             Event::Drain(per_container) => self.on_drain(per_container),
             Event::Request(request_id, request) => self.on_request(request_id, request),
             Event::Committed(commit, result) => self.on_committed(commit, result),
-            Event::StreamUp(info) => self.engine.on_stream_up(&mut self.cx, info),
-            Event::StreamDown(error) => self.engine.on_stream_down(&mut self.cx, &error),
-            Event::StreamLost => self.engine.on_stream_lost(),
-            Event::Migration(news) => self.engine.on_migration_progress(&mut self.cx, news),
-            Event::Identity(id) => self.engine.set_reported_id(id),
-            Event::Container(event) => self.engine.on_container_event(&mut self.cx, &event),
-            Event::ProcessGone(id, pid) => self.engine.on_process_gone(&mut self.cx, &id, pid),
-            Event::ProbeResult(uid, judged) => self.on_probe_result(uid, judged),
-            Event::PeerAgents(stores) => self.engine.set_peer_agents(stores),
+            Event::StreamUp(info) => engine.on_stream_up(cx, info),
+            Event::StreamDown(error) => engine.on_stream_down(cx, &error),
+            Event::StreamLost => engine.on_stream_lost(),
+            Event::Migration(progress) => engine.on_migration_progress(cx, progress),
+            Event::Identity(id) => engine.set_reported_id(id),
+            Event::Container(event) => engine.on_container_event(cx, &event),
+            Event::ProcessGone(id, pid) => engine.on_process_gone(cx, &id, pid),
+            Event::ProbeResult(uid, result) => self.on_probe_result(uid, result),
+            Event::PeerAgents(stores) => engine.set_peer_agents(stores),
             Event::ListDone(list, result) => {
-                let orphans =
-                    self.engine.on_container_list(&mut self.cx, &self.journal, list, result);
-                orphans.into_iter().for_each(|orphans| self.gc.defer_orphans(orphans));
+                if let Some(orphans) = engine.on_container_list(cx, &self.journal, list, result) {
+                    self.gc.defer_orphans(orphans);
+                }
             }
             Event::OperationDone(operation, result) => self.on_operation_done(operation, result),
-            Event::PullProgress(pull, progress) => {
-                self.images.on_pull_progress(&mut self.cx, &mut self.tasks, pull, progress)
-            }
-            Event::PullSyncing(pull) => {
-                self.images.on_pull_syncing(&mut self.cx, &mut self.tasks, pull)
-            }
-            Event::ImagePulled(pull, id) => {
-                self.images.on_image_pulled(&mut self.cx, pull, id.as_str())
-            }
-            Event::ImageRemoved(id) => self.images.on_image_removed(&mut self.cx, id.as_str()),
-            Event::PullDone(pull, result) => {
-                self.images.on_pull_done(&mut self.cx, &mut self.tasks, pull, &result)
-            }
+            Event::PullProgress(pull, progress) => images.on_progress(cx, tasks, pull, progress),
+            Event::PullSyncing(pull) => images.set_phase(cx, tasks, pull, PullPhase::Syncing),
+            Event::ImagePulled(pull, id) => images.on_image_pulled(cx, pull, id.as_str()),
+            Event::ImageRemoved(id) => images.on_image_removed(cx, id.as_str()),
+            Event::PullDone(pull, result) => images.on_pull_done(cx, tasks, pull, &result),
             Event::SourceSnapshot(source, scan) => self.sources.on_snapshot(source, *scan),
             Event::DirectoryMoved(location) => {
                 self.sources.directory = DirectorySource::new(location)
@@ -255,7 +246,6 @@ impl Reconciler {
         self.sync_sources();
         self.flush();
         self.publish_status();
-
         self.cx.out.take_effects()
     }
 
@@ -292,7 +282,8 @@ impl Reconciler {
         self.engine.is_ready() && !self.cx.env.suspended
     }
 
-    /// Runs all journal work that is due: retries, orphan and network cleanup, and the replay check.
+    /// Runs all journal work that is due: retries, orphan and network cleanup, and the replay
+    /// check.
     fn run_journal_work(&mut self) {
         self.journal.retry_failed_writes(&mut self.cx);
         if self.can_clean_up() {
@@ -313,6 +304,7 @@ impl Reconciler {
 
     /// Removes a workload from every component after its record was deleted from the store.
     fn remove(&mut self, uid: &Uid) {
+        self.tasks.end_all_of_removed(&mut self.cx, uid);
         self.dependencies.unindex(&mut self.cx, uid);
         release_affected_dependents(&mut self.cx, uid);
         let Some(workload) = self.cx.workloads.remove(uid) else { return };
@@ -333,15 +325,11 @@ impl Reconciler {
 /// Duplicates arise when an apply with an unknown outcome is repeated and both commits succeed. The
 /// record that has a container is kept, or else the newest one.
 fn drop_duplicate_keys(records: &mut [WorkloadRecord]) -> Vec<WorkloadKey> {
-    let mut rank: Vec<usize> = (0..records.len()).collect();
-    rank.sort_by_key(|&n| {
-        let record = &records[n];
-        Reverse((record.current.is_some(), record.created_at_ms))
-    });
+    let mut ranked: Vec<_> = records.iter_mut().collect();
+    ranked.sort_by_key(|record| Reverse((record.current.is_some(), record.created_at_ms)));
     let mut seen_keys = BTreeSet::new();
     let mut duplicates = Vec::new();
-    for n in rank {
-        let record = &mut records[n];
+    for record in ranked {
         let key = record.manifest.key.clone();
         if record.desired != Desired::Deleted && !seen_keys.insert(key.clone()) {
             record.desired = Desired::Deleted;

@@ -38,8 +38,8 @@ impl Reconciler {
     pub(super) fn run_pass(&mut self) {
         let bound = limits::MAX_PASS_ITERATIONS_PER_WORKLOAD * (self.cx.workloads.len() + 1);
         let mut iterations = 0;
-        // Admit waiting starts only after all due workloads, because a due workload may come earlier in
-        // the start order.
+        // Admit waiting starts only after all due workloads, because a due workload may come
+        // earlier in the start order.
         while let Some(uid) =
             self.cx.workloads.pop_due().or_else(|| self.operations.next_start(self.cx.now()))
         {
@@ -58,8 +58,8 @@ impl Reconciler {
         }
     }
 
-    /// Reports that a loop reached its bound, which only a bug can cause. Debug builds panic; release
-    /// builds log a warning, count it in a metric and carry on.
+    /// Reports that a loop reached its bound, which only a bug can cause. Debug builds panic;
+    /// release builds log a warning, count it in a metric and carry on.
     fn report_endless_loop(&mut self, description: &str) {
         debug_assert!(false, "{description}");
         self.loop_overruns += 1;
@@ -89,15 +89,16 @@ impl Reconciler {
         if !is_idle {
             workload.retry_update(context);
         }
-        self.log_workload_changes(uid);
+        for (level, message) in workload.take_log_lines(context) {
+            self.cx.out.emit(Effect::Log(level, message));
+        }
         self.engine.check_start_event_received(&mut self.cx, uid);
-        self.operations.release_overdue_start(&mut self.cx, uid);
-        self.operations.abandon_overdue_output_read(&mut self.cx, uid);
+        self.operations.end_overdue_waits(&mut self.cx, uid);
         self.engine.adopt(&mut self.cx, uid, false);
         self.images.leave_pull_if_unneeded(&mut self.cx, &mut self.tasks, uid);
         self.cx.update(uid, Workload::apply_pull_error);
         self.dependencies.update_old_revision_active(&mut self.cx, uid);
-        self.resources.detect_rejected_resize(&mut self.cx, uid);
+        self.resources.detect_rejected_resize(&self.cx, uid);
         // Each iteration either changes the record in preparation for an engine operation or sends
         // one. The bound only turns an endless loop into a logged bug.
         let mut is_waiting = false;
@@ -123,20 +124,23 @@ impl Reconciler {
                 break;
             }
             let starts = decision::leads_to_start(workload, &decision);
-            is_waiting =
-                !self.mode.is_draining() && !self.dependencies.allows(&mut self.cx, uid, &decision);
-            if is_waiting
-                || !self.mode.is_draining()
-                    && starts
-                    && !self.operations.try_acquire_start_slot(&mut self.cx, uid)
-            {
-                break;
+            if !self.mode.is_draining() {
+                is_waiting = !self.dependencies.allows(&mut self.cx, uid, &decision);
+                if is_waiting
+                    || starts && !self.operations.try_acquire_start_slot(&mut self.cx, uid)
+                {
+                    break;
+                }
             }
             self.pass_stats.actions += 1;
             self.execute(uid, decision);
         }
-        if is_waiting {
-            self.clean_up_while_waiting(uid);
+        // While a new revision waits for other workloads, remove the containers of older ones.
+        if let Some(workload) = self.cx.workloads.get(uid)
+            && is_waiting
+            && !workload.is_busy()
+        {
+            self.execute(uid, stop::plan_retired(workload, self.cx.now()));
         }
         self.dependencies.record_waits(&mut self.cx, uid, is_waiting, self.engine.is_ready());
         self.schedule_requeue(uid);
@@ -146,28 +150,8 @@ impl Reconciler {
         self.publish(uid);
         self.dependencies.notify_dependents(&mut self.cx, uid);
         self.tasks.end_completed(&mut self.cx, uid);
-        self.mode.update_drain_progress(&mut self.cx, uid);
+        self.mode.update_drain_progress(&self.cx, uid);
         self.auto_remove_one_off(uid);
-    }
-
-    /// Removes the containers left by older revisions while the workload's new revision waits for
-    /// other workloads.
-    fn clean_up_while_waiting(&mut self, uid: &Uid) {
-        let Some(workload) = self.cx.workloads.get(uid).filter(|workload| !workload.is_busy())
-        else {
-            return;
-        };
-        let decision = stop::plan_retired(workload, self.cx.now());
-        self.execute(uid, decision);
-    }
-
-    /// Logs the workload's new failures and other notable changes, each only once.
-    fn log_workload_changes(&mut self, uid: &Uid) {
-        let context = self.cx.env.context();
-        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
-        for (level, message) in workload.take_log_lines(context) {
-            self.cx.out.emit(Effect::Log(level, message));
-        }
     }
 
     pub(super) fn plan_context<'a>(&'a self, workload: &Workload) -> PlanContext<'a> {
@@ -180,7 +164,6 @@ impl Reconciler {
                 record.desired != Desired::Deleted || record.containers().next().is_some();
             is_in_use && other.uid() != workload.uid()
         };
-
         PlanContext {
             context: self.cx.env.context(),
             engine_ready: self.engine.is_ready(),

@@ -22,10 +22,8 @@ impl Reconciler {
         let Some(workload) = self.cx.workloads.get_mut(&uid) else { return };
         let id = result.container.clone();
         if workload.on_probe_result(result, self.cx.env.context()) {
-            handle_container_event(
-                &mut self.cx,
-                &ContainerEvent { id, uid, action: ContainerAction::Changed },
-            );
+            let event = ContainerEvent { id, uid, action: ContainerAction::Changed };
+            handle_container_event(&mut self.cx, &event);
         }
     }
 }

@@ -31,38 +31,32 @@ impl Reconciler {
         workload.on_published(status.clone());
         let has_changed =
             from != Some(status.state) || status.health.is_some() && status.health != health;
-        let transition = has_changed.then(|| self.transition(&status, from, status.state, reason));
         // Publish the status before the transition, so that a client that reacts to the transition
         // never reads the old status.
-        self.cx.out.emit(Effect::Publish(uid.clone(), Some(status)));
-        if let Some(transition) = transition {
-            self.cx.out.emit(transition);
+        self.cx.out.emit(Effect::Publish(uid.clone(), Some(status.clone())));
+        if has_changed {
+            self.publish_transition(&status, from, status.state, reason);
         }
     }
 
     pub(super) fn publish_removed(&mut self, workload: &Workload) {
         self.cx.out.emit(Effect::Publish(workload.uid().clone(), None));
         if let Some(status) = workload.status() {
-            let transition = self.transition(
-                status,
-                Some(status.state),
-                State::Removed,
-                TransitionReason::Request,
-            );
-            self.cx.out.emit(transition);
+            let (from, reason) = (Some(status.state), TransitionReason::Request);
+            self.publish_transition(status, from, State::Removed, reason);
         }
     }
 
-    fn transition(
-        &self,
+    fn publish_transition(
+        &mut self,
         status: &WorkloadStatus,
         from: Option<State>,
         to: State,
         reason: TransitionReason,
-    ) -> Effect {
+    ) {
         let message =
             if to == State::Removed { Message::default() } else { status.reason.message(None) };
-        Effect::Transition(Transition {
+        self.cx.out.emit(Effect::Transition(Transition {
             at_ms: self.cx.env.now.wall_ms,
             at: self.cx.now(),
             boot: self.cx.env.boot.clone(),
@@ -75,7 +69,7 @@ impl Reconciler {
             health: status.health.filter(|_| to != State::Removed),
             message: message.truncated(TRANSITION_INFO_BYTES),
             container: status.container.id.clone(),
-        })
+        }));
     }
 
     pub(super) fn publish_status(&mut self) {

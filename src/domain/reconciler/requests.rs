@@ -6,7 +6,7 @@ use crate::domain::admission::{
     ChangeSet, PendingChange, Proposal, Reply, Requester, Validator, change_record,
     summarize_changes,
 };
-use crate::domain::ids::{RequestId, Uid, format_names};
+use crate::domain::ids::{RequestId, Uid};
 use crate::domain::mode::draining_rejection;
 use crate::domain::protocol::commit::CommitError;
 use crate::domain::protocol::request::{Request, WorkloadAction};
@@ -74,7 +74,6 @@ impl Reconciler {
             dependencies: &self.dependencies,
             resources: &self.resources,
             registries: self.images.registries(),
-            old_manifests: self.engine.old_manifest_policy(),
             manifests_dir: self.sources.directory.path(),
         }
     }
@@ -89,8 +88,9 @@ impl Reconciler {
         if let WorkloadAction::Kill(signal) = action {
             // A signal is not desired state, so there is nothing to commit.
             let task = self.tasks.open_for_action(&mut self.cx, action, uid, "");
-            self.cx.update(uid, |workload, _| workload.on_signal_requested(task, signal.clone()));
-            self.cx.workloads.mark(uid);
+            self.cx.update_and_mark(uid, |workload, _| {
+                workload.on_signal_requested(task, signal.clone())
+            });
             return Ok(Response::Accepted(task).into());
         }
         // In a cascading stop, each workload waits for its dependents. A later request for one
@@ -134,22 +134,22 @@ impl Reconciler {
             || kind == EngineMigrationPending && self.engine.awaits_migration_confirmation()
     }
 
-    /// Returns the changes that follow from confirming a condition, or `None` if it no longer holds.
+    /// Returns the changes that follow from confirming a condition, or `None` if it no longer
+    /// holds.
     fn confirm(&mut self, kind: ConditionType) -> Option<Proposal> {
         let Self { cx, engine, images, sources, .. } = self;
         match kind {
             ConditionType::ManifestSyncSuspended => {
-                sources.directory.confirm(cx, images.registries(), engine.old_manifest_policy())
+                sources.directory.confirm(cx, images.registries())
             }
             ConditionType::EngineReplaced => {
                 let lost = engine.lost_workloads(cx);
-                let keys: Vec<_> = lost.iter().map(|workload| workload.key().to_string()).collect();
-                let keys = format_names(&keys);
+                let keys = cx.workloads.format_keys(lost.iter().copied());
                 let text = format!(
                     "accepted the new container engine; recreating with empty volumes: {keys}"
                 );
-                let uids = lost.iter().map(|workload| workload.uid().clone());
-                let changes = uids.map(PendingChange::AcceptEngine).collect();
+                let changes =
+                    lost.iter().map(|&uid| PendingChange::AcceptEngine(uid.clone())).collect();
                 (!lost.is_empty()).then(|| Proposal::new(changes, Response::Done(text)))
             }
             ConditionType::EngineMigrationPending => {
@@ -170,10 +170,8 @@ impl Reconciler {
 
     /// Commits the changes of a workload source that is out of sync.
     pub(super) fn sync_sources(&mut self) {
-        let (registries, old_manifests) =
-            (self.images.registries(), self.engine.old_manifest_policy());
         if self.can_commit_changes()
-            && let Some(change_set) = self.sources.sync(&mut self.cx, registries, old_manifests)
+            && let Some(change_set) = self.sources.sync(&mut self.cx, self.images.registries())
         {
             self.admission.commit(&mut self.cx, change_set);
         }
@@ -290,9 +288,7 @@ impl Reconciler {
                 self.tasks.supersede(&mut self.cx, uid, "apply");
                 self.apply_change_to_workload(uid, change);
             }
-            PendingChange::AcceptEngine(uid) => {
-                self.engine.on_replacement_accepted(&mut self.cx, uid)
-            }
+            PendingChange::AcceptEngine(uid) => self.engine.accept_replacement(&mut self.cx, uid),
             PendingChange::SkipCleanup(_) => self.engine.on_cleanup_skipped(&mut self.cx),
             PendingChange::Registries(all) => {
                 self.images.set_registries(&mut self.cx, all.clone());

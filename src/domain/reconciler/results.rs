@@ -2,14 +2,12 @@
 //! affected workload.
 
 use super::Reconciler;
-use crate::domain::engine::full_compare::resolve_untracked_after_inspect;
+use crate::domain::engine::full_compare::resolve_untracked;
 use crate::domain::ids::{OperationId, Uid};
 use crate::domain::protocol::operation::OperationResult;
-use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::container::ContainerDetails;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
 use crate::domain::status::task::TaskState;
-use crate::domain::workload::{FollowUp, InFlight, InFlightKind, Slot};
+use crate::domain::workload::{FollowUp, InFlight, InFlightKind, Slot, Workload};
 
 impl Reconciler {
     pub(super) fn on_operation_done(
@@ -17,24 +15,24 @@ impl Reconciler {
         operation: OperationId,
         result: Result<OperationResult, EngineError>,
     ) {
+        let Self { cx, gc, journal, operations, .. } = self;
         // Every operation belongs to one component, and the others ignore its result.
-        if let Some(application) = self.journal.on_operation_done(&mut self.cx, operation, &result)
-        {
-            self.gc.note_possibly_unused_network(application);
+        if let Some(application) = journal.on_operation_done(cx, operation, &result) {
+            gc.note_possibly_unused_network(application);
         }
-        if self.gc.on_operation_done(&mut self.cx, operation, &result) {
-            return;
-        }
+        gc.on_operation_done(cx, operation, result.as_ref().err());
         let timed_out = matches!(&result, Err(error) if error.kind == EngineErrorKind::Timeout);
-        let Some((uid, in_flight)) = self.operations.finish(&mut self.cx, operation, timed_out)
-        else {
-            return;
-        };
+        let Some((uid, in_flight)) = operations.finish(cx, operation, timed_out) else { return };
+        if in_flight.kind == InFlightKind::RemoveNetwork
+            && let Some(key) = cx.workloads.get(&uid).map(Workload::key).cloned()
+        {
+            gc.finish_network_removal(cx, &key.application);
+        }
         match result {
             Ok(outcome) => self.on_operation_succeeded(&uid, in_flight, outcome),
             Err(error) => {
                 if error.kind == EngineErrorKind::Unreachable {
-                    self.engine.schedule_relist(&mut self.cx);
+                    self.engine.schedule_relist(&self.cx);
                 }
                 self.on_operation_failed(&uid, &in_flight, &error);
             }
@@ -42,121 +40,93 @@ impl Reconciler {
         self.cx.update(&uid, |workload, _| workload.apply_deferred_events());
     }
 
-    fn on_operation_succeeded(&mut self, uid: &Uid, in_flight: InFlight, outcome: OperationResult) {
-        let InFlight { kind, resource_update: limits, .. } = in_flight;
-        match (kind, outcome) {
-            (InFlightKind::Inspect(slot), OperationResult::Found(details)) => {
-                self.on_container_found(uid, slot, *details);
-                resolve_untracked_after_inspect(&mut self.cx, &self.journal, uid, slot);
-            }
-            (InFlightKind::Inspect(slot), OperationResult::NotFound)
-                if self.engine.may_be_on_lost_engine(&self.cx, uid) =>
-            {
-                self.cx.update(uid, |workload, context| workload.inspect_later(slot, context));
+    fn on_operation_succeeded(&mut self, uid: &Uid, in_flight: InFlight, result: OperationResult) {
+        let Self { cx, engine, .. } = self;
+        let InFlight { kind, resource_update: mut limits, .. } = in_flight;
+        if matches!(result, OperationResult::StartedWithOldResources(_)) {
+            limits = None;
+        }
+        let may_be_on_lost_engine = engine.may_be_on_lost_engine(cx, uid);
+        let context = cx.env.context();
+        let Some(workload) = cx.workloads.get_mut(uid) else { return };
+        match (kind, result) {
+            (InFlightKind::Inspect(slot), OperationResult::NotFound) if may_be_on_lost_engine => {
+                return workload.inspect_later(slot, context);
             }
             (InFlightKind::Inspect(slot), OperationResult::NotFound) => {
-                self.cx.workloads.unindex_container(uid, slot);
-                self.cx.update(uid, |workload, context| workload.observe_absent(slot, context));
-                resolve_untracked_after_inspect(&mut self.cx, &self.journal, uid, slot);
+                cx.workloads.unindex_container(uid, slot);
+                cx.update(uid, |workload, context| workload.observe_absent(slot, context));
+            }
+            (InFlightKind::Inspect(slot), OperationResult::Found(details)) => {
+                // A container found by name counts as the workload's only if its labels match.
+                let labels_match = details.labels.as_ref().is_some_and(|labels| labels.uid == *uid);
+                if workload.container_id(slot).is_none() && !labels_match {
+                    workload.on_name_taken(slot, context);
+                } else {
+                    let id = details.id.clone();
+                    let details = engine.override_if_lost(workload, *details);
+                    workload.on_container_found(slot, details, engine.missed_events(), context);
+                    cx.workloads.index_container(&id, uid);
+                }
             }
             (InFlightKind::CheckPaths, OperationResult::HostPathsOk) => {
-                self.cx.update(uid, |workload, _| workload.on_host_paths_found())
+                workload.on_host_paths_found()
             }
             (InFlightKind::Preflight(generation), OperationResult::PreflightOk) => {
-                self.cx.update(uid, |workload, _| workload.on_preflight_passed(generation));
+                workload.on_preflight_passed(generation)
             }
             (InFlightKind::Create, OperationResult::Created(id)) => {
-                self.cx.workloads.index_container(&id, uid);
-                self.cx.update(uid, |workload, _| workload.on_created(id));
+                workload.on_created(id.clone());
+                cx.workloads.index_container(&id, uid);
             }
-            (InFlightKind::Start(slot), OperationResult::Started(details)) => {
-                self.on_started(uid, slot, *details, limits);
-            }
-            (InFlightKind::Start(slot), OperationResult::StartedWithOldResources(details)) => {
-                self.on_started(uid, slot, *details, None);
+            (
+                InFlightKind::Start(slot),
+                OperationResult::Started(details)
+                | OperationResult::StartedWithOldResources(details),
+            ) => {
+                // Engines have been seen to report success without starting the container.
+                if workload.has_started(slot, &details) {
+                    workload.expect_start_event(
+                        &details.id,
+                        engine.start_event_deadline(context.now.instant),
+                    );
+                }
+                workload.on_started(slot, *details, limits, context);
             }
             (InFlightKind::Signal(_), OperationResult::Signaled) => {}
             (InFlightKind::Resize, OperationResult::Resized) => {
-                self.cx
-                    .update(uid, |workload, _| workload.on_resize_applied(Slot::Current, limits));
+                workload.on_resize_applied(Slot::Current, limits)
             }
             (InFlightKind::Kill(task), OperationResult::Signaled) => {
-                self.tasks.end(&mut self.cx, task, TaskState::Done, String::new());
+                self.tasks.end(cx, task, TaskState::Done, String::new())
             }
             (InFlightKind::ReadOutput(_), OperationResult::Output(text)) => {
-                self.cx.update(uid, |workload, _| workload.store_failure_output(&text));
+                workload.store_failure_output(&text)
             }
             (InFlightKind::Remove, OperationResult::Removed) => {
-                self.cx.workloads.unindex_container(uid, Slot::Retired);
-                self.cx.update(uid, |workload, _| workload.pop_retired());
+                cx.workloads.unindex_container(uid, Slot::Retired);
+                cx.update(uid, |workload, _| workload.pop_retired());
             }
             (InFlightKind::RemoveNetwork, OperationResult::NetworkRemoved) => {
-                self.on_workload_network_removal_done(uid);
-                self.cx.update(uid, |workload, _| workload.on_network_removal_done());
+                workload.on_network_removal_done()
             }
-            (kind, outcome) => {
-                let text =
-                    format!("bug: operation {kind:?} returned unexpected result {outcome:?}");
-                self.cx.out.warn(text);
-                self.cx.update(uid, |workload, context| workload.on_unknown_result(context));
+            (kind, result) => {
+                workload.on_unknown_result(context);
+                cx.out
+                    .warn(format!("bug: operation {kind:?} returned unexpected result {result:?}"));
             }
         }
-    }
-
-    /// Handles an inspect that found a container. A container found by name counts as the
-    /// workload's only if its labels match.
-    fn on_container_found(&mut self, uid: &Uid, slot: Slot, details: ContainerDetails) {
-        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
-        let labels_match = details.labels.as_ref().is_some_and(|labels| labels.uid == *uid);
-        if workload.container_id(slot).is_none() && !labels_match {
-            return workload.on_name_taken(slot, self.cx.env.context());
-        }
-        let details = self.engine.override_if_lost(workload, details);
-        let id = details.id.clone();
-        workload.on_container_found(
-            slot,
-            details,
-            self.engine.missed_events(),
-            self.cx.env.context(),
-        );
-        self.cx.workloads.index_container(&id, uid);
-    }
-
-    /// Handles a successful start call. Checks that the container really ran, because engines have
-    /// been seen to report success without starting it.
-    fn on_started(
-        &mut self,
-        uid: &Uid,
-        slot: Slot,
-        details: ContainerDetails,
-        limits: Option<ResourceUpdate>,
-    ) {
-        if self.cx.workloads.get(uid).is_some_and(|workload| workload.has_started(slot, &details)) {
-            self.engine.expect_start_event(&mut self.cx, uid, &details.id);
-        }
-        self.cx
-            .update(uid, |workload, context| workload.on_started(slot, details, limits, context));
-    }
-
-    fn on_workload_network_removal_done(&mut self, uid: &Uid) {
-        if let Some(workload) = self.cx.workloads.get(uid) {
-            let application = workload.key().application.clone();
-            self.gc.finish_network_removal(&mut self.cx, &application);
+        if kind == InFlightKind::Inspect(Slot::Current) {
+            resolve_untracked(cx, &self.journal, uid);
         }
     }
-
-    // --- errors ---
 
     fn on_operation_failed(&mut self, uid: &Uid, in_flight: &InFlight, error: &EngineError) {
         let context = self.cx.env.context();
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
+        let retired = workload.container(Slot::Retired).map(|container| container.name.clone());
         match in_flight.kind {
-            InFlightKind::Inspect(slot) => {
-                workload.inspect_later(slot, context);
-                if slot == Slot::Retired {
-                    self.fail_retired_entry(uid, error);
-                }
-            }
+            InFlightKind::Inspect(slot) => workload.inspect_later(slot, context),
             InFlightKind::Preflight(generation) if generation != workload.record().generation => {}
             InFlightKind::Create | InFlightKind::CheckPaths | InFlightKind::Preflight(_) => {
                 match workload.on_create_failed(error, context) {
@@ -166,7 +136,7 @@ impl Reconciler {
                     Some(FollowUp::Pull) => {
                         self.images.begin_pull(&mut self.cx, &mut self.tasks, uid)
                     }
-                    Some(FollowUp::Relist) => self.engine.schedule_relist(&mut self.cx),
+                    Some(FollowUp::Relist) => self.engine.schedule_relist(&self.cx),
                     None => {}
                 }
             }
@@ -181,30 +151,20 @@ impl Reconciler {
             }
             InFlightKind::ReadOutput(_) => workload.store_failure_output(""),
             InFlightKind::Remove => {
-                self.fail_retired_entry(uid, error);
-                self.cx.update(uid, |workload, context| {
-                    workload.on_removal_failed(error.to_string(), context.now.instant)
-                });
+                workload.on_removal_failed(error.to_string(), context.now.instant)
+            }
+            InFlightKind::RemoveNetwork if error.kind.is_result_unknown() => {
+                workload.on_unknown_result(context)
             }
             InFlightKind::RemoveNetwork => {
-                if error.kind.is_result_unknown() {
-                    workload.on_unknown_result(context);
-                } else {
-                    workload.on_network_removal_done();
-                    self.cx.out.warn(format!("failed to remove an unused network: {error}"));
-                }
-                self.on_workload_network_removal_done(uid);
+                workload.on_network_removal_done();
+                self.cx.out.warn(format!("failed to remove an unused network: {error}"));
             }
             InFlightKind::DeleteRecord(_) => {}
         }
-    }
-
-    /// Records on its journal entry that the first container awaiting removal could not be
-    /// inspected or removed.
-    fn fail_retired_entry(&mut self, uid: &Uid, error: &EngineError) {
-        let first =
-            self.cx.workloads.get(uid).and_then(|workload| workload.container(Slot::Retired));
-        if let Some(name) = first.map(|instance| instance.name.clone()) {
+        if let (InFlightKind::Inspect(Slot::Retired) | InFlightKind::Remove, Some(name)) =
+            (in_flight.kind, retired)
+        {
             self.journal.fail_entry(&mut self.cx, &name, &error.to_string());
         }
     }

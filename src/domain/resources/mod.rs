@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use crate::domain::ids::Uid;
 use crate::domain::protocol::response::{Rejection, Response};
-use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::record::Desired;
 use crate::domain::spec::workload::WorkloadManifest;
 use crate::domain::state::Cx;
 use crate::domain::status::condition::ConditionType;
 use crate::domain::workload::Workload;
+use crate::util::text::count_of;
 use cpuset::ExclusiveCpuRequest;
 
 pub mod cpuset;
@@ -47,13 +48,14 @@ impl ResourceManager {
     /// Checks that the node has enough CPUs and memory for the desired state after `changes`, which
     /// give each changed workload's new manifest, or `None` if it is removed. On a node that is
     /// already overcommitted, changes that ask for nothing more are still accepted.
-    pub(crate) fn check_capacity<'a>(
+    pub fn check_capacity<'a>(
         &self,
         cx: &'a Cx,
         changes: impl Iterator<Item = (&'a Uid, Option<&'a Arc<WorkloadManifest>>)>,
         overcommit: bool,
     ) -> Result<(), Rejection> {
-        let before = active_manifests(cx);
+        let records = cx.workloads.active().map(Workload::record);
+        let before: Manifests = records.map(|record| (&record.uid, &record.manifest)).collect();
         let mut after = before.clone();
         for (uid, manifest) in changes {
             match manifest {
@@ -64,14 +66,26 @@ impl ResourceManager {
         if after == before {
             return Ok(());
         }
-        let is_new = |(uid, manifest): &(&&Uid, &&Arc<WorkloadManifest>)| {
-            before.get(**uid) != Some(manifest)
-        };
-        after.iter().filter(is_new).try_for_each(|(_, manifest)| self.check_cpus(manifest))?;
+        let mut changed = after.iter().filter(|(uid, new)| before.get(*uid) != Some(new));
+        changed.try_for_each(|(_, manifest)| self.check_cpus(manifest))?;
         if !overcommit {
             self.check_memory(total_reserved_memory(&before), total_reserved_memory(&after))?;
         }
-        self.check_exclusive_cpus(cx, &before, &after)
+        let requested = cpu_requests(cx, &after);
+        let is_unchanged = requested.is_empty() || requested == cpu_requests(cx, &before);
+        if is_unchanged || cpuset::assign(&self.capacity.cpus, &[], &requested).is_some() {
+            return Ok(());
+        }
+        let milli: u64 = requested.iter().map(|request| u64::from(request.cpus_milli)).sum();
+        let (total, available) = (milli as f64 / 1_000.0, self.capacity.cpus.len());
+        let names: Vec<_> =
+            requested.iter().map(|request| after[&request.key].key.to_string()).collect();
+        Err(Rejection::Conflict(format!(
+            "workloads with cpuBind ({}) would take {total} of {available} CPUs exclusively; a \
+             partly bound CPU cannot be shared, and one CPU must remain for other workloads; \
+             lower their cpus, or use cpuBind on fewer workloads",
+            names.join(", ")
+        )))
     }
 
     fn check_cpus(&self, manifest: &WorkloadManifest) -> Result<(), Rejection> {
@@ -110,37 +124,11 @@ impl ResourceManager {
         )))
     }
 
-    fn check_exclusive_cpus(
-        &self,
-        cx: &Cx,
-        before: &Manifests,
-        after: &Manifests,
-    ) -> Result<(), Rejection> {
-        let requested = cpu_requests(cx, after);
-        if requested.is_empty() || requested == cpu_requests(cx, before) {
-            return Ok(());
-        }
-        if cpuset::assign(&self.capacity.cpus, &[], &requested).is_some() {
-            return Ok(());
-        }
-        let sum = |all: &[ExclusiveCpuRequest<'_, Uid>]| {
-            let milli: u64 = all.iter().map(|request| u64::from(request.cpus_milli)).sum();
-            milli as f64 / 1_000.0
-        };
-        let (requested, available) = (sum(&requested), self.capacity.cpus.len());
-        let names = after.values().filter(|manifest| exclusive_millicpus(manifest).is_some());
-        let names = names.map(|manifest| manifest.key.to_string()).collect::<Vec<_>>().join(", ");
-        Err(Rejection::Conflict(format!(
-            "workloads with cpuBind ({names}) would take {requested} of {available} CPUs \
-             exclusively; a partly bound CPU cannot be shared, and one CPU must remain for other \
-             workloads; lower their cpus, or use cpuBind on fewer workloads"
-        )))
-    }
-
     /// Assigns CPUs to every workload, and marks as due those whose assignment changed.
-    pub(crate) fn assign_cpus(&mut self, cx: &mut Cx) {
-        let bound = cx.workloads.iter().filter(|workload| workload.wants_exclusive_cpus());
-        let all: Vec<&WorkloadRecord> = bound.map(Workload::record).collect();
+    pub fn assign_cpus(&mut self, cx: &mut Cx) {
+        let records = || cx.workloads.iter().map(Workload::record);
+        let all: Vec<_> =
+            records().filter(|record| exclusive_millicpus(&record.manifest).is_some()).collect();
         if all.is_empty() && !self.has_exclusive_cpus {
             cx.out.conditions.clear(ConditionType::InsufficientCpu);
             return;
@@ -148,7 +136,9 @@ impl ResourceManager {
         // A workload that is being removed keeps its exclusive CPUs until it is gone, unless others
         // need them. If there are still too few, for example because CPUs went offline, no workload
         // gets exclusive CPUs.
-        let named = explicit_cpus(cx);
+        let cpusets =
+            records().filter_map(|record| record.manifest.spec.resources.cpuset.as_deref());
+        let named: Vec<u32> = cpusets.flat_map(cpuset::parse).collect();
         let try_assign = |include_deleted| {
             let kept =
                 all.iter().filter(|record| include_deleted || record.desired != Desired::Deleted);
@@ -163,25 +153,20 @@ impl ResourceManager {
         } else {
             let text = "workloads with cpuBind request more exclusive CPUs than are available, so \
                      none of them has exclusive CPUs; `bargee node resources` lists them";
-            cx.set_condition(ConditionType::InsufficientCpu, text.to_owned());
+            cx.set_condition(ConditionType::InsufficientCpu, text);
         }
         let pool: Option<Arc<str>> =
             assignment.as_ref().map(|assignment| assignment.pool.as_str().into());
         let exclusive = assignment.map(|assignment| assignment.exclusive).unwrap_or_default();
-
         let all_cpus: Arc<str> = cpuset::format_cpuset(&self.capacity.cpus).into();
         cx.workloads.mark_if(|workload| {
-            let uid = workload.uid();
-            let cores = exclusive
-                .get(uid)
-                .map(|exclusive| exclusive.as_str().into())
-                .or_else(|| pool.clone());
+            let cores =
+                exclusive.get(workload.uid()).map(|cpus| cpus.as_str().into()).or(pool.clone());
             // Without exclusive CPUs, the desired revision may run on any CPU again. A container of
             // an older revision keeps its own recorded limits, including its CPU restriction, so it
             // is given all CPUs explicitly.
-            let current = workload.record().current.as_ref();
             let is_older =
-                current.is_some_and(|current| current.spec_hash != *workload.desired_hash());
+                workload.record().current.is_some() && !workload.current_has_desired_spec();
             let cores = cores.or_else(|| is_older.then(|| all_cpus.clone()));
             workload.assign_cpus(cores)
         });
@@ -189,11 +174,10 @@ impl ResourceManager {
 
     /// Queues the workload for restoring its previous resource limits if the engine rejected the
     /// new ones.
-    pub(crate) fn detect_rejected_resize(&mut self, cx: &mut Cx, uid: &Uid) {
+    pub fn detect_rejected_resize(&mut self, cx: &Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
-        let runs_desired_spec = workload.current_has_desired_spec();
         if workload.record().pre_resize_manifest.is_some()
-            && runs_desired_spec
+            && workload.current_has_desired_spec()
             && workload.update_in_backoff()
             && !workload.has_pending_commit()
         {
@@ -211,55 +195,29 @@ impl ResourceManager {
 /// outside the agent.
 pub(crate) fn reapply_resources(cx: &mut Cx, uids: &[Uid]) -> Response {
     for uid in uids {
-        cx.update(uid, |workload, _| {
+        cx.update_and_mark(uid, |workload, _| {
             workload.invalidate_limits();
             // Rewrite the record too, because the stored row may be what differs.
             workload.mark_dirty();
         });
-        cx.workloads.mark(uid);
     }
-    let noun = if uids.len() == 1 { "workload" } else { "workloads" };
-    Response::Done(format!("reapplying resource limits to {} {noun}", uids.len()))
+    let count = count_of(uids.len(), "workload", "workloads");
+    Response::Done(format!("reapplying resource limits to {count}"))
 }
 
 /// Returns a request for each of the workloads that has `cpuBind`.
 fn cpu_requests<'a>(cx: &'a Cx, manifests: &Manifests) -> Vec<ExclusiveCpuRequest<'a, Uid>> {
     let requests = manifests.iter().filter_map(|(&uid, manifest)| {
-        let (cpus_milli, current_cpuset) =
-            (exclusive_millicpus(manifest)?, exclusive_cpuset(cx, uid));
+        let cpus_milli = exclusive_millicpus(manifest)?;
+        let current_cpuset = cx.workloads.get(uid).and_then(|workload| {
+            let record = workload.record();
+            exclusive_millicpus(&record.manifest)?;
+            let applied = || record.current.as_ref()?.resources.limits.cpuset.as_deref();
+            workload.assigned_cpus().or_else(applied)
+        });
         Some(ExclusiveCpuRequest { key: uid.clone(), cpus_milli, current_cpuset })
     });
     requests.collect()
-}
-
-/// Returns the manifests of all workloads that are not being removed.
-fn active_manifests(cx: &Cx) -> Manifests<'_> {
-    let records = cx.workloads.active().map(Workload::record);
-    records.map(|record| (&record.uid, &record.manifest)).collect()
-}
-
-/// Returns the CPUs currently assigned to a workload with `cpuBind`.
-fn exclusive_cpuset<'a>(cx: &'a Cx, uid: &Uid) -> Option<&'a str> {
-    let workload = cx.workloads.get(uid).filter(|workload| workload.wants_exclusive_cpus())?;
-    let applied = workload
-        .record()
-        .current
-        .as_ref()
-        .and_then(|current| current.resources.limits.cpuset.as_deref());
-    workload.assigned_cpus().or(applied)
-}
-
-/// Returns the CPUs that manifests list explicitly in `cpuset`.
-fn explicit_cpus(cx: &Cx) -> Vec<u32> {
-    let all = cx.workloads.iter().map(|workload| &workload.record().manifest.spec.resources);
-    all.filter_map(|resources| resources.cpuset.as_deref()).flat_map(cpuset::parse).collect()
-}
-
-impl Workload {
-    /// Returns true if the workload requests exclusive CPUs with `cpuBind`.
-    pub fn wants_exclusive_cpus(&self) -> bool {
-        exclusive_millicpus(&self.record().manifest).is_some()
-    }
 }
 
 fn exclusive_millicpus(manifest: &WorkloadManifest) -> Option<u32> {

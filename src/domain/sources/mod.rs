@@ -1,11 +1,11 @@
 //! Workload sources: where desired state comes from besides the API.
 //!
 //! A source sends complete snapshots of what it defines. Whenever no other change is being
-//! committed, the reconciler asks the sources for the changes that their latest snapshots imply, and
-//! commits them like an apply. To add a source, add a [`Source`] variant and a field of `Sources`.
+//! committed, the reconciler asks the sources for the changes that their latest snapshots imply,
+//! and commits them like an apply. To add a source, add a [`Source`] variant and a field of
+//! `Sources`.
 
 use crate::domain::admission::ChangeSet;
-use crate::domain::engine::OldManifests;
 use crate::domain::ids::Source;
 use crate::domain::protocol::scan::Scan;
 use crate::domain::spec::registry::Registries;
@@ -31,13 +31,8 @@ impl Sources {
     }
 
     /// Returns the changes of the first source that is out of sync.
-    pub fn sync(
-        &mut self,
-        cx: &mut Cx,
-        registries: &Registries,
-        old_manifests: OldManifests,
-    ) -> Option<ChangeSet> {
-        self.directory.sync(cx, registries, old_manifests)
+    pub fn sync(&mut self, cx: &mut Cx, registries: &Registries) -> Option<ChangeSet> {
+        self.directory.sync(cx, registries)
     }
 
     /// Schedules another sync of a source whose changes could not be committed.

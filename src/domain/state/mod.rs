@@ -11,9 +11,11 @@ use crate::domain::timing::{Context, Timing};
 use crate::domain::workload::Workload;
 
 mod outbox;
+mod queue;
 mod table;
 
 pub(crate) use outbox::Outbox;
+pub(crate) use queue::PriorityQueue;
 pub(crate) use table::{QueueKey, Rank, WorkloadTable};
 
 /// The node's identity, the time and the settings. Components only read these, unless noted.
@@ -28,6 +30,9 @@ pub(crate) struct Env {
     pub timing: Timing,
     /// How the connected engine differs from Docker. Only `EngineMonitor` changes this.
     pub capabilities: Capabilities,
+    /// Old manifests are kept if the engine recreates containers to restart them, if the agent runs
+    /// the health checks, or if no engine has responded yet. Only `EngineMonitor` changes this.
+    pub old_manifests: OldManifests,
     /// True while the agent is quiesced or draining. No new engine work starts then, except
     /// inspects and the drain's stops. Only `NodeMode` changes this.
     pub suspended: bool,
@@ -38,6 +43,16 @@ impl Env {
     pub fn context(&self) -> Context<'_> {
         Context { now: self.now, boot: &self.boot, timing: &self.timing, engine: self.capabilities }
     }
+}
+
+/// Whether existing containers keep their own copy of the manifest when a workload's spec changes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum OldManifests {
+    /// Each container record keeps its manifest, because the container may have to be recreated
+    /// from it.
+    Kept,
+    /// The old manifests are discarded, because the existing containers are all that is needed.
+    Dropped,
 }
 
 /// The context that the reconciler passes to each component.
@@ -70,6 +85,12 @@ impl Cx {
         if let Some(workload) = self.workloads.get_mut(uid) {
             change(workload, self.env.context());
         }
+    }
+
+    /// Calls `change` on the workload `uid` and marks it as due, if it exists.
+    pub fn update_and_mark(&mut self, uid: &Uid, change: impl FnOnce(&mut Workload, Context)) {
+        self.update(uid, change);
+        self.workloads.mark(uid);
     }
 
     /// Sends a transaction to the store and returns its ID.

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
-use crate::domain::ids::{ContainerId, DnsLabel, Uid, WorkloadKey};
+use super::queue::PriorityQueue;
+use crate::domain::ids::{ContainerId, DnsLabel, Uid, WorkloadKey, format_names};
 use crate::domain::record::Desired;
 use crate::domain::time::BootInstant;
 use crate::domain::workload::{Slot, Workload};
@@ -49,8 +50,8 @@ pub(crate) struct WorkloadTable {
     by_container: FxHashMap<ContainerId, Uid>,
     /// The workloads marked as due, in the order in which the next pass reconciles them.
     due: BTreeSet<QueueKey>,
-    /// The time at which each workload must be reconciled again, at most one entry per workload.
-    requeue_deadlines: BTreeSet<(BootInstant, Uid)>,
+    /// The time at which each workload must be reconciled again.
+    requeue_deadlines: PriorityQueue<Uid, BootInstant>,
     activity_seq: u64,
 }
 
@@ -87,6 +88,12 @@ impl WorkloadTable {
         uids: impl IntoIterator<Item = &'a Uid>,
     ) -> impl Iterator<Item = &Workload> {
         uids.into_iter().filter_map(|uid| self.get(uid))
+    }
+
+    /// Lists the keys of these workloads for a message, shortened if there are many.
+    pub fn format_keys<'a>(&self, uids: impl IntoIterator<Item = &'a Uid>) -> String {
+        let keys = self.select(uids).map(|workload| workload.key().to_string());
+        format_names(&keys.collect::<Vec<_>>())
     }
 
     /// Iterates over the workloads that are not being removed, in key order.
@@ -177,7 +184,7 @@ impl WorkloadTable {
     /// Forgets the owner of the container in a workload's `slot` after the container is gone. This
     /// is safe because engines never reuse container IDs.
     pub fn unindex_container(&mut self, uid: &Uid, slot: Slot) {
-        if let Some(id) = self.all.get(uid).and_then(|owner| owner.container(slot)?.id.as_ref()) {
+        if let Some(id) = self.all.get(uid).and_then(|owner| owner.container_id(slot)) {
             self.by_container.remove(id);
         }
     }
@@ -234,29 +241,22 @@ impl WorkloadTable {
 
     /// Sets or clears the time at which a workload becomes due if no event marks it earlier.
     pub fn set_requeue(&mut self, uid: &Uid, at: Option<BootInstant>) {
-        let Some(workload) = self.get_mut(uid) else { return };
-        let old = workload.requeue(at);
-        if old == at {
-            return;
+        match at {
+            Some(at) => self.requeue_deadlines.set(uid, at),
+            None => self.requeue_deadlines.remove(uid),
         }
-        if let Some(old) = old {
-            self.requeue_deadlines.remove(&(old, uid.clone()));
-        }
-        self.requeue_deadlines.extend(at.map(|at| (at, uid.clone())));
     }
 
     /// Marks as due the workloads whose requeue time has come.
     pub fn mark_expired(&mut self, now: BootInstant) {
-        while let Some((_, uid)) = self.requeue_deadlines.first().filter(|(at, _)| *at <= now) {
-            let uid = uid.clone();
-            self.set_requeue(&uid, None);
+        while let Some(uid) = self.requeue_deadlines.pop_if(|at| *at <= now) {
             self.mark(&uid);
         }
     }
 
     /// Returns the earliest requeue time of any workload.
     pub fn next_deadline(&self) -> Option<BootInstant> {
-        self.requeue_deadlines.first().map(|(at, _)| *at)
+        self.requeue_deadlines.lowest()
     }
 
     /// Returns a counter that increases with every event and every engine operation sent. It tells

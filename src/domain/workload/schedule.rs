@@ -9,8 +9,6 @@ use crate::domain::workload::{Dispatch, InFlightKind, Workload};
 /// The workload's place in the reconciler's queues.
 #[derive(Debug, Default)]
 pub(super) struct ScheduleState {
-    /// When the reconciler next revisits the workload if no event arrives.
-    requeue_at: Option<BootInstant>,
     deferral: Option<Deferral>,
     /// The workload's rank in the current drain, if its dependents have moved it back.
     drain_rank: Option<DrainRank>,
@@ -53,11 +51,6 @@ impl Workload {
     /// Returns true if the last pass put off the workload's pending work for `reason`.
     pub fn is_deferred(&self, reason: Deferral) -> bool {
         self.schedule.deferral == Some(reason)
-    }
-
-    /// Records when the reconciler revisits the workload, and returns the time that this replaces.
-    pub fn requeue(&mut self, at: Option<BootInstant>) -> Option<BootInstant> {
-        std::mem::replace(&mut self.schedule.requeue_at, at)
     }
 
     /// Returns the earliest future deadline at which the workload must be reconciled again, even if

@@ -11,7 +11,6 @@ use crate::domain::admission::{
     classify_change, find_blocked_removal, find_cycle, plan_registry_change, summarize_changes,
 };
 use crate::domain::dependencies::cycle;
-use crate::domain::engine::OldManifests;
 use crate::domain::ids::{Source, Uid, WorkloadKey, format_names};
 use crate::domain::protocol::request::WorkloadAction;
 use crate::domain::protocol::response::{Change, Rejection, Response};
@@ -31,7 +30,7 @@ use diff::{DirectoryChange, ExistingWorkload, SuspendReason};
 pub mod diff;
 
 /// The sync state of the manifests directory.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct DirectorySource {
     location: ManifestDirPath,
     /// The latest scan of the manifests directory.
@@ -55,45 +54,23 @@ pub(crate) struct DirectorySource {
 
 impl DirectorySource {
     /// Creates the state for a manifests directory that has not been scanned yet.
-    pub(crate) fn new(location: ManifestDirPath) -> Self {
-        Self {
-            location,
-            scan: None,
-            due: false,
-            retry_at: None,
-            had_files: false,
-            has_existed: false,
-            confirmed: false,
-            has_rejected_files: false,
-            status: None,
-        }
+    pub fn new(location: ManifestDirPath) -> Self {
+        Self { location, ..Self::default() }
     }
 
-    pub(crate) fn path(&self) -> &str {
+    pub fn path(&self) -> &str {
         &self.location.path
     }
 
     /// Returns the status of the manifests directory, or `None` if it could not be read.
-    pub(crate) fn status(&self) -> Option<Arc<ManifestDirStatus>> {
+    pub fn status(&self) -> Option<Arc<ManifestDirStatus>> {
         self.status.clone()
     }
 
     /// Requests another evaluation of the latest scan if it had rejected files. Called when a key,
     /// a dependency or a registry that may have caused a rejection has changed.
-    pub(crate) fn request_rescan(&mut self) {
+    pub(super) fn request_rescan(&mut self) {
         self.due |= self.has_rejected_files;
-    }
-
-    pub(crate) fn build_status(&self, listing: &DirectoryListing) -> Arc<ManifestDirStatus> {
-        let changing = listing.files.values().filter(|content| **content == FileState::Changing);
-        let first = listing.ignored.iter().take(limits::MAX_MANIFEST_NAMES_LISTED);
-        Arc::new(ManifestDirStatus {
-            path: self.location.path.clone(),
-            files: listing.files.len(),
-            changing: changing.count(),
-            ignored: first.cloned().collect(),
-            ignored_count: listing.ignored.len(),
-        })
     }
 
     /// Returns true if the suspended sync should be reported as a node condition. A default
@@ -112,7 +89,15 @@ impl DirectorySource {
         if let ScanResult::Present(listing) = &scan.result {
             self.has_existed = true;
             self.confirmed = false;
-            self.status = Some(self.build_status(listing));
+            let changing = listing.files.values().filter(|file| **file == FileState::Changing);
+            let ignored = listing.ignored.iter().take(limits::MAX_MANIFEST_NAMES_LISTED);
+            self.status = Some(Arc::new(ManifestDirStatus {
+                path: self.location.path.clone(),
+                files: listing.files.len(),
+                changing: changing.count(),
+                ignored: ignored.cloned().collect(),
+                ignored_count: listing.ignored.len(),
+            }));
         }
         self.scan = Some(Arc::new(scan));
         self.due = true;
@@ -127,13 +112,9 @@ impl DirectorySource {
         self.retry_at.filter(|_| self.due)
     }
 
-    /// Evaluates the latest scan if that is due, and returns the resulting changes if there are any.
-    pub(super) fn sync(
-        &mut self,
-        cx: &mut Cx,
-        registries: &Registries,
-        old_manifests: OldManifests,
-    ) -> Option<ChangeSet> {
+    /// Evaluates the latest scan if that is due, and returns the resulting changes if there are
+    /// any.
+    pub(super) fn sync(&mut self, cx: &mut Cx, registries: &Registries) -> Option<ChangeSet> {
         if !self.due || self.retry_at.is_some_and(|at| at > cx.now()) {
             return None;
         }
@@ -144,7 +125,7 @@ impl DirectorySource {
         let (None, ScanResult::Present(listing)) = (suspend_reason, &scan.result) else {
             return None;
         };
-        let changes = self.plan_changes(cx, registries, old_manifests, listing, &scan.new_uids);
+        let changes = self.plan_changes(cx, registries, listing, &scan.new_uids);
         let summary = format!("manifests directory: {}", summarize_changes(cx, &changes));
         let requester = Requester::Source { source: Source::Directory, summary };
         (!changes.is_empty()).then_some(ChangeSet { changes, requester })
@@ -152,12 +133,7 @@ impl DirectorySource {
 
     /// Accepts the current state of the manifests directory although syncing was suspended. Returns
     /// `None` if no suspension was reported.
-    pub(crate) fn confirm(
-        &mut self,
-        cx: &mut Cx,
-        registries: &Registries,
-        old_manifests: OldManifests,
-    ) -> Option<Proposal> {
+    pub fn confirm(&mut self, cx: &mut Cx, registries: &Registries) -> Option<Proposal> {
         let scan = self.scan.clone()?;
         let reason = self.evaluate_suspend_reason(cx, registries, &scan)?;
         if !self.should_report(&reason, object_names(cx, registries).len()) {
@@ -166,7 +142,7 @@ impl DirectorySource {
         let empty = DirectoryListing::default();
         let listing =
             if let ScanResult::Present(listing) = &scan.result { listing } else { &empty };
-        let changes = self.plan_changes(cx, registries, old_manifests, listing, &scan.new_uids);
+        let changes = self.plan_changes(cx, registries, listing, &scan.new_uids);
         let text =
             format!("{} {reason}: confirmed; {}", self.path(), summarize_changes(cx, &changes));
         // Only schedule another evaluation. The condition stays set until the store has committed
@@ -177,7 +153,7 @@ impl DirectorySource {
 
     fn evaluate_suspend_reason(
         &mut self,
-        cx: &mut Cx,
+        cx: &Cx,
         registries: &Registries,
         scan: &Scan,
     ) -> Option<SuspendReason> {
@@ -199,7 +175,6 @@ impl DirectorySource {
         &mut self,
         cx: &mut Cx,
         registries: &Registries,
-        old_manifests: OldManifests,
         listing: &DirectoryListing,
         new_uids: &[Uid],
     ) -> Vec<PendingChange> {
@@ -212,12 +187,11 @@ impl DirectorySource {
         let all = listing;
         let mut listing = Cow::Borrowed(all);
         let (plan, mut changes) = loop {
-            let registries = registries;
             let new_uids = diff::uids_for_remaining(all, &listing, new_uids);
             let mut plan = diff::plan_sync(path, &listing, &new_uids, &owners, registries);
             let mut changes = Vec::new();
             for change in mem::take(&mut plan.changes) {
-                add_changes(cx, old_manifests, change, &mut changes);
+                add_changes(cx, change, &mut changes);
             }
             // Reject only the files whose changes create a dependency cycle, then plan again
             // without them.
@@ -225,12 +199,8 @@ impl DirectorySource {
             let is_changed =
                 |key: &&WorkloadKey| changes.iter().any(|change| change.applies_manifest_for(key));
             let cycle_members: Vec<&WorkloadKey> = cycle_keys.iter().filter(is_changed).collect();
-            let rejected = diff::reject_cycle_files(
-                path,
-                &listing,
-                &cycle_members,
-                &cycle::describe(&cycle_keys),
-            );
+            let message = cycle::describe(&cycle_keys);
+            let rejected = diff::reject_cycle_files(path, &listing, &cycle_members, &message);
             if rejected.is_empty() {
                 break (plan, changes);
             }
@@ -245,10 +215,7 @@ impl DirectorySource {
         });
         if let Err(Rejection::Conflict(text) | Rejection::Manifest(text)) = validation {
             changes.clear();
-            message = format!(
-                "{}: {text}; no changes from the directory were applied",
-                self.location.path
-            );
+            message = format!("{path}: {text}; no changes from the directory were applied");
         }
         if !message.is_empty() {
             message.push_str("; anything previously applied from these files is unchanged");
@@ -307,12 +274,7 @@ fn object_names(cx: &Cx, registries: &Registries) -> Vec<String> {
     workloads.chain(registries).collect()
 }
 
-fn add_changes(
-    cx: &Cx,
-    old_manifests: OldManifests,
-    change: DirectoryChange,
-    changes: &mut Vec<PendingChange>,
-) {
+fn add_changes(cx: &Cx, change: DirectoryChange, changes: &mut Vec<PendingChange>) {
     match change {
         DirectoryChange::Move(uid, origin) => changes.push(PendingChange::SetOrigin(uid, origin)),
         DirectoryChange::Remove(uid) => {
@@ -337,7 +299,11 @@ fn add_changes(
             // the manifest changes, not whenever the manifest is reread, such as after an agent
             // restart.
             if classify_change(workload, &with_current_digests).1 != Change::Unchanged {
-                changes.push(PendingChange::UpdateSpec(uid.clone(), manifest, old_manifests));
+                changes.push(PendingChange::UpdateSpec(
+                    uid.clone(),
+                    manifest,
+                    cx.env.old_manifests,
+                ));
             }
             if workload.record().origin.as_ref() != Some(&origin) {
                 changes.push(PendingChange::SetOrigin(uid.clone(), origin));
