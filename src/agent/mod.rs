@@ -7,18 +7,18 @@
 use std::path::PathBuf;
 use std::{fs, io};
 
-use crate::config::Config;
-use crate::domain::engine::migration_planner::EngineSwitch;
-use crate::domain::time::{BootInstant, Now};
-use crate::os::{clock, descriptors, signal};
-use crate::{limits, store};
-
 use context::AgentContext;
 use engine::detect::configured_engine;
 use engine::migration::commit_migration;
 use reload::ConfigLoader;
 use shutdown::signals::{self, ShutdownSignals};
 use startup::Agent;
+
+use crate::config::Config;
+use crate::domain::engine::migration_planner::EngineSwitch;
+use crate::domain::time::{BootInstant, Now};
+use crate::os::{clock, descriptors, signal};
+use crate::{limits, store};
 
 pub use engine::migration::{MIGRATION_FAILURES_VAR, migration_failures};
 pub use shutdown::signals::ExitReason;
@@ -44,7 +44,12 @@ pub enum AgentError {
         "failed to use data directory {path}: {cause}; make it a directory that this user can \
          write to, or set a different `dataDir`"
     )]
-    DataDir { path: PathBuf, cause: io::Error },
+    DataDir {
+        /// The configured `dataDir`.
+        path: PathBuf,
+        /// The failure to create the directory or to restrict its permissions.
+        cause: io::Error,
+    },
     /// The data directory cannot be locked, usually because another agent is using it.
     #[error("{0}")]
     Locked(String),
@@ -56,7 +61,12 @@ pub enum AgentError {
     Config(String),
     /// The API's Unix socket could not be bound.
     #[error("failed to listen on {path}: {cause}")]
-    Socket { path: PathBuf, cause: io::Error },
+    Socket {
+        /// The configured `api.socket`.
+        path: PathBuf,
+        /// The failure, with a hint for the user.
+        cause: io::Error,
+    },
     /// A basic system resource is unavailable, such as a new thread, `/proc` or `/dev`.
     #[error("failed to acquire a system resource: {0}")]
     System(#[from] io::Error),
@@ -92,7 +102,7 @@ pub fn run(config: &Config, load_config: ConfigLoader) -> Result<ExitReason, Age
             reloads: &reloads,
             drained: &agent.drained,
             engine_switch: &agent.engine_switch,
-            inbox: &agent.context.inbox,
+            inbox: &agent.backend.context.inbox,
         };
         let reload = || reload::run(load_config, &agent.backend, &mut agent.manifests);
         let outcome = signals.wait(config, reload);
@@ -118,8 +128,9 @@ pub fn run(config: &Config, load_config: ConfigLoader) -> Result<ExitReason, Age
 /// Stops the API server and then all other threads. Returns true if all state was written.
 fn stop(agent: Agent) -> bool {
     let deadline_ms = clock::boot_ms() + limits::STOP_MS;
-    agent.context.status_cache.begin_shutdown();
+    let context = &agent.backend.context;
+    context.status_cache.begin_shutdown();
     agent.server.stop();
     drop(agent.manifests);
-    agent.threads.stop(&agent.context.engine, &agent.context.inbox, deadline_ms)
+    agent.threads.stop(&context.engine, &context.inbox, deadline_ms)
 }

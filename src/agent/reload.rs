@@ -13,9 +13,7 @@ pub fn run(load_config: ConfigLoader, backend: &AgentBackend, manifests: &mut Wa
     match apply(load_config, backend, manifests) {
         Ok(()) => log::info!("SIGHUP: the configuration and tokens were reloaded"),
         Err(reason) => {
-            log::error!(
-                "SIGHUP: the configuration was rejected, keeping the current one: {reason}"
-            );
+            log::error!("SIGHUP: the configuration was rejected, keeping the current one: {reason}")
         }
     }
 }

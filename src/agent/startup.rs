@@ -50,7 +50,6 @@ pub struct EnginePlan {
 
 /// The parts of a running agent that the main thread needs for reloads and for the shutdown.
 pub struct Agent {
-    pub context: AgentContext,
     pub threads: Threads,
     pub server: api::Server,
     pub backend: Arc<AgentBackend>,
@@ -130,24 +129,20 @@ pub fn start(
         token: opened.token,
         capacity: capacity(config),
     };
-    let backend =
-        Arc::new(AgentBackend::new(identity, config, tokens, context.clone(), usage_samples));
+    let backend = Arc::new(AgentBackend {
+        identity,
+        config: config.clone().into(),
+        tokens,
+        context: context.clone(),
+        usage_samples,
+        removal_lock: Default::default(),
+    });
     let start_statsd = |to| statsd::start(to, timing.statsd.into(), Arc::downgrade(&backend));
     let _statsd = config.telemetry.statsd.value.clone().map(start_statsd).transpose()?;
     let server = api::serve(server_options, backend.clone())?;
     let socket = config.api_socket.value.display();
     log::info!("bargee {} listens on {socket}", env!("CARGO_PKG_VERSION"));
-    Ok(Agent {
-        context,
-        threads,
-        server,
-        backend,
-        manifests,
-        drained,
-        engine_switch,
-        _statsd,
-        _liveness,
-    })
+    Ok(Agent { threads, server, backend, manifests, drained, engine_switch, _statsd, _liveness })
 }
 
 /// Creates the data directory with owner-only access, and locks it against other agents.

@@ -70,8 +70,6 @@ impl StatusCache {
         }
     }
 
-    // --- updates ---
-
     /// Applies `effect` if it publishes status. Returns any other effect unchanged.
     pub fn apply_effect(&self, effect: Effect) -> Option<Effect> {
         match effect {
@@ -142,8 +140,6 @@ impl StatusCache {
         self.stopping.store(true, Ordering::Release);
         self.transition_added.notify_all();
     }
-
-    // --- reads ---
 
     /// Returns the status of all workloads, sorted by key.
     pub fn workloads(&self) -> Vec<Arc<WorkloadStatus>> {

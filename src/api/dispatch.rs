@@ -1,6 +1,7 @@
 //! Calls the handler for a routed and authorized request.
 
 use super::context::RequestContext;
+use super::convert::deploy::applied;
 use super::error::ApiResult;
 use super::handlers::{
     debug, deploy, events, exec, inventory, journal, logs, node, output, registries, system,
@@ -19,6 +20,7 @@ pub fn unary(state: &ApiState, request: UnaryRequest) -> ApiResult<Reply> {
     let UnaryRequest { head, route, role, body, .. } = request;
     let backend = &*state.backend;
     let files = |body| decode::parse_manifest_files(body, head.is_json);
+    let changed = |changes| Reply::ok(&applied(backend, &changes));
     Ok(match route? {
         Live => system::live(backend),
         Ready => system::ready(backend),
@@ -32,8 +34,8 @@ pub fn unary(state: &ApiState, request: UnaryRequest) -> ApiResult<Reply> {
         ListSessions(name) => exec::list_sessions(state, &name)?,
         EndSession { name, id } => exec::end_session(state, &name, id)?,
         ShowTask(id) => workloads::task(backend, id, role)?,
-        Apply(options) => deploy::apply(backend, &files(body)?, options)?,
-        Run { one_off, id } => deploy::run(backend, &files(body)?, one_off, id)?,
+        Apply(options) => changed(backend.apply(&files(body)?, options)?),
+        Run { one_off, id } => changed(backend.run_one_off(&files(body)?, one_off, id)?),
         ListJournal => journal::list(backend),
         ShowJournalEntry(seq) => journal::show(backend, seq)?,
         PullImage(name) => inventory::pull(backend, &name)?,

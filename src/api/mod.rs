@@ -9,9 +9,9 @@
 pub mod auth;
 pub mod backend;
 mod context;
-pub mod convert;
+pub(crate) mod convert;
 mod dispatch;
-pub mod error;
+pub(crate) mod error;
 mod exec_sessions;
 mod handlers;
 pub mod http;

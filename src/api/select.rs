@@ -12,8 +12,8 @@ use crate::domain::status::workload::WorkloadStatus;
 const MIN_PREFIX_DIGITS: usize = 4;
 
 /// Looks up `name` among the agent's current workloads, as [`select`] does.
-pub fn find(agent: &dyn StatusReader, name: &str) -> ApiResult<Arc<WorkloadStatus>> {
-    select(&agent.workloads(), name).cloned()
+pub fn find(backend: &dyn StatusReader, name: &str) -> ApiResult<Arc<WorkloadStatus>> {
+    select(&backend.workloads(), name).cloned()
 }
 
 /// Finds the workload that `name` refers to: a UID, `application/name`, `application.name`, a

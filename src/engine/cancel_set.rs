@@ -37,11 +37,10 @@ impl CancelSet {
 
     /// Cancels every registered connection and stream, and rejects further registrations.
     pub fn shutdown(&self) {
-        let open = {
-            let mut state = self.0.lock();
-            state.is_shut_down = true;
-            std::mem::take(&mut state.open)
-        };
+        let mut state = self.0.lock();
+        state.is_shut_down = true;
+        let open = std::mem::take(&mut state.open);
+        drop(state);
         for item in open.iter().filter_map(Weak::upgrade) {
             item.cancel();
         }

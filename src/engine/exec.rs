@@ -11,8 +11,8 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{Timeout, Transient};
+use crate::domain::runtime::error::{EngineError, EngineResult};
 use crate::domain::runtime::streams::{Input, Output};
 use crate::limits::LOG_CHUNK_BYTES;
 use crate::os::{cgroup, clock, process_tree};
@@ -31,12 +31,12 @@ pub trait Exec: Send {
     /// within `wait`. The exit code is always the last item.
     ///
     /// Fails if the connection to the engine fails. The state of the command is then unknown.
-    fn next(&mut self, wait: Duration) -> Result<Option<Output>, EngineError>;
+    fn next(&mut self, wait: Duration) -> EngineResult<Option<Output>>;
 
     /// Kills the command and all processes that it started, unless it has already exited.
     ///
     /// Fails if the process cannot be killed, or the engine cannot report the command's state.
-    fn kill(&mut self) -> Result<(), EngineError>;
+    fn kill(&mut self) -> EngineResult<()>;
 
     /// Takes the writer for the command's stdin and terminal size. Call this only once. Returns
     /// `None` if the command has neither stdin nor a terminal.
@@ -111,7 +111,7 @@ pub(super) fn start_timeout(container: &ContainerId) -> EngineError {
 /// Kills an exec command and all processes that it started. `pid` is the command's host PID, and
 /// the command has its own session in `container`. No engine API can do this; at most they signal
 /// the one process.
-pub(super) fn kill_session(container: &ContainerId, pid: u32) -> Result<(), EngineError> {
+pub(super) fn kill_session(container: &ContainerId, pid: u32) -> EngineResult<()> {
     // The command may have exited and its PID been reused, so check that the process is in the
     // container's cgroup.
     if !cgroup::is_in_container(Path::new("/proc"), pid, container.as_str()) {

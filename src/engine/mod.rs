@@ -8,14 +8,18 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use containerd::Containerd;
+use docker::{Docker, Flavor};
+use exec::Exec;
+
 use crate::domain::ids::{ContainerId, EngineId, EngineKind};
 use crate::domain::protocol::event::ContainerEvent;
 use crate::domain::protocol::operation::NewContainer;
 use crate::domain::record::resources::ResourceUpdate;
 use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::container::{ContainerDetails, ContainerSummary};
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, Transient};
+use crate::domain::runtime::error::{EngineError, EngineResult};
 use crate::domain::runtime::inventory::{ResourceUser, StoredImage, StoredVolume};
 use crate::domain::runtime::redact::Environment;
 use crate::domain::runtime::streams::Attach;
@@ -23,13 +27,9 @@ use crate::domain::spec::registry::Secret;
 use crate::domain::spec::workload::Image;
 use crate::domain::status::workload::PullProgress;
 use crate::limits::SOCKET_PATH_BYTES;
+use crate::os::cancel::Cancel;
 use crate::os::http::stdcopy;
 use crate::os::{sync, unix_socket};
-
-use crate::os::cancel::Cancel;
-use containerd::Containerd;
-use docker::{Docker, Flavor};
-use exec::Exec;
 pub use logs::entries::LogEntries;
 pub use timeouts::Timeouts;
 use trust::{Trust, TrustFile};
@@ -39,14 +39,14 @@ mod cancel_set;
 mod containerd;
 mod docker;
 pub mod exec;
-pub mod host;
+pub(crate) mod host;
 mod logs;
 mod pull_errors;
 
 #[cfg(feature = "testkit")]
 pub mod fuzzing;
 mod timeouts;
-pub mod trust;
+pub(crate) mod trust;
 
 /// A client for a container engine. It is an enum so that, when an engine is added, the compiler
 /// points out every operation to implement.
@@ -120,7 +120,7 @@ pub trait EventStream: Send {
     ///
     /// Fails when the stream ends, because the engine disconnected or [`Engine::shutdown`] was
     /// called.
-    fn next(&mut self) -> Result<ContainerEvent, EngineError>;
+    fn next(&mut self) -> EngineResult<ContainerEvent>;
 }
 
 /// Evaluates the same expression for whichever client the engine holds.
@@ -168,26 +168,26 @@ impl Engine {
     ///
     /// If the engine is not reachable, fails with `Unreachable` and a message that says how to fix
     /// it.
-    pub fn ping(&self) -> Result<EngineInfo, EngineError> {
+    pub fn ping(&self) -> EngineResult<EngineInfo> {
         dispatch!(self, client => client.ping())
     }
 
     /// Returns an ID for this engine installation and its data directory, or `None` if the engine
     /// does not report one. Also clears the cache of known networks, because the engine may have
     /// been replaced.
-    pub fn identity(&self) -> Result<Option<EngineId>, EngineError> {
+    pub fn identity(&self) -> EngineResult<Option<EngineId>> {
         dispatch!(self, client => client.identity())
     }
 
     /// Lists all containers that have bargee's labels, including those of other agents. Never
     /// returns a partial list.
-    pub fn list(&self) -> Result<Vec<ContainerSummary>, EngineError> {
+    pub fn list(&self) -> EngineResult<Vec<ContainerSummary>> {
         dispatch!(self, client => client.list())
     }
 
     /// Inspects a container by ID or name. Returns `None` if the engine reports that the container
     /// does not exist.
-    pub fn inspect(&self, name_or_id: &str) -> Result<Option<ContainerDetails>, EngineError> {
+    pub fn inspect(&self, name_or_id: &str) -> EngineResult<Option<ContainerDetails>> {
         dispatch!(self, client => client.inspect(name_or_id))
     }
 
@@ -195,7 +195,7 @@ impl Engine {
     ///
     /// # Errors
     /// `ContainerNotFound`, or `InvalidResponse` if the engine does not report the environment.
-    pub fn environment(&self, id: &ContainerId) -> Result<Environment, EngineError> {
+    pub fn environment(&self, id: &ContainerId) -> EngineResult<Environment> {
         dispatch!(self, client => client.environment(id))
     }
 
@@ -203,7 +203,7 @@ impl Engine {
     ///
     /// # Errors
     /// `ImageNotFound`, `NameConflict`, `InvalidSpec` or `Transient`.
-    pub fn create(&self, new: &NewContainer) -> Result<ContainerId, EngineError> {
+    pub fn create(&self, new: &NewContainer) -> EngineResult<ContainerId> {
         dispatch!(self, client => client.create(new))
     }
 
@@ -212,13 +212,12 @@ impl Engine {
     ///
     /// # Errors
     /// `ContainerNotFound`, `NetworkNotFound`, `InvalidSpec`, `Transient` or `Conflict`.
-    pub fn start(&self, id: &ContainerId) -> Result<(), EngineError> {
-        let started = dispatch!(self, client => client.start(id));
-        started.map_err(|error| match error.kind {
-            InvalidSpec => {
-                EngineError { exit_code: exec::start_failure_exit_code(&error.message), ..error }
+    pub fn start(&self, id: &ContainerId) -> EngineResult<()> {
+        dispatch!(self, client => client.start(id)).map_err(|mut error| {
+            if error.kind == InvalidSpec {
+                error.exit_code = exec::start_failure_exit_code(&error.message);
             }
-            _ => error,
+            error
         })
     }
 
@@ -227,11 +226,7 @@ impl Engine {
     /// # Errors
     /// `ContainerNotFound`, `InvalidSpec`, `Conflict` if the container is not running, or
     /// `Transient`, for example if it uses more memory than the new limit.
-    pub fn update_resources(
-        &self,
-        id: &ContainerId,
-        limits: &ResourceUpdate,
-    ) -> Result<(), EngineError> {
+    pub fn update_resources(&self, id: &ContainerId, limits: &ResourceUpdate) -> EngineResult<()> {
         dispatch!(self, client => client.update_resources(id, limits))
     }
 
@@ -244,7 +239,7 @@ impl Engine {
         &self,
         id: &ContainerId,
         limits: &ResourceUpdate,
-    ) -> Result<(), EngineError> {
+    ) -> EngineResult<()> {
         match self {
             Self::Docker(docker) => docker.update_resources_for_next_start(id, limits),
             Self::Containerd(_) => Ok(()),
@@ -255,7 +250,7 @@ impl Engine {
     ///
     /// # Errors
     /// `ContainerNotFound`, or `Conflict` if the container is not running.
-    pub fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
+    pub fn signal(&self, id: &ContainerId, signal: &str) -> EngineResult<()> {
         dispatch!(self, client => client.signal(id, signal))
     }
 
@@ -265,13 +260,13 @@ impl Engine {
     ///
     /// # Errors
     /// `Conflict` if the container is already being removed, or `Transient`.
-    pub fn remove(&self, name_or_id: &str) -> Result<(), EngineError> {
+    pub fn remove(&self, name_or_id: &str) -> EngineResult<()> {
         dispatch!(self, client => client.remove(name_or_id))
     }
 
     /// Removes a network. Also succeeds if the network does not exist, or is in use and therefore
     /// kept.
-    pub fn remove_network(&self, name: &str) -> Result<(), EngineError> {
+    pub fn remove_network(&self, name: &str) -> EngineResult<()> {
         match self {
             Self::Docker(docker) => docker.remove_network(name),
             // bargee creates no networks on containerd, where pods use the device's CNI network.
@@ -292,7 +287,7 @@ impl Engine {
         image: impl Into<PullRequest<'a>>,
         cancel: &Cancel,
         on_progress: &mut dyn FnMut(PullProgress),
-    ) -> Result<bool, EngineError> {
+    ) -> EngineResult<bool> {
         dispatch!(self, client => client.pull(image.into(), cancel, on_progress))
             .map_err(pull_errors::classify)
     }
@@ -302,11 +297,11 @@ impl Engine {
     /// it.
     ///
     /// Fails with a `Pull` error if the engine is not configured to read such files.
-    pub fn trust_file(
+    pub(crate) fn trust_file(
         &self,
         host: &str,
         trust: Trust<'_>,
-    ) -> Result<Option<TrustFile>, EngineError> {
+    ) -> EngineResult<Option<TrustFile>> {
         match self {
             Self::Docker(docker) => Ok(match docker.kind() {
                 EngineKind::Podman => trust::certificate_file(trust::PODMAN_CERT_DIRS, host, trust),
@@ -317,19 +312,19 @@ impl Engine {
     }
 
     /// Returns true if the image is present on the device. `image` is a reference or an image ID.
-    pub fn has_image(&self, image: &str) -> Result<bool, EngineError> {
+    pub fn has_image(&self, image: &str) -> EngineResult<bool> {
         Ok(self.image_id(image)?.is_some())
     }
 
     /// Returns the engine's ID of an image, or `None` if the image is not present on the device.
     /// `image` is a reference or an ID prefix.
-    pub fn image_id(&self, image: &str) -> Result<Option<String>, EngineError> {
+    pub fn image_id(&self, image: &str) -> EngineResult<Option<String>> {
         dispatch!(self, client => client.image_id(image))
     }
 
     /// Lists all images on the device, including those that bargee did not pull. Never returns a
     /// partial list.
-    pub fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
+    pub fn images(&self) -> EngineResult<Vec<StoredImage>> {
         dispatch!(self, client => client.images())
     }
 
@@ -338,7 +333,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Conflict` if the engine reports that the image is in use, or `Transient`.
-    pub fn remove_image(&self, image: &StoredImage) -> Result<(), EngineError> {
+    pub fn remove_image(&self, image: &StoredImage) -> EngineResult<()> {
         dispatch!(self, client => client.remove_image(image))
     }
 
@@ -348,12 +343,12 @@ impl Engine {
     ///
     /// # Errors
     /// `InvalidSpec` if the data is truncated or not an archive, or `Transient`.
-    pub fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
+    pub fn load_images(&self, archive: &mut dyn Read) -> EngineResult<Vec<String>> {
         dispatch!(self, client => client.load_images(archive))
     }
 
     /// Lists bargee's named volumes, including those of other agents. Never returns a partial list.
-    pub fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
+    pub fn volumes(&self) -> EngineResult<Vec<StoredVolume>> {
         dispatch!(self, client => client.volumes())
     }
 
@@ -361,13 +356,13 @@ impl Engine {
     /// must check that the volume is unused.
     ///
     /// Fails like [`Engine::remove_image`].
-    pub fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
+    pub fn remove_volume(&self, name: &str) -> EngineResult<()> {
         dispatch!(self, client => client.remove_volume(name))
     }
 
     /// Lists every container, including those that are not bargee's, with the image and volumes
     /// that it uses. Also lists images that the engine itself needs. Never returns a partial list.
-    pub fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
+    pub fn resource_users(&self) -> EngineResult<Vec<ResourceUser>> {
         dispatch!(self, client => client.resource_users())
     }
 
@@ -376,7 +371,7 @@ impl Engine {
     /// the images.
     ///
     /// Disk errors are reported as `Transient`.
-    pub fn sync_images(&self) -> Result<(), EngineError> {
+    pub fn sync_images(&self) -> EngineResult<()> {
         // The engine may see different mounts, for example if it runs in a container, so the path
         // that it reports can mean something else to this process.
         let is_visible = |root: &String| root.starts_with('/') && File::open(root).is_ok();
@@ -392,7 +387,7 @@ impl Engine {
 
     /// Opens the engine's event stream on a dedicated connection, and closes any previously opened
     /// event stream.
-    pub fn events(&self) -> Result<Box<dyn EventStream>, EngineError> {
+    pub fn events(&self) -> EngineResult<Box<dyn EventStream>> {
         dispatch!(self, client => client.events())
     }
 
@@ -401,7 +396,7 @@ impl Engine {
     ///
     /// # Errors
     /// `ContainerNotFound`, or `Transient`, for example if the log driver stores nothing.
-    pub fn logs(&self, id: &ContainerId, options: LogOptions) -> Result<LogReader, EngineError> {
+    pub fn logs(&self, id: &ContainerId, options: LogOptions) -> EngineResult<LogReader> {
         let frames = self.framed_logs(id, options, &Cancel::default())?;
         Ok(Box::new(stdcopy::MergedOutput::new(frames)))
     }
@@ -413,7 +408,7 @@ impl Engine {
         id: &ContainerId,
         options: LogOptions,
         cancel: &Cancel,
-    ) -> Result<LogReader, EngineError> {
+    ) -> EngineResult<LogReader> {
         self.open_log(id, LogRequest { options, with_timestamps: false, cancel })
     }
 
@@ -424,12 +419,12 @@ impl Engine {
         id: &ContainerId,
         options: LogOptions,
         cancel: &Cancel,
-    ) -> Result<LogEntries, EngineError> {
+    ) -> EngineResult<LogEntries> {
         let log = self.open_log(id, LogRequest { options, with_timestamps: true, cancel })?;
         Ok(LogEntries::new(log, options.follow && self.kind() == EngineKind::Docker))
     }
 
-    fn open_log(&self, id: &ContainerId, request: LogRequest) -> Result<LogReader, EngineError> {
+    fn open_log(&self, id: &ContainerId, request: LogRequest) -> EngineResult<LogReader> {
         dispatch!(self, client => client.open_log(id, request))
     }
 
@@ -440,7 +435,7 @@ impl Engine {
     /// # Errors
     /// `ContainerNotFound`, `Conflict` if the container is not running, `InvalidSpec` or
     /// `Transient`.
-    pub fn exec(&self, id: &ContainerId, command: &[String]) -> Result<Box<dyn Exec>, EngineError> {
+    pub fn exec(&self, id: &ContainerId, command: &[String]) -> EngineResult<Box<dyn Exec>> {
         self.exec_with(id, command, Attach::default())
     }
 
@@ -450,7 +445,7 @@ impl Engine {
         id: &ContainerId,
         command: &[String],
         attach: Attach,
-    ) -> Result<Box<dyn Exec>, EngineError> {
+    ) -> EngineResult<Box<dyn Exec>> {
         dispatch!(self, client => client.exec(id, command, attach))
     }
 

@@ -6,7 +6,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
+use crate::domain::runtime::error::{EngineError, EngineResult, PullErrorReason};
 use crate::domain::spec::image_ref::DOCKER_HUB;
 
 /// Timeout for connecting to an insecure registry, and again for finding out whether it supports
@@ -65,7 +65,7 @@ pub(super) fn containerd_file(
     config_path: Option<&str>,
     host: &str,
     trust: Trust<'_>,
-) -> Result<TrustFile, EngineError> {
+) -> EngineResult<TrustFile> {
     let roots: Vec<PathBuf> = std::env::split_paths(config_path.unwrap_or(CONTAINERD_CERT_DIR))
         .filter(|root| root.is_absolute())
         .collect();
@@ -75,12 +75,7 @@ pub(super) fn containerd_file(
              \"{CONTAINERD_CERT_DIR}\" under [plugins.\"io.containerd.grpc.v1.cri\".registry] in \
              /etc/containerd/config.toml, and restart containerd"
         );
-        return Err(EngineError::new(
-            EngineErrorKind::Pull(PullErrorReason::Tls),
-            "pull",
-            host,
-            text,
-        ));
+        return Err(EngineError::pull(PullErrorReason::Tls, host, text));
     }
     // containerd accepts both `host:port` and `host_port_` as the directory name, and tries them in
     // that order.
@@ -98,7 +93,9 @@ pub(super) fn containerd_file(
         // Probe for HTTP or HTTPS here. containerd could try both, but would only report the first
         // error. The `host` section is needed because some versions ignore `server` on its own.
         Trust::Insecure => {
-            let is_plain = serves_plain_http(address).map_err(|error| unreachable(host, &error))?;
+            let is_plain = serves_plain_http(address).map_err(|error| {
+                EngineError::pull(PullErrorReason::Connect, host, error.to_string())
+            })?;
             let url = quoted(&format!("{}://{address}", if is_plain { "http" } else { "https" }));
             format!("server = {url}\n[host.{url}]\nskip_verify = true\n")
         }
@@ -141,25 +138,13 @@ fn connect(host_and_port: &str) -> io::Result<TcpStream> {
     Err(last_error)
 }
 
-fn unreachable(host: &str, error: &io::Error) -> EngineError {
-    EngineError::new(
-        EngineErrorKind::Pull(PullErrorReason::Connect),
-        "pull",
-        host,
-        error.to_string(),
-    )
-}
-
 /// The registry configuration directory that containerd's documentation recommends.
 const CONTAINERD_CERT_DIR: &str = "/etc/containerd/certs.d";
 
 /// Returns the network address of the registry that image references call `host`. The two differ
 /// only for Docker Hub.
 pub(super) fn registry_address(host: &str) -> &str {
-    match host {
-        DOCKER_HUB => "registry-1.docker.io",
-        host => host,
-    }
+    if host == DOCKER_HUB { "registry-1.docker.io" } else { host }
 }
 
 /// Quotes `text` as a TOML string, which uses the same escapes as JSON.

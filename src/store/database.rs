@@ -5,15 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use rusqlite::types::ValueRef;
-use rusqlite::{Connection, OpenFlags, OptionalExtension, Row, Statement, ffi, params};
-
-use crate::domain::ids::Uid;
-use crate::domain::protocol::commit::Write;
-use crate::domain::record::WorkloadRecord;
-use crate::domain::record::journal_entry::Seq;
-use crate::limits::{
-    DAMAGED_ROWS_KEPT, STORE_BUSY_MS, STORE_CACHE_KIB, STORE_CHECKPOINT_PAGES, STORE_LOG_BYTES,
-};
+use rusqlite::{Connection, OpenFlags, OptionalExtension, Row, ffi, params};
 
 use super::checksum::Checksum;
 use super::error::EntryProblem;
@@ -21,6 +13,13 @@ use super::journal::Journal;
 use super::rows::meta::{self, Meta};
 use super::rows::workload::{self, EncodedRow};
 use super::uncertain::UncertainWrites;
+use crate::domain::ids::Uid;
+use crate::domain::protocol::commit::Write;
+use crate::domain::record::WorkloadRecord;
+use crate::domain::record::journal_entry::Seq;
+use crate::limits::{
+    DAMAGED_ROWS_KEPT, STORE_BUSY_MS, STORE_CACHE_KIB, STORE_CHECKPOINT_PAGES, STORE_LOG_BYTES,
+};
 
 /// Opens and configures the database. A missing file is an error, because creating a blank database
 /// would hide the data loss.
@@ -73,13 +72,10 @@ pub fn is_blank(connection: &Connection) -> rusqlite::Result<bool> {
 /// Reads a value from the `meta` table. Returns `None` if it is missing or fails its checksum.
 pub fn get_meta(connection: &Connection, meta: Meta) -> rusqlite::Result<Option<String>> {
     let sql = "SELECT value, sum FROM meta WHERE key = ?1";
-    let found = connection
-        .query_row(sql, [meta.key()], |row| {
-            Ok((to_string_lossy(row.get_ref(0)?), to_string_lossy(row.get_ref(1)?)))
-        })
-        .optional()?;
-    let good = |(value, sum): &(String, String)| *sum == meta_sum(meta, value);
-    Ok(found.filter(good).map(|(value, _)| value))
+    let read = |row: &Row<'_>| Ok((text(row, 0)?, text(row, 1)?));
+    let found = connection.query_row(sql, [meta.key()], read).optional()?;
+    let is_intact = |(value, sum): &(String, String)| *sum == meta_sum(meta, value);
+    Ok(found.filter(is_intact).map(|(value, _)| value))
 }
 
 /// Writes a value and its checksum to the `meta` table.
@@ -123,27 +119,23 @@ pub fn scan(connection: &Connection, each: &mut dyn FnMut(RawRow)) -> rusqlite::
 /// Reads a workload row, accepting any SQLite type in the data columns. Corruption may change a
 /// column's type, and the checksum then detects it.
 fn read_raw_row(row: &Row<'_>) -> rusqlite::Result<RawRow> {
-    let generation = match row.get_ref(2)? {
-        ValueRef::Integer(number) => u64::try_from(number).ok(),
-        _ => None,
-    };
     Ok(RawRow {
         id: row.get(0)?,
-        uid: to_string_lossy(row.get_ref(1)?),
-        generation,
-        body: to_string_lossy(row.get_ref(3)?),
-        sum: to_string_lossy(row.get_ref(4)?),
+        uid: text(row, 1)?,
+        generation: row.get(2).ok().and_then(|number: i64| number.try_into().ok()),
+        body: text(row, 3)?,
+        sum: text(row, 4)?,
     })
 }
 
-/// Converts any SQLite value to a string, replacing invalid UTF-8.
-pub fn to_string_lossy(value: ValueRef<'_>) -> String {
-    match value {
+/// Reads a column of any SQLite type as a string, replacing invalid UTF-8.
+pub fn text(row: &Row<'_>, column: usize) -> rusqlite::Result<String> {
+    Ok(match row.get_ref(column)? {
         ValueRef::Text(bytes) | ValueRef::Blob(bytes) => String::from_utf8_lossy(bytes).into(),
         ValueRef::Null => String::new(),
         ValueRef::Integer(number) => number.to_string(),
         ValueRef::Real(number) => number.to_string(),
-    }
+    })
 }
 
 /// Stored data that could not be decoded as a workload, with the reason.
@@ -196,21 +188,18 @@ impl From<rusqlite::Error> for WriteError {
     }
 }
 
-/// Executes writes within one transaction. The insert and update statements are prepared on first
-/// use and then reused.
+/// Executes writes within one transaction.
 #[derive(Debug)]
 pub struct Writer<'c> {
     connection: &'c Connection,
     journal: &'c Journal,
-    insert: Option<Statement<'c>>,
-    update: Option<Statement<'c>>,
     uncertain: Option<&'c UncertainWrites>,
 }
 
 impl<'c> Writer<'c> {
     /// Creates a writer on `connection`. The caller owns the transaction.
     pub fn new(connection: &'c Connection, journal: &'c Journal) -> Self {
-        Self { connection, journal, insert: None, update: None, uncertain: None }
+        Self { connection, journal, uncertain: None }
     }
 
     /// Creates a writer that first undoes the writes of earlier commits whose outcome is unknown.
@@ -219,13 +208,13 @@ impl<'c> Writer<'c> {
         journal: &'c Journal,
         uncertain: &'c UncertainWrites,
     ) -> Result<Self, WriteError> {
-        let mut writer = Self { uncertain: Some(uncertain), ..Self::new(connection, journal) };
-        uncertain.undo(&mut writer)?;
+        let writer = Self { uncertain: Some(uncertain), ..Self::new(connection, journal) };
+        uncertain.undo(&writer)?;
         Ok(writer)
     }
 
     /// Executes one write in the current transaction.
-    pub fn write(&mut self, write: &Write) -> Result<(), WriteError> {
+    pub fn write(&self, write: &Write) -> Result<(), WriteError> {
         match write {
             Write::Insert(record) => self.insert(record),
             Write::Update(record) => self.update(record),
@@ -242,13 +231,12 @@ impl<'c> Writer<'c> {
     }
 
     /// Inserts the row of a new workload.
-    pub fn insert(&mut self, record: &WorkloadRecord) -> Result<(), WriteError> {
+    pub fn insert(&self, record: &WorkloadRecord) -> Result<(), WriteError> {
         let row = encode(record)?;
         let sql = "INSERT INTO workloads (uid, generation, body, sum) VALUES (?1, ?2, ?3, ?4)
                    ON CONFLICT (uid) DO NOTHING";
-        let statement = prepared(&mut self.insert, self.connection, sql)?;
         let uid = record.uid.as_str();
-        match statement.execute(params![uid, row.generation, row.body, row.sum])? {
+        match self.connection.execute(sql, params![uid, row.generation, row.body, row.sum])? {
             0 => Err(WriteError::Exists(record.uid.clone())),
             _ => Ok(()),
         }
@@ -256,7 +244,7 @@ impl<'c> Writer<'c> {
 
     /// Replaces a workload's row. Does nothing if the row is missing or has a newer generation,
     /// unless the row is known to be damaged.
-    fn update(&mut self, record: &WorkloadRecord) -> Result<(), WriteError> {
+    fn update(&self, record: &WorkloadRecord) -> Result<(), WriteError> {
         if self.uncertain.is_some_and(|uncertain| uncertain.damaged.contains(&record.uid)) {
             return self.put(record);
         }
@@ -265,9 +253,8 @@ impl<'c> Writer<'c> {
                    WHERE uid = ?1 AND (generation <= ?2 OR ?5)";
         let is_uncertain =
             self.uncertain.is_some_and(|uncertain| uncertain.has_uncertain_update(&record.uid));
-        let statement = prepared(&mut self.update, self.connection, sql)?;
-        let uid = record.uid.as_str();
-        statement.execute(params![uid, row.generation, row.body, row.sum, is_uncertain])?;
+        let values = params![record.uid.as_str(), row.generation, row.body, row.sum, is_uncertain];
+        self.connection.execute(sql, values)?;
         Ok(())
     }
 
@@ -278,7 +265,7 @@ impl<'c> Writer<'c> {
     }
 
     /// Inserts or replaces a workload's row unconditionally. Used for repairs.
-    pub fn put(&mut self, record: &WorkloadRecord) -> Result<(), WriteError> {
+    pub fn put(&self, record: &WorkloadRecord) -> Result<(), WriteError> {
         self.delete(&record.uid)?;
         self.insert(record)
     }
@@ -286,15 +273,4 @@ impl<'c> Writer<'c> {
 
 fn encode(record: &WorkloadRecord) -> Result<EncodedRow, WriteError> {
     workload::encode(record).map_err(|message| WriteError::Row(record.uid.clone(), message))
-}
-
-fn prepared<'a, 'c>(
-    slot: &'a mut Option<Statement<'c>>,
-    connection: &'c Connection,
-    sql: &str,
-) -> rusqlite::Result<&'a mut Statement<'c>> {
-    match slot {
-        Some(statement) => Ok(statement),
-        None => Ok(slot.insert(connection.prepare(sql)?)),
-    }
 }

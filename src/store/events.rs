@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Store;
 use super::checksum::Checksum;
-use super::database::{get_meta, put_meta, to_string_lossy};
+use super::database::{get_meta, put_meta, text};
 use crate::domain::ids::{BootId, ContainerId, Uid};
 use crate::domain::message::Message;
 use crate::domain::runtime::health::Health;
@@ -66,10 +66,8 @@ impl Store {
     /// Returns true if a queued transition justifies a disk sync of its own. Transitions that only
     /// record the state found at agent startup do not.
     pub fn has_events_to_flush(&self) -> bool {
-        self.events
-            .pending
-            .iter()
-            .any(|(_, transition)| transition.reason != TransitionReason::AgentStart)
+        let mut pending = self.events.pending.iter();
+        pending.any(|(_, transition)| transition.reason != TransitionReason::AgentStart)
     }
 
     /// Writes the queued transitions, ignoring failures. Pass `is_final` at shutdown to release the
@@ -156,8 +154,8 @@ fn read(connection: &Connection) -> rusqlite::Result<Vec<NumberedTransition>> {
     let mut statement = connection.prepare(&sql)?;
     let (mut rows, mut kept) = (statement.query([])?, Vec::new());
     while let Some(row) = rows.next()? {
-        let (seq, body) = (row.get::<_, i64>(0)?.cast_unsigned(), to_string_lossy(row.get_ref(1)?));
-        if to_string_lossy(row.get_ref(2)?) == sum(seq, &body) {
+        let (seq, body) = (row.get::<_, i64>(0)?.cast_unsigned(), text(row, 1)?);
+        if text(row, 2)? == sum(seq, &body) {
             let transition = serde_json::from_str(&body).ok().and_then(Row::into_transition);
             kept.extend(transition.map(|transition| (seq, Arc::new(transition))));
         }

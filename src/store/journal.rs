@@ -4,19 +4,17 @@
 //! An entry that cannot be parsed is reported as stored and never rewritten, because a newer bargee
 //! or an operator may understand it.
 
-use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OptionalExtension, Row, params};
 use serde::{Deserialize, Serialize};
 
+use super::checksum::Checksum;
+use super::database::{WriteError, text};
+use super::error::EntryProblem;
 use crate::domain::ids::{ContainerId, ContainerName, Uid};
 use crate::domain::protocol::commit::{Commit, Write};
 use crate::domain::record::journal_entry::{Entry, Intent, Seq};
 use crate::limits::ENTRY_TEXT_BYTES;
 use crate::util::text::truncate;
-
-use super::checksum::Checksum;
-use super::database::{WriteError, to_string_lossy};
-use super::error::EntryProblem;
 
 /// Width of the zero-padded sequence number in a journal key, enough for any `u64`.
 const SEQ_DIGITS: usize = 20;
@@ -181,21 +179,16 @@ impl JournalContents {
 
     /// Returns warnings for the operator about journal entries that are being ignored.
     pub fn notices(&self) -> Vec<String> {
-        let foreign = (self.foreign_count > 0).then(|| {
-            format!(
-                "ignoring {} journal entries that belong to another node name; was this node \
-                 renamed?",
-                self.foreign_count
-            )
-        });
-        let invalid_keys = (self.invalid_key_count > 0).then(|| {
-            format!(
-                "ignoring {} journal entries whose key is damaged; they remain in the journal \
-                 table",
-                self.invalid_key_count
-            )
-        });
-        foreign.into_iter().chain(invalid_keys).collect()
+        let mut notices = Vec::new();
+        for (count, description) in [
+            (self.foreign_count, "that belong to another node name; was this node renamed?"),
+            (self.invalid_key_count, "whose key is damaged; they remain in the journal table"),
+        ] {
+            if count > 0 {
+                notices.push(format!("ignoring {count} journal entries {description}"));
+            }
+        }
+        notices
     }
 }
 
@@ -211,14 +204,9 @@ pub fn highest_appended_seq(group: &[Commit]) -> Option<u64> {
 /// Returns true if `commit` writes to the journal. Only such commits may use the reserved disk
 /// space.
 pub fn touches_journal(commit: &Commit) -> bool {
+    use Write::{JournalAppend, JournalClaim, JournalDrop, JournalResolve};
     commit.writes.iter().any(|write| {
-        matches!(
-            write,
-            Write::JournalAppend(_)
-                | Write::JournalClaim(_)
-                | Write::JournalResolve(_)
-                | Write::JournalDrop(_)
-        )
+        matches!(write, JournalAppend(_) | JournalClaim(_) | JournalResolve(_) | JournalDrop(_))
     })
 }
 
@@ -240,24 +228,15 @@ struct RawEntry {
 /// Reads a journal row, accepting any SQLite type in each column. Corruption may change a column's
 /// type, and the checksum then detects it.
 fn read_raw_entry(row: &Row<'_>) -> rusqlite::Result<RawEntry> {
-    let text = |column: usize| row.get_ref(column).map(to_string_lossy);
-    let number = |column: usize| match row.get_ref(column)? {
-        ValueRef::Integer(number) => Ok(Some(number)),
-        _ => Ok::<_, rusqlite::Error>(None),
-    };
-    let key = match row.get_ref(0)? {
-        ValueRef::Text(bytes) => String::from_utf8(bytes.to_vec()).ok(),
-        _ => None,
-    };
     Ok(RawEntry {
-        key,
-        kind: text(1)?,
-        token: text(2)?,
-        at_ms: number(3)?,
-        attempts: number(4)?.and_then(|number| u32::try_from(number).ok()),
-        error: text(5)?,
-        body: text(6)?,
-        sum: text(7)?,
+        key: row.get(0).ok(),
+        kind: text(row, 1)?,
+        token: text(row, 2)?,
+        at_ms: row.get(3).ok(),
+        attempts: row.get(4).ok(),
+        error: text(row, 5)?,
+        body: text(row, 6)?,
+        sum: text(row, 7)?,
     })
 }
 
@@ -309,13 +288,19 @@ fn parse_body<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, String> {
 /// Serializes the body of a journal entry. Returns `None` for an unreadable entry, which must not
 /// be rewritten.
 fn encode_body(intent: &Intent) -> Option<String> {
+    let create = |uid: &Uid, direction: &str, name: &ContainerName, id: Option<&ContainerId>| {
+        serde_json::to_string(&CreateBody {
+            uid: uid.as_str().into(),
+            direction: direction.into(),
+            instance: name.as_str().into(),
+            container: id.map(|id| id.as_str().into()),
+        })
+    };
     let text = match intent {
-        Intent::Create { uid, container_name } => {
-            serde_json::to_string(&CreateBody::new(uid, "create", container_name, None))
+        Intent::Create { uid, container_name } => create(uid, "create", container_name, None),
+        Intent::Remove { uid, container_name, container } => {
+            create(uid, "remove", container_name, container.as_ref())
         }
-        Intent::Remove { uid, container_name, container } => serde_json::to_string(
-            &CreateBody::new(uid, "remove", container_name, container.as_ref()),
-        ),
         Intent::Replace { uid, old, container, new } => serde_json::to_string(&ReplaceBody {
             uid: uid.as_str().into(),
             old: old.as_str().into(),
@@ -337,20 +322,6 @@ struct CreateBody {
 }
 
 impl CreateBody {
-    fn new(
-        uid: &Uid,
-        direction: &str,
-        instance: &ContainerName,
-        container: Option<&ContainerId>,
-    ) -> Self {
-        Self {
-            uid: uid.as_str().into(),
-            direction: direction.into(),
-            instance: instance.as_str().into(),
-            container: container.map(|id| id.as_str().into()),
-        }
-    }
-
     fn into_intent(self) -> Result<Intent, String> {
         let uid = Uid::new(require_non_empty("uid", self.uid)?);
         let container_name = ContainerName::new(require_non_empty("instance", self.instance)?);

@@ -25,8 +25,8 @@ use crate::store::rows::meta::Meta;
 
 mod checksum;
 mod database;
-pub mod error;
-pub mod events;
+pub(crate) mod error;
+pub(crate) mod events;
 mod identity;
 mod journal;
 mod migrate;
@@ -71,6 +71,7 @@ pub struct Settings<'a> {
 /// A newly opened store and the state loaded from it.
 #[derive(Debug)]
 pub struct OpenedStore {
+    /// The handle through which all later changes are committed.
     pub store: Store,
     /// The workloads' records, in the order in which they were accepted.
     pub records: Vec<WorkloadRecord>,
@@ -267,11 +268,10 @@ impl Store {
         counters: MetaCounters,
     ) -> Result<Option<u64>, TransactionError> {
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-        let mut writer = Writer::undoing_uncertain(&transaction, &self.journal, &self.uncertain)?;
+        let writer = Writer::undoing_uncertain(&transaction, &self.journal, &self.uncertain)?;
         for write in group.iter().flat_map(|commit| &commit.writes) {
             writer.write(write)?;
         }
-        drop(writer);
         for (key, value) in counters.to_meta_values() {
             put_meta(&transaction, key, &value)?;
         }
@@ -335,23 +335,17 @@ impl Store {
     /// Rewrites `workloads.json`. The database already holds the data, so a failure only queues a
     /// notice. `last_seq` is the highest journal sequence number in use.
     fn write_snapshot(&mut self, last_seq: u64) {
-        match self.snapshot.write(&self.files.snapshot, last_seq) {
-            Ok(()) => {
-                self.is_snapshot_stale = false;
-                if std::mem::take(&mut self.is_snapshot_failing) {
-                    let file = self.files.snapshot.display();
-                    self.notices.push(format!("writing {file} succeeded again"));
-                }
-            }
-            Err(error) => {
-                if !std::mem::replace(&mut self.is_snapshot_failing, true) {
-                    self.notices.push(format!(
-                        "failed to write {}: {error}; the desired state is saved in the \
-                         database, and the next change retries the write",
-                        self.files.snapshot.display()
-                    ));
-                }
-            }
+        let written = self.snapshot.write(&self.files.snapshot, last_seq);
+        self.is_snapshot_stale &= written.is_err();
+        let was_failing = std::mem::replace(&mut self.is_snapshot_failing, written.is_err());
+        let file = self.files.snapshot.display();
+        match written {
+            Ok(()) if was_failing => self.notices.push(format!("writing {file} succeeded again")),
+            Err(error) if !was_failing => self.notices.push(format!(
+                "failed to write {file}: {error}; the desired state is saved in the database, and \
+                 the next change retries the write"
+            )),
+            _ => {}
         }
     }
 }

@@ -11,6 +11,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::StoredManifestParser;
+use super::checksum::{Checksum, DIGITS};
+use super::identity::RandomId;
+use super::rows::common::{self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow};
+use super::rows::registry::{self, RegistryRow};
 use crate::domain::ids::{Origin, Source, Uid};
 use crate::domain::protocol::commit::{Commit, Write};
 use crate::domain::record::one_off::OneOffRun;
@@ -18,12 +23,6 @@ use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::spec::registry::Registries;
 use crate::limits::{MAX_STORE_SNAPSHOT_BYTES, SEQ_BLOCK};
 use crate::os::atomic_file;
-
-use super::StoredManifestParser;
-use super::checksum::{Checksum, DIGITS};
-use super::identity::RandomId;
-use super::rows::common::{self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow};
-use super::rows::registry::{self, RegistryRow};
 
 /// The text in `workloads.json` between the checksummed content and the checksum.
 const CHECKSUM_PREFIX: &str = ",\"sum\":\"";
@@ -97,8 +96,8 @@ impl Entry {
 impl Snapshot {
     /// Builds a snapshot of the desired state in `records`.
     pub fn from_records(id: RandomId, revision: u64, records: &[WorkloadRecord]) -> Self {
-        let entries = records.iter().map(|r| (r.uid.clone(), Entry::from_record(r))).collect();
-        Self { id, revision, last_seq: 0, registries: Arc::default(), entries }
+        let entries = records.iter().map(|record| (record.uid.clone(), Entry::from_record(record)));
+        Self { id, revision, last_seq: 0, registries: Arc::default(), entries: entries.collect() }
     }
 
     /// Returns true if `workloads.json` should be rewritten to reserve more journal sequence
@@ -129,10 +128,8 @@ impl Snapshot {
     /// Applies a committed write to the in-memory snapshot.
     pub fn apply(&mut self, write: &Write) {
         match write {
-            Write::Insert(record) => {
-                self.entries.insert(record.uid.clone(), Entry::from_record(record));
-            }
-            Write::Update(record) if self.is_updated_by(record) => {
+            Write::Update(record) if !self.is_updated_by(record) => {}
+            Write::Insert(record) | Write::Update(record) => {
                 self.entries.insert(record.uid.clone(), Entry::from_record(record));
             }
             Write::Delete(uid) => drop(self.entries.remove(uid)),

@@ -4,12 +4,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::database::{WriteError, Writer};
 use crate::domain::ids::Uid;
 use crate::domain::protocol::commit::{Commit, Write};
 use crate::domain::record::journal_entry::Seq;
 use crate::domain::spec::registry::Registries;
-
-use super::database::{WriteError, Writer};
 
 /// Rows and journal entries whose stored state may differ from what the agent believes.
 #[derive(Debug, Default)]
@@ -44,7 +43,7 @@ impl UncertainWrites {
 
     /// Undoes the uncertain inserts, journal appends and registry changes. Must run before the
     /// other writes of a transaction.
-    pub fn undo(&self, writer: &mut Writer<'_>) -> Result<(), WriteError> {
+    pub fn undo(&self, writer: &Writer<'_>) -> Result<(), WriteError> {
         for uid in &self.inserted {
             writer.delete(uid)?;
         }

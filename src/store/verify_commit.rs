@@ -4,16 +4,15 @@ use std::collections::BTreeMap;
 
 use rusqlite::{Connection, OptionalExtension};
 
+use super::MetaCounters;
+use super::database::get_meta;
+use super::journal::Journal;
+use super::rows::{meta, workload};
 use crate::domain::ids::Uid;
 use crate::domain::protocol::commit::{Commit, Write};
 use crate::domain::record::WorkloadRecord;
 use crate::domain::record::journal_entry::{Entry, Seq};
 use crate::store::rows::meta::Meta;
-
-use super::MetaCounters;
-use super::database::get_meta;
-use super::journal::Journal;
-use super::rows::{meta, workload};
 
 /// The database contents to expect if a group of commits took effect.
 #[derive(Debug, Default)]
@@ -52,8 +51,12 @@ impl<'a> ExpectedState<'a> {
                 self.rows.insert(&record.uid, ExpectedRow::Inserted(record));
             }
             Write::Update(record) => {
-                let before = self.rows.get(&record.uid).copied();
-                self.rows.insert(&record.uid, after_update(before, record));
+                let row = self.rows.entry(&record.uid).or_insert(ExpectedRow::Updated(record));
+                if let ExpectedRow::Inserted(old) | ExpectedRow::Updated(old) = row
+                    && old.generation <= record.generation
+                {
+                    *old = record;
+                }
             }
             Write::Delete(uid) => {
                 self.rows.insert(uid, ExpectedRow::Deleted);
@@ -94,22 +97,6 @@ impl<'a> ExpectedState<'a> {
             }
         }
         Ok(true)
-    }
-}
-
-fn after_update<'a>(
-    before: Option<ExpectedRow<'a>>,
-    record: &'a WorkloadRecord,
-) -> ExpectedRow<'a> {
-    match before {
-        None => ExpectedRow::Updated(record),
-        Some(ExpectedRow::Inserted(old)) if old.generation <= record.generation => {
-            ExpectedRow::Inserted(record)
-        }
-        Some(ExpectedRow::Updated(old)) if old.generation <= record.generation => {
-            ExpectedRow::Updated(record)
-        }
-        Some(other) => other,
     }
 }
 

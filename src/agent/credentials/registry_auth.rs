@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::registry_trust::{RegistryTrustFiles, TrustError};
 use super::secret_files;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
+use crate::domain::runtime::error::{EngineError, EngineResult, PullErrorReason};
 use crate::domain::spec::image_ref::host_of;
 use crate::domain::spec::registry::{Login, Password, Registries, Registry, Secret};
 use crate::domain::spec::workload::Image;
@@ -30,10 +30,8 @@ impl RegistryCredentials {
     /// Creates an instance without registries. The list of trust files written for engines is kept
     /// in `data_dir`.
     pub fn new(data_dir: &Path) -> Self {
-        Self {
-            registries: Mutex::default(),
-            trust_files: Mutex::new(RegistryTrustFiles::new(data_dir)),
-        }
+        let trust_files = Mutex::new(RegistryTrustFiles::new(data_dir));
+        Self { registries: Mutex::default(), trust_files }
     }
 
     /// Replaces the configured registries. Obsolete trust files are removed on a separate thread,
@@ -66,7 +64,7 @@ impl RegistryCredentials {
     /// # Errors
     /// A pull error with reason `Auth` if the password file cannot be read, or `Tls` if the trust
     /// settings cannot be applied. Engine connection errors are passed on.
-    pub fn prepare_pull(&self, engine: &Engine, image: &str) -> Result<RegistryAuth, EngineError> {
+    pub fn prepare_pull(&self, engine: &Engine, image: &str) -> EngineResult<RegistryAuth> {
         // Remove obsolete trust files first, so that an old configuration does not keep a registry
         // trusted. Errors are ignored because `set_registries` logs them.
         let _ = self.remove_obsolete_trust_files();
@@ -76,29 +74,24 @@ impl RegistryCredentials {
             return Ok(RegistryAuth::default());
         };
         self.apply_trust(engine, registry, image)?;
-        let credentials = registry.login.as_ref().map(|Login { username, password }| {
-            let password = match password {
-                Password::Text(text) => text.clone(),
-                Password::File(path) => Secret::new(secret_files::read(path).map_err(|error| {
-                    let name = &registry.name;
-                    let text =
-                        format!("failed to read password file {path} of registry {name}: {error}");
-                    pull_error(PullErrorReason::Auth, image, text)
-                })?),
-            };
-            Ok::<_, EngineError>((username.clone(), password))
-        });
-        Ok(RegistryAuth { credentials: credentials.transpose()?, insecure: registry.insecure })
+        let mut auth = RegistryAuth { credentials: None, insecure: registry.insecure };
+        let Some(Login { username, password }) = &registry.login else { return Ok(auth) };
+        let password = match password {
+            Password::Text(text) => text.clone(),
+            Password::File(path) => Secret::new(secret_files::read(path).map_err(|error| {
+                let name = &registry.name;
+                let text =
+                    format!("failed to read password file {path} of registry {name}: {error}");
+                EngineError::pull(PullErrorReason::Auth, image, text)
+            })?),
+        };
+        auth.credentials = Some((username.clone(), password));
+        Ok(auth)
     }
 
-    fn apply_trust(
-        &self,
-        engine: &Engine,
-        registry: &Registry,
-        image: &str,
-    ) -> Result<(), EngineError> {
+    fn apply_trust(&self, engine: &Engine, registry: &Registry, image: &str) -> EngineResult<()> {
         let tls_error =
-            |error: TrustError| pull_error(PullErrorReason::Tls, image, error.to_string());
+            |error: TrustError| EngineError::pull(PullErrorReason::Tls, image, error.to_string());
         let text;
         let trust = match &registry.ca {
             Some(path) => {
@@ -125,10 +118,6 @@ fn read_certificate(path: &str) -> Result<String, TrustError> {
     let text = secret_files::read(path).map_err(|e| TrustError::UnreadableCa(path.into(), e))?;
     let has_certificate = text.contains("-----BEGIN CERTIFICATE-----");
     has_certificate.then_some(text).ok_or_else(|| TrustError::NoCertificate(path.into()))
-}
-
-fn pull_error(reason: PullErrorReason, image: &str, text: String) -> EngineError {
-    EngineError::new(EngineErrorKind::Pull(reason), "pull", image, text)
 }
 
 /// Builds the request to pull `image` with the given credentials.

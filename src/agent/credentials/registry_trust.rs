@@ -78,11 +78,10 @@ impl RegistryTrustFiles {
         }
         let contents = format!("{OWNERSHIP_HEADER}{}", file.text).into_bytes();
         if existing.as_ref() != Some(&contents) {
-            fs::create_dir_all(path.parent().unwrap_or(Path::new("/")))
-                .and_then(|()| {
-                    atomic_file::replace(path, 0o644, &mut |out| out.write_all(&contents))
-                })
-                .map_err(failed("write", path))?;
+            let failed = failed("write", path);
+            fs::create_dir_all(path.parent().unwrap_or(Path::new("/"))).map_err(&failed)?;
+            atomic_file::replace(path, 0o644, &mut |out| out.write_all(&contents))
+                .map_err(failed)?;
             log::info!("wrote {} so that the engine trusts {host}", path.display());
         }
         Ok(())

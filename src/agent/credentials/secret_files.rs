@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 
 use crate::domain::ids::EngineKind;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::secret_digest::{KEY_BYTES, secret_digest};
 use crate::domain::spec::workload::{Spec, ValidationError, WorkloadManifest};
 use crate::limits::SECRET_BYTES;
@@ -97,7 +97,7 @@ impl Secrets {
 
 /// Reads the current values of the environment variables that `spec` takes from files. Fails with a
 /// `HostPath` error naming the first file that cannot be used.
-pub fn values(spec: &Spec) -> Result<BTreeMap<String, String>, EngineError> {
+pub fn values(spec: &Spec) -> EngineResult<BTreeMap<String, String>> {
     let mut values = BTreeMap::new();
     for (name, file) in &spec.env_files {
         let value = read(&file.path).map_err(|error| {

@@ -13,7 +13,7 @@ use crate::domain::runtime::container::ContainerSummary;
 use crate::domain::runtime::detect::{
     Candidate, Detection, DetectionContext, Ownership, select_engine,
 };
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::time::Millis;
 use crate::engine::{Engine, Timeouts};
 use crate::limits;
@@ -44,7 +44,7 @@ impl EngineHandle {
     }
 
     /// Returns the engine, or an `Unreachable` error while detection is still in progress.
-    pub fn get(&self) -> Result<&Engine, EngineError> {
+    pub fn get(&self) -> EngineResult<&Engine> {
         self.engine.get().ok_or_else(|| unreachable_error("engine detection is still in progress"))
     }
 
@@ -94,7 +94,7 @@ impl EngineDetector {
     /// # Errors
     /// `Unreachable` if no engine can be selected yet. The message lists the sockets that were
     /// tried and why each was not chosen.
-    pub fn detect<'a>(&self, handle: &'a EngineHandle) -> Result<&'a Engine, EngineError> {
+    pub fn detect<'a>(&self, handle: &'a EngineHandle) -> EngineResult<&'a Engine> {
         if let Some(engine) = handle.engine.get() {
             return Ok(engine);
         }
@@ -129,7 +129,7 @@ impl EngineDetector {
         &self,
         socket: &Path,
         default_kind: Option<EngineKind>,
-    ) -> Result<(EngineKind, Ownership), EngineError> {
+    ) -> EngineResult<(EngineKind, Ownership)> {
         let mut kinds = EngineKind::ALL;
         // Try the most likely engine kind first, because its error is the most useful one to report
         // if no kind responds.
@@ -158,9 +158,9 @@ impl EngineDetector {
     }
 
     /// Lists the containers on `engine` that belong to this node and this store.
-    pub fn list_own(&self, engine: &Engine) -> Result<Vec<ContainerSummary>, EngineError> {
+    pub fn list_own(&self, engine: &Engine) -> EngineResult<Vec<ContainerSummary>> {
         let mut containers = engine.list()?;
-        containers.retain(|c| c.labels.store == self.store && c.labels.node == self.node);
+        containers.retain(|item| item.labels.store == self.store && item.labels.node == self.node);
         Ok(containers)
     }
 }

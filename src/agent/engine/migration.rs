@@ -18,7 +18,7 @@ use crate::domain::engine::migration_planner::{EngineSwitch, MigrationPlanner};
 use crate::domain::ids::{CommitId, ImageId};
 use crate::domain::protocol::commit::Commit;
 use crate::domain::protocol::event::{Event, MigrationProgress};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::workload::Image;
 use crate::domain::timing::Timing;
 use crate::os::cancel::Cancel;
@@ -52,15 +52,9 @@ impl PendingMigration {
         switch: EngineSwitch,
         timing: Timing,
     ) -> Self {
-        let failures = migration_failures();
+        let (failures, now) = (migration_failures(), now().instant);
         Self {
-            planner: MigrationPlanner::new(
-                switch,
-                &opened.records,
-                failures,
-                timing,
-                now().instant,
-            ),
+            planner: MigrationPlanner::new(switch, &opened.records, failures, timing, now),
             detector: EngineDetector::new(config, opened, Some(switch.to)),
             target: EngineHandle::default(),
         }
@@ -87,12 +81,10 @@ impl PendingMigration {
     fn step(&mut self, context: &AgentContext) -> MigrationDecision {
         let cache = &context.status_cache;
         let decision = match self.detector.detect(&self.target).and_then(|engine| engine.ping()) {
-            Ok(_) => self.planner.decide(
-                &cache.status(),
-                &cache.workloads(),
-                now().instant,
-                is_process_alive,
-            ),
+            Ok(_) => {
+                let (status, workloads) = (cache.status(), cache.workloads());
+                self.planner.decide(&status, &workloads, now().instant, is_process_alive)
+            }
             Err(error) => MigrationDecision::Wait(error.message),
         };
         if let Some(progress) = self.planner.progress(&decision) {
@@ -110,7 +102,7 @@ impl PendingMigration {
         context: &AgentContext,
         image: &Image,
         may_pull: bool,
-    ) -> Result<(), EngineError> {
+    ) -> EngineResult<()> {
         let engine = self.target.get()?;
         if engine.has_image(&image.name)? {
             return Ok(());

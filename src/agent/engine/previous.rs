@@ -13,7 +13,7 @@ use crate::domain::ids::EngineKind;
 use crate::domain::protocol::event::{Event, MigrationProgress};
 use crate::domain::protocol::operation::Signal;
 use crate::domain::runtime::container::{ContainerSummary, app_network_name};
-use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineResult;
 use crate::engine::Engine;
 use crate::limits;
 use crate::os::clock;
@@ -75,10 +75,10 @@ pub fn start(context: &AgentContext, mut engines: Vec<PreviousEngine>) -> io::Re
 impl PreviousEngine {
     /// Stops all of this store's running containers on the previous engine, and returns that
     /// engine.
-    fn stop_containers(&self) -> Result<&Engine, EngineError> {
+    fn stop_containers(&self) -> EngineResult<&Engine> {
         let engine = self.detector.detect(&self.handle)?;
         engine.ping()?;
-        let list_running = || -> Result<Vec<ContainerSummary>, EngineError> {
+        let list_running = || -> EngineResult<Vec<ContainerSummary>> {
             let mut all = self.detector.list_own(engine)?;
             all.retain(|summary| summary.state.is_live());
             Ok(all)
@@ -101,7 +101,7 @@ impl PreviousEngine {
     }
 
     /// Removes all of this store's containers and networks from the previous engine.
-    fn clean_up(&self) -> Result<(), EngineError> {
+    fn clean_up(&self) -> EngineResult<()> {
         let engine = self.stop_containers()?;
         let containers = self.detector.list_own(engine)?;
         for summary in &containers {

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::tokens::Tokens;
 use crate::agent::monitor::message::Message;
+use crate::agent::sources::directory::random_uid;
 use crate::agent::stats::usage::UsageSamples;
 use crate::agent::{AgentContext, now};
 use crate::api::backend::counters::Counters;
@@ -24,7 +25,7 @@ use crate::domain::protocol::request::{Apply, Request};
 use crate::domain::protocol::response::{Rejection, Response};
 use crate::domain::record::journal_entry::Entry;
 use crate::domain::record::one_off::OneOffRun;
-use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineResult;
 use crate::domain::runtime::streams::Attach;
 use crate::domain::spec::workload::WorkloadManifest;
 use crate::domain::status::node::NodeStatus;
@@ -34,33 +35,21 @@ use crate::domain::time::{Millis, Now};
 use crate::engine::LogOptions;
 use crate::limits;
 use crate::manifest::Documents;
-use crate::os::random;
 
 /// The API backend of a running agent. Serves reads from the `StatusCache`, and forwards requests
 /// that change state to the monitor thread, which owns the reconciler.
 pub struct AgentBackend {
-    identity: Identity,
+    pub identity: Identity,
     /// The configuration in effect. A reload (SIGHUP) replaces it.
     pub config: Mutex<Config>,
     pub tokens: Tokens,
-    pub(super) context: AgentContext,
-    usage_samples: UsageSamples,
+    pub context: AgentContext,
+    pub usage_samples: UsageSamples,
     /// Held while an image or volume is being removed.
-    pub(super) removal_lock: Mutex<()>,
+    pub removal_lock: Mutex<()>,
 }
 
 impl AgentBackend {
-    pub fn new(
-        identity: Identity,
-        config: &Config,
-        tokens: Tokens,
-        context: AgentContext,
-        usage_samples: UsageSamples,
-    ) -> Self {
-        let config = Mutex::new(config.clone());
-        Self { identity, config, tokens, context, usage_samples, removal_lock: Mutex::default() }
-    }
-
     /// Sends a request to the monitor thread and waits for the response. Returns the response
     /// together with the store revision that includes the change.
     fn send_request(&self, request: Request) -> Result<(Response, u64), BackendError> {
@@ -120,11 +109,8 @@ fn stopping_error() -> BackendError {
 }
 
 fn generate_uid() -> Result<Uid, BackendError> {
-    let mut bytes = [0; 16];
-    random::fill(&mut bytes).map_err(|error| {
-        BackendError::Unavailable(format!("failed to generate a workload UID: {error}"))
-    })?;
-    Ok(Uid::from_random(bytes))
+    let describe = |error| format!("failed to generate a workload UID: {error}");
+    random_uid().map_err(|error| BackendError::Unavailable(describe(error)))
 }
 
 impl StatusReader for AgentBackend {
@@ -243,18 +229,18 @@ impl Commands for AgentBackend {
 }
 
 impl Streams for AgentBackend {
-    fn logs(&self, request: LogRequest) -> Result<LogEntries, EngineError> {
+    fn logs(&self, request: LogRequest) -> EngineResult<LogEntries> {
         let LogRequest { container, follow, tail, cancel } = request;
         let engine = self.context.engine.get()?;
         Ok(Box::new(engine.log_entries(container, LogOptions { follow, tail }, cancel)?))
     }
 
-    fn framed_logs(&self, request: LogRequest) -> Result<Box<dyn Read + Send>, EngineError> {
+    fn framed_logs(&self, request: LogRequest) -> EngineResult<Box<dyn Read + Send>> {
         let LogRequest { container, follow, tail, cancel } = request;
         self.context.engine.get()?.framed_logs(container, LogOptions { follow, tail }, cancel)
     }
 
-    fn exec(&self, id: &ContainerId, args: &[String], attach: Attach) -> Result<Exec, EngineError> {
+    fn exec(&self, id: &ContainerId, args: &[String], attach: Attach) -> EngineResult<Exec> {
         let mut exec = self.context.engine.get()?.exec_with(id, args, attach)?;
         let input = exec.take_input();
         Ok(Exec { output: Box::new(move |wait| exec.next(wait)), input })

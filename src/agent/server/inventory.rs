@@ -14,7 +14,7 @@ use crate::domain::ids::ImageId;
 use crate::domain::protocol::event::Event;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::record::managed_images::prunable;
-use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineResult;
 use crate::domain::runtime::inventory::{
     ResourceUser, StoredImage, StoredVolume, users_of_image, users_of_volume, volume_name,
 };
@@ -102,21 +102,19 @@ impl Inventory for AgentBackend {
 }
 
 /// Returns all containers and workloads that use an image or a volume.
-fn list_resource_users(context: &AgentContext) -> Result<Vec<ResourceUser>, EngineError> {
+fn list_resource_users(context: &AgentContext) -> EngineResult<Vec<ResourceUser>> {
     // List containers before workloads. A container created in between then belongs to one of the
     // listed workloads, so its image and volumes are not missed.
-    let mut resource_users = context.engine.get()?.resource_users()?;
-    let mut ids = BTreeMap::new();
+    let engine = context.engine.get()?;
+    let mut resource_users = engine.resource_users()?;
+    let mut ids: BTreeMap<String, String> = BTreeMap::new();
     for status in context.status_cache.workloads() {
-        let workload_users = workload_usage(&status, |image| match ids.get(image) {
-            Some(id) => Ok::<String, EngineError>(String::clone(id)),
-            None => {
-                let id = context.engine.get()?.image_id(image)?.unwrap_or_default();
-                ids.insert(image.to_owned(), id.clone());
-                Ok(id)
+        resource_users.extend(workload_usage(&status, |image| -> EngineResult<String> {
+            if !ids.contains_key(image) {
+                ids.insert(image.to_owned(), engine.image_id(image)?.unwrap_or_default());
             }
-        });
-        resource_users.extend(workload_users?);
+            Ok(ids[image].clone())
+        })?);
     }
     Ok(resource_users)
 }
@@ -142,7 +140,7 @@ fn check_not_quiesced(context: &AgentContext, past_participle: &str) -> Result<(
 
 /// Removes an image if it is still unused, and returns true if it was removed. Usage is rechecked
 /// because removing earlier images may have taken a long time.
-fn remove_unused(context: &AgentContext, image: &StoredImage) -> Result<bool, EngineError> {
+fn remove_unused(context: &AgentContext, image: &StoredImage) -> EngineResult<bool> {
     let is_unused = users_of_image(&image.id, &list_resource_users(context)?).is_empty();
     if is_unused {
         remove(context, image)?;
@@ -150,7 +148,7 @@ fn remove_unused(context: &AgentContext, image: &StoredImage) -> Result<bool, En
     Ok(is_unused)
 }
 
-fn remove(context: &AgentContext, image: &StoredImage) -> Result<(), EngineError> {
+fn remove(context: &AgentContext, image: &StoredImage) -> EngineResult<()> {
     context.engine.get()?.remove_image(image)?;
     log::info!("removed image {} ({})", image.tags.join(", "), image.id);
     // Sending fails only during shutdown. The image then stays on the list of images that bargee

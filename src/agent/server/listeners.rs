@@ -45,28 +45,23 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
 /// and a test connection rules out any other.
 fn bind_unix_socket(path: &Path, group: Option<u32>) -> Result<UnixListener, AgentError> {
     let failed = |cause| AgentError::Socket { path: path.to_owned(), cause };
-    let failed_with_hint = |cause: io::Error| {
-        failed(io::Error::other(format!(
-            "{cause}; check that the directory exists and is writable"
-        )))
-    };
+    let failed_with = |text: String| failed(io::Error::other(text));
+    let hint = "check that the directory exists and is writable";
+    let failed_with_hint = |cause: io::Error| failed_with(format!("{cause}; {hint}"));
     if let Some(dir) = path.parent() {
         fs::create_dir_all(dir).map_err(failed_with_hint)?;
     }
     if std::os::unix::net::UnixStream::connect(path).is_ok() {
-        return Err(failed(io::Error::other(
-            "another agent is already listening there; stop it or set a different `api.socket`",
-        )));
+        let text =
+            "another agent is already listening there; stop it or set a different `api.socket`";
+        return Err(failed_with(text.to_owned()));
     }
     let _ = fs::remove_file(path);
     let listener = UnixListener::bind(path).map_err(failed_with_hint)?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o660)).map_err(failed_with_hint)?;
     if group.is_some() {
-        chown(path, None, group).map_err(|cause| {
-            failed(io::Error::other(format!(
-                "failed to change the socket's group to api.group: {cause}"
-            )))
-        })?;
+        let text = "failed to change the socket's group to api.group";
+        chown(path, None, group).map_err(|cause| failed_with(format!("{text}: {cause}")))?;
     }
     Ok(listener)
 }

@@ -85,13 +85,11 @@ fn read(file: File) -> io::Result<Vec<String>> {
     let metadata = file.metadata()?;
     let mode = metadata.permissions().mode() & 0o777;
     if !metadata.is_file() || metadata.len() > TOKEN_FILE_BYTES {
-        return Err(io::Error::other(format!(
-            "must be a regular file of at most {TOKEN_FILE_BYTES} bytes"
-        )));
+        let text = format!("must be a regular file of at most {TOKEN_FILE_BYTES} bytes");
+        return Err(io::Error::other(text));
     } else if mode & 0o077 != 0 {
-        return Err(io::Error::other(format!(
-            "has mode {mode:o}, so other users can access it; run chmod 600 on it"
-        )));
+        let text = format!("has mode {mode:o}, so other users can access it; run chmod 600 on it");
+        return Err(io::Error::other(text));
     }
     let mut text = String::new();
     file.take(TOKEN_FILE_BYTES).read_to_string(&mut text)?;

@@ -24,14 +24,12 @@ pub fn start(
     thread::spawn("statsd", move || {
         let (mut socket, mut failure_logged) = (None, false);
         while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-            let Some(snapshot) = backend.upgrade().map(|agent| metrics::collect::snapshot(&*agent))
-            else {
-                return;
-            };
+            let Some(agent) = backend.upgrade() else { return };
+            let lines = metrics::statsd::render(&metrics::collect::snapshot(&*agent));
+            // A DNS lookup may block, and must not keep the backend alive.
+            drop(agent);
             let connected = socket.take().map_or_else(|| connect(&address), Ok);
-            match connected.and_then(|connected| {
-                send(&connected, &metrics::statsd::render(&snapshot)).map(|()| connected)
-            }) {
+            match connected.and_then(|connected| send(&connected, &lines).map(|()| connected)) {
                 Ok(connected) => socket = Some(connected),
                 // Log only the first failure ever. When no server is listening, every second UDP
                 // send appears to succeed, so logging each new failure would flood the log.

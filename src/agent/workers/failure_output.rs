@@ -7,9 +7,8 @@ use std::io::Read;
 use super::operation::catch_panic;
 use crate::agent::AgentContext;
 use crate::domain::ids::{ContainerId, Uid};
-use crate::domain::runtime::error::EngineError;
-use crate::domain::runtime::health;
-use crate::domain::runtime::health::HealthResult;
+use crate::domain::runtime::error::EngineResult;
+use crate::domain::runtime::health::{self, HealthResult};
 use crate::domain::runtime::redact::last_lines;
 use crate::domain::spec::workload::Spec;
 use crate::engine::{Engine, LogOptions};
@@ -20,7 +19,7 @@ use crate::limits::{FAILED_OUTPUT_BYTES, FAILED_OUTPUT_LINES, LOG_CHUNK_BYTES, S
 const READ_BYTES: usize = SECRET_BYTES + FAILED_OUTPUT_BYTES;
 
 /// Returns the last lines of the container's log, with the secrets of `spec` redacted.
-pub fn read(engine: &Engine, id: &ContainerId, spec: &Spec) -> Result<String, EngineError> {
+pub fn read(engine: &Engine, id: &ContainerId, spec: &Spec) -> EngineResult<String> {
     let environment = engine.environment(id)?;
     let tail = Some(FAILED_OUTPUT_LINES as u64);
     let log = engine.logs(id, LogOptions { follow: false, tail })?;
@@ -41,9 +40,8 @@ pub fn redact_health_output(
     }
     let status = context.status_cache.workload(uid);
     let spec = status.as_ref().map(|status| &status.manifest.spec);
-    health.last_failure = match catch_panic("read the container's environment", || {
-        context.engine.get()?.environment(id)
-    }) {
+    let read = || context.engine.get()?.environment(id);
+    health.last_failure = match catch_panic("read the container's environment", read) {
         Ok(environment) => health::redact_secrets(&health.last_failure, &environment.secrets(spec)),
         Err(_) => health.last_failure.redacted().into(),
     };

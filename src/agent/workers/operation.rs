@@ -8,11 +8,11 @@ use std::sync::atomic::Ordering;
 use super::{failure_output, preflight};
 use crate::agent::AgentContext;
 use crate::agent::credentials::secret_files;
-use crate::domain::ids::{EngineKind, ListId, StoreId};
+use crate::domain::ids::{ListId, StoreId};
 use crate::domain::protocol::event::Event;
 use crate::domain::protocol::operation::{Operation, OperationKind, OperationResult, StartLimits};
 use crate::domain::runtime::container::ContainerSummary;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::engine_support;
 use crate::domain::spec::workload::{Port, Spec};
 use crate::engine::Engine;
@@ -62,7 +62,7 @@ fn redact_secrets(context: &AgentContext, mut outcome: OperationResult) -> Opera
 /// Lists the engine's containers. First sends the monitor thread what it needs to interpret the
 /// list: the engine's ID, if requested, and the other live agents on this host. If the ID cannot be
 /// read, the list would be useless, so the call fails.
-fn list(context: &AgentContext) -> Result<Vec<ContainerSummary>, EngineError> {
+fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
     let engine = context.engine.get()?;
     if context.engine.identity_requested.swap(false, Ordering::AcqRel) {
         context.send(Event::Identity(catch_panic("identify the engine", || engine.identity())?));
@@ -92,8 +92,8 @@ pub fn liveness_socket_name(store: &StoreId) -> String {
 /// "while trying to".
 pub fn catch_panic<T>(
     description: &'static str,
-    call: impl FnOnce() -> Result<T, EngineError>,
-) -> Result<T, EngineError> {
+    call: impl FnOnce() -> EngineResult<T>,
+) -> EngineResult<T> {
     catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
@@ -102,28 +102,26 @@ pub fn catch_panic<T>(
     })
 }
 
-/// Checks that the engine supports every field of `spec`. Apply normally rejects unsupported
-/// fields, but the engine may have been unknown or a different one at that time.
-fn check_engine_support(spec: &Spec, engine: EngineKind) -> Result<(), EngineError> {
-    let Some(support) = engine_support::unsupported(spec, engine).next() else { return Ok(()) };
-    let text = support.unsupported_message(engine);
-    Err(EngineError::new(EngineErrorKind::InvalidSpec, "create container", support.field, text))
-}
-
 /// Checks that a container can be created from `spec` and that `ports` are free. Returns the
 /// environment variables that come from secret files.
 fn check_preconditions(
     engine: &Engine,
     spec: &Spec,
     ports: &[Port],
-) -> Result<BTreeMap<String, String>, EngineError> {
-    check_engine_support(spec, engine.kind())?;
+) -> EngineResult<BTreeMap<String, String>> {
+    // Apply normally rejects unsupported fields, but the engine may have been unknown or a
+    // different one at that time.
+    if let Some(support) = engine_support::unsupported(spec, engine.kind()).next() {
+        let text = support.unsupported_message(engine.kind());
+        let kind = EngineErrorKind::InvalidSpec;
+        return Err(EngineError::new(kind, "create container", support.field, text));
+    }
     preflight::check(spec)?;
     ports::check(ports)?;
     secret_files::values(spec)
 }
 
-fn execute(engine: &Engine, op: &OperationKind) -> Result<OperationResult, EngineError> {
+fn execute(engine: &Engine, op: &OperationKind) -> EngineResult<OperationResult> {
     match op {
         OperationKind::Inspect(container) => Ok(match engine.inspect(container.as_str())? {
             Some(details) => OperationResult::Found(Box::new(details)),

@@ -4,7 +4,7 @@
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::workload::Spec;
 
 /// Checks the mount sources and devices of `spec`. Engines would create a missing source as an
@@ -13,7 +13,7 @@ use crate::domain::spec::workload::Spec;
 /// # Errors
 /// A `HostPath` error naming the first path that is missing, or that must be on a mounted file
 /// system but is on the root file system.
-pub fn check(spec: &Spec) -> Result<(), EngineError> {
+pub fn check(spec: &Spec) -> EngineResult<()> {
     for (path, must_be_mounted) in spec.host_paths() {
         check_mount(path, must_be_mounted).map_err(|text| host_path_error("mount", path, text))?;
     }
@@ -33,7 +33,7 @@ fn check_mount(path: &str, must_be_mounted: bool) -> Result<(), String> {
 }
 
 /// Checks that `path` is a device or a directory of devices, following symlinks.
-fn check_device(path: &str) -> Result<(), EngineError> {
+fn check_device(path: &str) -> EngineResult<()> {
     let text = match fs::metadata(path).map(|meta| meta.file_type()) {
         Ok(kind) if kind.is_char_device() || kind.is_block_device() || kind.is_dir() => {
             return Ok(());

@@ -8,7 +8,7 @@ use crate::agent::AgentContext;
 use crate::agent::credentials::registry_auth;
 use crate::domain::ids::{ImageId, PullId};
 use crate::domain::protocol::event::Event;
-use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineResult;
 use crate::domain::spec::workload::Image;
 use crate::domain::status::workload::PullProgress;
 use crate::limits;
@@ -29,7 +29,7 @@ pub fn run(context: &AgentContext, job: PullJob) -> Event {
     Event::PullDone(job.pull, catch_panic("pull an image", || pull_image(context, &job)))
 }
 
-fn pull_image(context: &AgentContext, job: &PullJob) -> Result<(), EngineError> {
+fn pull_image(context: &AgentContext, job: &PullJob) -> EngineResult<()> {
     let mut last_report_ms = 0;
     let mut report_progress = |progress: PullProgress| {
         let now = clock::boot_ms();

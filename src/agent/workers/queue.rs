@@ -41,13 +41,10 @@ impl JobQueue {
 
     /// Queues an engine operation according to its priority.
     pub fn add(&mut self, operation: Operation) {
+        use OperationKind::{ReadOutput, Remove};
         match &operation.kind {
-            OperationKind::Signal(_, Signal::Kill) | OperationKind::Remove(_) => {
-                self.forced.push_back(operation)
-            }
-            OperationKind::Signal(..) | OperationKind::ReadOutput(..) => {
-                self.stops.push_back(operation)
-            }
+            OperationKind::Signal(_, Signal::Kill) | Remove(_) => self.forced.push_back(operation),
+            OperationKind::Signal(..) | ReadOutput(..) => self.stops.push_back(operation),
             _ => self.regular.push_back(Job::Operation(operation)),
         }
     }

@@ -100,11 +100,8 @@ impl Writer {
 /// Writes a batch and returns one result per commit, even if the store code panics. The monitor
 /// thread sends no further batch until it has every result.
 fn commit(store: &mut Store, batch: &[Commit]) -> Vec<Result<(), CommitError>> {
-    let written = catch_panic("write the store", || Ok(store.commit(batch, clock::boot_ms())));
-    match written {
+    match catch_panic("write the store", || Ok(store.commit(batch, clock::boot_ms()))) {
         Ok(results) => results.into_iter().map(|result| result.map_err(Into::into)).collect(),
-        Err(error) => {
-            batch.iter().map(|_| Err(CommitError::OutcomeUnknown(error.message.clone()))).collect()
-        }
+        Err(error) => vec![Err(CommitError::OutcomeUnknown(error.message)); batch.len()],
     }
 }

@@ -18,7 +18,7 @@ use crate::domain::protocol::response::{Applied, AppliedRegistry, Rejection};
 use crate::domain::record::journal_entry::Entry;
 use crate::domain::record::one_off::OneOffRun;
 use crate::domain::resources::Capacity;
-use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::{EngineError, EngineResult};
 use crate::domain::runtime::inventory::{StoredImage, StoredVolume};
 use crate::domain::runtime::streams::{Attach, Input, LogItem, Output};
 use crate::domain::spec::workload::ValidationError;
@@ -116,11 +116,11 @@ pub trait Inventory {
 /// The sources of streaming responses.
 pub trait Streams {
     /// Opens a container's log.
-    fn logs(&self, request: LogRequest) -> Result<LogEntries, EngineError>;
+    fn logs(&self, request: LogRequest) -> EngineResult<LogEntries>;
     /// Opens a container's log with stdout and stderr multiplexed in Docker's stdcopy format.
-    fn framed_logs(&self, request: LogRequest) -> Result<Box<dyn Read + Send>, EngineError>;
+    fn framed_logs(&self, request: LogRequest) -> EngineResult<Box<dyn Read + Send>>;
     /// Starts a command in a container.
-    fn exec(&self, id: &ContainerId, args: &[String], attach: Attach) -> Result<Exec, EngineError>;
+    fn exec(&self, id: &ContainerId, args: &[String], attach: Attach) -> EngineResult<Exec>;
     /// Returns the workload state transitions with a sequence number above `since`, oldest first.
     /// Waits up to `wait` for the first one, and returns an empty list early if the agent is
     /// stopping.
@@ -164,7 +164,7 @@ pub struct Exec {
 
 /// Reads the output of a command running in a container. Each call returns the next output, or
 /// `None` if none arrives within the given timeout. Dropping the reader kills the command.
-pub type ExecOutput = Box<dyn FnMut(Duration) -> Result<Option<Output>, EngineError> + Send>;
+pub type ExecOutput = Box<dyn FnMut(Duration) -> EngineResult<Option<Output>> + Send>;
 
 /// Sends input to a command running in a container. Blocks until the command reads the input or
 /// exits.

@@ -47,12 +47,8 @@ pub fn profile(context: &RequestContext, seconds: u64) -> ApiResult<Reply> {
         }
         std::thread::park_timeout(Duration::from_millis(PROFILE_STEP_MS));
     }
-    let stack = |((thread, frames), samples)| StackSample {
-        thread,
-        frames,
-        samples,
-        ..StackSample::default()
-    };
+    let stack =
+        |((thread, frames), samples)| StackSample { thread, frames, samples, ..Default::default() };
     Ok(Reply::ok(&ThreadSamples { rounds, items: counts.into_iter().map(stack).collect() }))
 }
 

@@ -1,30 +1,12 @@
-//! Handlers that change the desired state through manifests: apply, one-off runs and resizing.
+//! The handler that resizes a workload by patching its manifest.
 
 use serde_json::{Map, Value};
 
-use crate::api::backend::{ApplyOptions, Backend, ManifestFile};
+use crate::api::backend::{Backend, ManifestFile};
 use crate::api::convert::deploy::applied;
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::api::select::find;
-use crate::domain::record::one_off::OneOffRun;
-
-pub fn apply(
-    backend: &dyn Backend,
-    files: &[ManifestFile],
-    options: ApplyOptions,
-) -> ApiResult<Reply> {
-    Ok(Reply::ok(&applied(backend, &backend.apply(files, options)?)))
-}
-
-pub fn run(
-    backend: &dyn Backend,
-    files: &[ManifestFile],
-    one_off: OneOffRun,
-    id: Option<u128>,
-) -> ApiResult<Reply> {
-    Ok(Reply::ok(&applied(backend, &backend.run_one_off(files, one_off, id)?)))
-}
 
 /// Changes a workload's resource limits (`bargee set`) by merging the fields in `body` into
 /// `spec.resources` of its manifest. A `null` value removes that limit.

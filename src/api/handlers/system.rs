@@ -23,10 +23,8 @@ pub fn ready(backend: &dyn StatusReader) -> Reply {
 
 fn health(failure: Option<String>) -> Reply {
     let status = if failure.is_none() { 200 } else { 503 };
-    Reply::json(
-        status,
-        &wire::HealthResponse { ok: failure.is_none(), reason: failure.unwrap_or_default() },
-    )
+    let body = wire::HealthResponse { ok: failure.is_none(), reason: failure.unwrap_or_default() };
+    Reply::json(status, &body)
 }
 
 pub fn metrics(backend: &dyn StatusReader) -> Reply {

@@ -18,6 +18,7 @@ pub struct RequestHead {
     pub is_http_1_0: bool,
     /// Whether the connection closes after this request.
     pub closes_connection: bool,
+    /// The framing of the body, from `Content-Length` or `Transfer-Encoding`.
     pub length: BodyLength,
     /// Whether the `Content-Type` header is `application/json`.
     pub is_json: bool,
@@ -27,7 +28,9 @@ pub struct RequestHead {
     pub wants_upgrade: bool,
     /// Whether the `Origin` or `Sec-Fetch-Site` header shows that a web page made the request.
     pub is_from_web_page: bool,
+    /// The `Host` header, which only HTTP/1.0 requests may omit.
     pub host: Option<String>,
+    /// The `Authorization` header, including its scheme.
     pub authorization: Option<String>,
 }
 
@@ -123,14 +126,13 @@ fn unique_header<'a>(headers: &[Header<'a>], name: &str) -> ApiResult<Option<&'a
 }
 
 fn length(length: Option<&str>, coding: Option<&str>, is_http_1_0: bool) -> ApiResult<BodyLength> {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let message = match (length, coding) {
         (None, None) => return Ok(BodyLength::Fixed(0)),
         (None, Some(coding)) if coding.eq_ignore_ascii_case("chunked") && !is_http_1_0 => {
             return Ok(BodyLength::Chunked);
         }
-        (Some(digits), None)
-            if !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()) =>
-        {
+        (Some(digits), None) if is_number(digits) => {
             return Ok(BodyLength::Fixed(digits.parse().unwrap_or(u64::MAX)));
         }
         (Some(_), None) => "Content-Length must contain only digits",

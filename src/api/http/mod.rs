@@ -1,8 +1,8 @@
 //! Reads HTTP requests and writes responses, with limits on size and time.
 
 pub mod body;
-pub mod connection;
-pub mod decode;
+pub(crate) mod connection;
+pub(crate) mod decode;
 pub mod head;
 pub mod query;
-pub mod response;
+pub(crate) mod response;

@@ -140,6 +140,9 @@ impl EngineErrorKind {
     }
 }
 
+/// The result of a call to the container engine.
+pub type EngineResult<T> = Result<T, EngineError>;
+
 impl EngineError {
     /// Creates an error of the given kind for the engine call `call` on `object`.
     pub fn new(
@@ -150,6 +153,11 @@ impl EngineError {
     ) -> Self {
         let (object, message) = (object.into(), message.into());
         Self { kind, call, object, message, exit_code: 0 }
+    }
+
+    /// Creates the error for a pull of `image` that failed for a known reason.
+    pub(crate) fn pull(reason: PullErrorReason, image: &str, message: String) -> Self {
+        Self::new(EngineErrorKind::Pull(reason), "pull", image, message)
     }
 }
 

@@ -2,7 +2,7 @@
 //! hold values that the CRI does not report back. Performs no I/O.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use crate::domain::spec::workload::{LogSpec, Port, Protocol};
 
@@ -19,6 +19,8 @@ const LOG: &str = "bargee.log";
 /// The annotation that holds a JSON patch for the container's OCI spec, with the settings that the
 /// CRI has no field for.
 const RUNTIME: &str = "bargee.runtime";
+
+const ALL_ADDRESSES: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// The values that bargee stores as annotations on a containerd sandbox and container.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -77,22 +79,17 @@ pub(super) fn log_limits(log: &LogSpec) -> Option<(u64, u32)> {
 /// Formats a published port like `127.0.0.1:8080->80/tcp`.
 pub(super) fn format_port(port: &Port) -> String {
     let number = port.host_port.unwrap_or_default();
-    let (container_side, protocol) = (port.container_port, port.protocol.as_str());
-    match port.host_ip {
-        Some(ip @ IpAddr::V6(_)) => format!("[{ip}]:{number}->{container_side}/{protocol}"),
-        Some(ip) => format!("{ip}:{number}->{container_side}/{protocol}"),
-        None => format!("0.0.0.0:{number}->{container_side}/{protocol}"),
-    }
+    let host = SocketAddr::new(port.host_ip.unwrap_or(ALL_ADDRESSES), number);
+    format!("{host}->{}/{}", port.container_port, port.protocol.as_str())
 }
 
 fn parse_port(text: &str) -> Option<Port> {
     let (host, container_side) = text.split_once("->")?;
-    let (host_ip, host_port) = host.rsplit_once(':')?;
-    let host_ip: IpAddr = host_ip.trim_matches(['[', ']']).parse().ok()?;
+    let host: SocketAddr = host.parse().ok()?;
     let (container_port, protocol) = container_side.split_once('/')?;
     Some(Port {
-        host_ip: (host_ip != IpAddr::from([0, 0, 0, 0])).then_some(host_ip),
-        host_port: Some(host_port.parse().ok()?),
+        host_ip: Some(host.ip()).filter(|ip| *ip != ALL_ADDRESSES),
+        host_port: Some(host.port()),
         container_port: container_port.parse().ok()?,
         protocol: match protocol {
             "tcp" => Protocol::Tcp,

@@ -1,20 +1,20 @@
 //! Sends gRPC calls to containerd: pools connections, applies timeouts, and converts transport
 //! failures to engine errors.
 
-use std::io;
-use std::path::{Path, PathBuf};
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use http::{HeaderValue, Request};
 use parking_lot::Mutex;
 use prost::Message;
 
-use super::grpc::connection::{BidiStream, Connection, Stream, TransportError};
+use super::grpc::connection::{Connection, Stream, TransportError};
 use super::grpc::{Code, Status};
 use crate::domain::runtime::error::EngineErrorKind::{
-    InvalidResponse, InvalidSpec, Timeout, Transient, Unreachable,
+    self, InvalidResponse, InvalidSpec, Timeout, Transient, Unreachable,
 };
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineError, EngineResult};
 use crate::engine::cancel_set::CancelSet;
 use crate::engine::timeouts::Timeouts;
 use crate::os::clock;
@@ -72,7 +72,7 @@ impl<'a> Rpc<'a> {
     }
 
     /// Builds the HTTP/2 request headers for this call.
-    fn request_head(&self, timeout: Option<Duration>) -> Result<Request<()>, EngineError> {
+    fn request_head(&self, timeout: Option<Duration>) -> EngineResult<Request<()>> {
         let mut head = Request::post(format!("http://containerd{}", self.method))
             .header("content-type", "application/grpc")
             .header("te", "trailers")
@@ -88,7 +88,7 @@ impl<'a> Rpc<'a> {
 /// A pool of gRPC connections to containerd's Unix socket.
 #[derive(Debug)]
 pub(super) struct Client {
-    socket: PathBuf,
+    pub socket: PathBuf,
     pub timeouts: Timeouts,
     /// The open connections and followed logs, which are canceled when the agent stops.
     pub cancel_set: CancelSet,
@@ -99,10 +99,6 @@ impl Client {
     /// Creates a client without connecting to the socket.
     pub fn new(socket: PathBuf, timeouts: Timeouts) -> Self {
         Self { socket, timeouts, cancel_set: CancelSet::default(), idle: Mutex::new(Vec::new()) }
-    }
-
-    pub fn socket(&self) -> &Path {
-        &self.socket
     }
 
     /// Closes all connections to containerd and prevents new ones.
@@ -119,7 +115,7 @@ impl Client {
         &self,
         rpc: &Rpc,
         message: &impl Message,
-    ) -> Result<Result<R, Status>, EngineError> {
+    ) -> EngineResult<Result<R, Status>> {
         let timeout = if rpc.is_write { self.timeouts.write } else { self.timeouts.read };
         self.call_with_timeout(rpc, message, timeout)
     }
@@ -129,7 +125,7 @@ impl Client {
         &self,
         rpc: &Rpc,
         message: &impl Message,
-    ) -> Result<R, EngineError> {
+    ) -> EngineResult<R> {
         self.call(rpc, message)?.map_err(|status| rpc.status_error(Transient, status))
     }
 
@@ -139,13 +135,12 @@ impl Client {
         rpc: &Rpc,
         message: &impl Message,
         timeout: Duration,
-    ) -> Result<Result<R, Status>, EngineError> {
+    ) -> EngineResult<Result<R, Status>> {
         let head = rpc.request_head(Some(timeout))?;
         let mut connection = self.acquire(rpc)?;
         let response = connection.call(head, message, clock::boot_ms_after(timeout));
         self.release(connection);
-        let response = response.map_err(|failure| self.to_engine_error(rpc, &failure, timeout))?;
-        match response {
+        match response.map_err(|failure| self.to_engine_error(rpc, &failure, timeout))? {
             Ok(bytes) => decode(rpc, bytes).map(Ok),
             Err(status) => Ok(Err(status)),
         }
@@ -153,7 +148,7 @@ impl Client {
 
     /// Opens a new connection outside the pool, for a call that is long-running or must be
     /// cancelable. Fails with `Unreachable` if containerd cannot be reached.
-    pub fn connect(&self, rpc: &Rpc) -> Result<Connection, EngineError> {
+    pub fn connect(&self, rpc: &Rpc) -> EngineResult<Connection> {
         Connection::open(&self.socket, self.timeouts.connect, &self.cancel_set)
             .map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.connect))
     }
@@ -165,7 +160,7 @@ impl Client {
         connection: Connection,
         rpc: &Rpc,
         message: &impl Message,
-    ) -> Result<Stream, EngineError> {
+    ) -> EngineResult<Stream> {
         let head = rpc.request_head(None)?;
         let stream = connection.stream(head, message, clock::boot_ms_after(self.timeouts.read));
         stream.map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.read))
@@ -176,8 +171,9 @@ impl Client {
     pub fn bidi_stream(
         &self,
         rpc: &Rpc,
-        (header, value): (&'static str, &str),
-    ) -> Result<BidiStream, EngineError> {
+        header: &'static str,
+        value: &str,
+    ) -> EngineResult<Stream> {
         let mut head = rpc.request_head(None)?;
         let value = HeaderValue::from_str(value)
             .map_err(|error| rpc.error(InvalidSpec, error.to_string()))?;
@@ -188,7 +184,7 @@ impl Client {
     }
 
     /// Returns an idle pooled connection that is still open, or else opens a new one.
-    fn acquire(&self, rpc: &Rpc) -> Result<Connection, EngineError> {
+    fn acquire(&self, rpc: &Rpc) -> EngineResult<Connection> {
         loop {
             let idle = self.idle.lock().pop();
             let Some(mut connection) = idle else { return self.connect(rpc) };
@@ -234,18 +230,16 @@ impl Client {
     fn connect_error_message(&self, error: &io::Error) -> String {
         let socket = self.socket.display();
         match error.kind() {
-            io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
+            ErrorKind::NotFound | ErrorKind::NotADirectory => {
                 format!("no containerd socket at {socket}: is containerd installed and running?")
             }
-            io::ErrorKind::ConnectionRefused => {
-                format!(
-                    "connection refused on socket {socket}: containerd is not running; start it"
-                )
-            }
-            io::ErrorKind::PermissionDenied => {
+            ErrorKind::ConnectionRefused => format!(
+                "connection refused on socket {socket}: containerd is not running; start it"
+            ),
+            ErrorKind::PermissionDenied => {
                 format!("permission denied on {socket}: run the agent as root")
             }
-            io::ErrorKind::WouldBlock => {
+            ErrorKind::WouldBlock => {
                 format!("containerd is not accepting connections on {socket}; it may be hung")
             }
             _ => format!("failed to connect to {socket}: {error}"),
@@ -254,11 +248,7 @@ impl Client {
 }
 
 /// Decodes a protobuf response from containerd. Fails with `InvalidResponse` if it is malformed.
-pub(super) fn decode<R: Message + Default>(
-    rpc: &Rpc,
-    bytes: bytes::Bytes,
-) -> Result<R, EngineError> {
-    R::decode(bytes).map_err(|error| {
-        rpc.error(InvalidResponse, format!("invalid response from containerd: {error}"))
-    })
+pub(super) fn decode<R: Message + Default>(rpc: &Rpc, bytes: bytes::Bytes) -> EngineResult<R> {
+    let describe = |error| format!("invalid response from containerd: {error}");
+    R::decode(bytes).map_err(|error| rpc.error(InvalidResponse, describe(error)))
 }

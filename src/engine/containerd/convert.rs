@@ -21,11 +21,8 @@ pub(super) fn list(
     sandboxes: Vec<cri::PodSandbox>,
     containers: Vec<cri::Container>,
 ) -> Vec<ContainerSummary> {
-    let ready: BTreeSet<&str> = sandboxes
-        .iter()
-        .filter(|sandbox| sandbox.state == cri::sandbox_state::READY)
-        .map(|sandbox| sandbox.id.as_str())
-        .collect();
+    let ready = sandboxes.iter().filter(|sandbox| sandbox.state == cri::sandbox_state::READY);
+    let ready: BTreeSet<&str> = ready.map(|sandbox| sandbox.id.as_str()).collect();
     let occupied: BTreeSet<&str> =
         containers.iter().map(|container| container.pod_sandbox_id.as_str()).collect();
     let empty_sandboxes =
@@ -126,6 +123,8 @@ pub(super) fn container_details(
     };
     let is_running = container_state == ContainerState::Running;
     let annotations = Annotations::decode(&status.annotations);
+    let ports = if is_running { &annotations.ports[..] } else { &[] };
+    let error = if container_state == ContainerState::Dead { &status.message } else { "" };
     let ip = sandbox.and_then(|sandbox| sandbox.network).map(|network| network.ip);
     Ok(ContainerDetails {
         id: ContainerId::new(status.id),
@@ -138,18 +137,10 @@ pub(super) fn container_details(
         // `Unknown` and exit code 255.
         exit_code_unreliable: container_state == ContainerState::Exited
             && status.reason == "Unknown",
-        error: if container_state == ContainerState::Dead {
-            truncate(&status.message, MAX_ENGINE_MESSAGE_BYTES).to_owned()
-        } else {
-            String::new()
-        },
+        error: truncate(error, MAX_ENGINE_MESSAGE_BYTES).to_owned(),
         pid: if is_running { info.pid } else { 0 },
         ip: ip.filter(|ip| is_running && !ip.is_empty()),
-        ports: if is_running {
-            annotations.ports.iter().map(annotations::format_port).collect()
-        } else {
-            Vec::new()
-        },
+        ports: ports.iter().map(annotations::format_port).collect(),
         image_id: annotations.image_id.unwrap_or(status.image_ref),
         stop_signal: annotations.stop_signal,
         health: None,
@@ -264,10 +255,7 @@ pub(super) fn display_name(container: &containerd::Container) -> String {
     let label = |name: &str| container.labels.get(name).map(String::as_str);
     match OwnerLabels::read(label) {
         Some(owner_labels) => owner_labels.key.to_string(),
-        None => {
-            let name = label("io.kubernetes.pod.name").unwrap_or(&container.id);
-            format!("container {name}")
-        }
+        None => format!("container {}", label("io.kubernetes.pod.name").unwrap_or(&container.id)),
     }
 }
 

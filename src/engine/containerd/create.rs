@@ -14,10 +14,10 @@ use super::{Containerd, convert, ports, reference, remove, runtime_spec};
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::protocol::operation::NewContainer;
 use crate::domain::runtime::container::label;
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{
     self, Conflict, ContainerNotFound, ImageNotFound, InvalidSpec, NameConflict, Transient,
 };
+use crate::domain::runtime::error::EngineResult;
 use crate::engine::host::paths;
 use crate::limits::QUIET_PULL_MS;
 
@@ -28,20 +28,21 @@ const START_CONTAINER: &str = "/runtime.v1.RuntimeService/StartContainer";
 impl Containerd {
     /// Creates a pod sandbox and a container inside it. See
     /// [`Engine::create`](crate::engine::Engine::create) for the errors.
-    pub(crate) fn create(&self, new: &NewContainer) -> Result<ContainerId, EngineError> {
+    pub(crate) fn create(&self, new: &NewContainer) -> EngineResult<ContainerId> {
         let spec = &new.manifest.spec;
         let rpc = Rpc::write("create container", new.name.as_str(), RUN_SANDBOX);
         if let Some(problem) = reference::validation_error(&spec.image) {
             return Err(rpc.error(InvalidSpec, problem));
         }
         paths::check(spec)?;
-        let pinned_image = match &new.image_id {
-            Some(id) => self.client.image_status(id.as_str())?,
-            None => None,
-        };
-        let Some(image) = pinned_image
-            .map_or_else(|| self.client.image_status(&spec.image), |image| Ok(Some(image)))?
-        else {
+        let mut image = None;
+        if let Some(id) = &new.image_id {
+            image = self.client.image_status(id.as_str())?;
+        }
+        if image.is_none() {
+            image = self.client.image_status(&spec.image)?;
+        }
+        let Some(image) = image else {
             let message = format!("image {} is not present on the device", spec.image);
             return Err(rpc.error(ImageNotFound, message));
         };
@@ -50,14 +51,12 @@ impl Containerd {
             rpc.error(Transient, message)
         })?;
         let (sandbox, container) = config::build_configs(new, inputs);
-        let result = create_sandbox_and_container(&self.client, &rpc, sandbox, container);
-        if result
-            .as_ref()
-            .is_err_and(|error| error.kind != NameConflict && !error.kind.is_result_unknown())
-        {
-            self.dirs.remove_log(new.name.as_str());
-        }
-        let id = result?;
+        let created = create_sandbox_and_container(&self.client, &rpc, sandbox, container);
+        let id = created.inspect_err(|error| {
+            if error.kind != NameConflict && !error.kind.is_result_unknown() {
+                self.dirs.remove_log(new.name.as_str());
+            }
+        })?;
         if let Some(uid) = new.labels.get(label::UID) {
             self.owners.insert(&id, &Uid::new(uid.as_str()));
         }
@@ -66,11 +65,9 @@ impl Containerd {
 
     /// Starts a containerd container after checking that its host ports are free. See
     /// [`Engine::start`](crate::engine::Engine::start) for the errors.
-    pub(crate) fn start(&self, id: &ContainerId) -> Result<(), EngineError> {
+    pub(crate) fn start(&self, id: &ContainerId) -> EngineResult<()> {
         let rpc = Rpc::write("start container", id.as_str(), START_CONTAINER);
-        let Some(status) =
-            self.client.container_status(id.as_str())?.and_then(|response| response.status)
-        else {
+        let Some(status) = self.client.container_status(id.as_str())? else {
             return Err(rpc.error(ContainerNotFound, "no such container"));
         };
         match status.state {
@@ -87,11 +84,8 @@ impl Containerd {
         }
         let _reservation =
             self.port_reservations.reserve(&self.client, &rpc, &annotations.ports)?;
-        let request = Id { id: id.to_string() };
-        match self.client.call::<()>(&rpc, &request)? {
-            Ok(()) => Ok(()),
-            Err(status) => handle_start_error(&self.client, &rpc, status),
-        }
+        let response = self.client.call::<()>(&rpc, &Id { id: id.to_string() })?;
+        response.or_else(|status| handle_start_error(&self.client, &rpc, status))
     }
 }
 
@@ -116,12 +110,10 @@ fn create_sandbox_and_container(
     rpc: &Rpc,
     config: cri::PodSandboxConfig,
     container: cri::ContainerConfig,
-) -> Result<ContainerId, EngineError> {
+) -> EngineResult<ContainerId> {
     let request = cri::RunPodSandboxRequest { config: Some(config.clone()) };
     let response = client.call::<Id>(rpc, &request)?;
-    let sandbox =
-        response.map_err(|status| rpc.status_error(create_error_kind(&status), status))?;
-    let id = sandbox.id;
+    let id = response.map_err(|status| rpc.status_error(create_error_kind(&status), status))?.id;
     let create = Rpc { method: CREATE_CONTAINER, ..*rpc };
     let request = cri::CreateContainerRequest {
         pod_sandbox_id: id.clone(),
@@ -159,13 +151,13 @@ fn create_error_kind(status: &Status) -> EngineErrorKind {
 
 /// Classifies a failed start request. Returns `Ok` if the container is running anyway, because a
 /// concurrent request started it first.
-fn handle_start_error(client: &Client, rpc: &Rpc, status: Status) -> Result<(), EngineError> {
-    let current = client.container_status(rpc.object)?.and_then(|response| response.status);
+fn handle_start_error(client: &Client, rpc: &Rpc, status: Status) -> EngineResult<()> {
+    let current = client.container_status(rpc.object)?;
     if current.is_some_and(|current| current.state == cri::state::RUNNING) {
         return Ok(());
     }
     let kind = match status.code {
-        Code::NotFound if client.container_status(rpc.object)?.is_none() => ContainerNotFound,
+        Code::NotFound if client.verbose_status(rpc.object)?.is_none() => ContainerNotFound,
         Code::InvalidArgument | Code::PermissionDenied => InvalidSpec,
         _ if is_invalid_command(&status.message) => InvalidSpec,
         // The cpuset names CPUs that the device does not have. The matched text is the name of the

@@ -11,8 +11,8 @@ use super::{Containerd, OwnerCache, load};
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
 use crate::domain::runtime::container::label;
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{Timeout, Transient, Unreachable};
+use crate::domain::runtime::error::EngineResult;
 use crate::engine::EventStream;
 use crate::engine::cancel_set::EventSlot;
 use crate::limits::{ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS};
@@ -49,7 +49,7 @@ pub(super) struct Events {
 
 impl Containerd {
     /// Subscribes to containerd's events and waits until the subscription is active.
-    pub(crate) fn events(&self) -> Result<Box<dyn EventStream>, EngineError> {
+    pub(crate) fn events(&self) -> EngineResult<Box<dyn EventStream>> {
         load::delete_stale_lease(&self.client, &self.dirs);
         let rpc = Rpc::read("open the event stream", "", SUBSCRIBE);
         let connection = self.client.connect(&rpc)?;
@@ -58,7 +58,7 @@ impl Containerd {
         if !self.events.lock().replace(EventSlot::Open(connection.shared_socket())) {
             return Err(rpc.error(Unreachable, "the agent is stopping"));
         }
-        let request = containerd::SubscribeRequest { filters: FILTERS.map(str::to_owned).to_vec() };
+        let request = containerd::FilterRequest { filters: FILTERS.map(str::to_owned).to_vec() };
         let mut events = Events {
             client: Arc::clone(&self.client),
             owners: Arc::clone(&self.owners),
@@ -74,7 +74,7 @@ impl Containerd {
 impl Events {
     /// Waits until the event subscription is active. containerd only responds to a subscription
     /// when the first event occurs, so this publishes a marker event and waits to receive it.
-    fn confirm_subscription(&mut self, rpc: &Rpc) -> Result<(), EngineError> {
+    fn confirm_subscription(&mut self, rpc: &Rpc) -> EngineResult<()> {
         let deadline_ms = clock::boot_ms_after(self.client.timeouts.read);
         let publish = Rpc { call: "publish test event", method: PUBLISH, ..*rpc };
         let event = containerd::Any { type_url: "bargee.Hello".into(), value: bytes::Bytes::new() };
@@ -98,30 +98,28 @@ impl Events {
         &mut self,
         rpc: &Rpc,
         deadline_ms: Option<u64>,
-    ) -> Result<Option<containerd::Envelope>, EngineError> {
+    ) -> EngineResult<Option<containerd::Envelope>> {
         loop {
             let timeout = self.client.timeouts.read;
             match self.stream.next(deadline_ms) {
-                Ok(Ok(Some(message))) => match decode(rpc, message) {
-                    Ok(envelope) => return Ok(Some(envelope)),
+                Ok(Ok(Some(message))) => {
                     // Skip an event that cannot be decoded.
-                    Err(_) => continue,
-                },
+                    let Ok(envelope) = decode(rpc, message) else { continue };
+                    return Ok(Some(envelope));
+                }
                 Ok(Ok(None)) => {
                     return Err(rpc.error(Unreachable, "containerd closed the event stream"));
                 }
                 Ok(Err(status)) => return Err(rpc.status_error(Transient, status)),
                 Err(TransportError::Timeout) => return Ok(None),
-                Err(failure) => {
-                    return Err(self.client.to_engine_error(rpc, &failure, timeout));
-                }
+                Err(failure) => return Err(self.client.to_engine_error(rpc, &failure, timeout)),
             }
         }
     }
 
     /// Returns the UID of the workload that owns the container, or `None` if the container is not
     /// bargee's.
-    fn owner_uid(&self, id: &str) -> Result<Option<Uid>, EngineError> {
+    fn owner_uid(&self, id: &str) -> EngineResult<Option<Uid>> {
         if let Some(cached) = self.owners.0.lock().get(id) {
             return Ok(cached.clone());
         }
@@ -140,7 +138,7 @@ impl Events {
         rpc: &Rpc,
         event: ContainerEvent,
         repeats_left: u32,
-    ) -> Result<ContainerEvent, EngineError> {
+    ) -> EngineResult<ContainerEvent> {
         if !self.wait_for_cri_exit(rpc, event.id.as_str())? && repeats_left > 0 {
             self.unconfirmed_exits.push_back((event.clone(), repeats_left - 1));
         }
@@ -149,10 +147,10 @@ impl Events {
 
     /// Waits briefly until the CRI's container status shows an exit. The CRI learns of the exit
     /// from the same event as this client, so it can lag. Returns false on timeout.
-    fn wait_for_cri_exit(&mut self, rpc: &Rpc, id: &str) -> Result<bool, EngineError> {
+    fn wait_for_cri_exit(&mut self, rpc: &Rpc, id: &str) -> EngineResult<bool> {
         let deadline_ms = clock::boot_ms() + ENGINE_STATE_LAG_MS;
         while clock::boot_ms() < deadline_ms {
-            let status = self.client.container_status(id)?.and_then(|response| response.status);
+            let status = self.client.container_status(id)?;
             // A short-lived container can exit before the CRI has recorded its start.
             let is_stale = |state| [cri::state::CREATED, cri::state::RUNNING].contains(&state);
             if !status.is_some_and(|status| is_stale(status.state)) {
@@ -168,7 +166,7 @@ impl Events {
 }
 
 impl EventStream for Events {
-    fn next(&mut self) -> Result<ContainerEvent, EngineError> {
+    fn next(&mut self) -> EngineResult<ContainerEvent> {
         let rpc = Rpc::read("read containerd events", "", SUBSCRIBE);
         loop {
             if self.buffered.is_empty()
@@ -176,12 +174,10 @@ impl EventStream for Events {
             {
                 return self.deliver_exit(&rpc, event, repeats_left);
             }
-            let envelope = match self.buffered.pop_front() {
-                Some(envelope) => envelope,
-                None => match self.receive(&rpc, None)? {
-                    Some(envelope) => envelope,
-                    None => continue,
-                },
+            let Some(envelope) = self.buffered.pop_front() else {
+                let received = self.receive(&rpc, None)?;
+                self.buffered.extend(received);
+                continue;
             };
             let Some((id, action)) = parse_event(&envelope) else { continue };
             let uid = self.owner_uid(&id)?;

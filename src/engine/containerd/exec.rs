@@ -19,10 +19,10 @@ use super::grpc::{Code, Status};
 use super::runtime_spec;
 use super::wire::containerd;
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{
     self, Conflict, ContainerNotFound, InvalidResponse, InvalidSpec, Timeout, Transient,
 };
+use crate::domain::runtime::error::{EngineError, EngineResult};
 use crate::domain::runtime::streams::{Attach, Input, Output, Size};
 use crate::engine::exec::{self, CALL, ExecInput, OutputPipes};
 use crate::os::{cgroup, clock, random};
@@ -65,14 +65,14 @@ pub(super) fn start(
     container: &ContainerId,
     command: &[String],
     attach: Attach,
-) -> Result<Exec, EngineError> {
+) -> EngineResult<Exec> {
     let process = process_spec(client, container, command, attach.terminal)?;
     let io_error = |error: io::Error| {
         let message = format!("failed to set up stdin and stdout: {error}");
         EngineError::new(Transient, CALL, container.as_str(), message)
     };
     let id = format!("bargee-{:016x}", random::number().map_err(io_error)?);
-    let fifo_dir = FifoDir::new(client.socket(), &id).map_err(io_error)?;
+    let fifo_dir = FifoDir::new(&client.socket, &id).map_err(io_error)?;
     let terminal = attach.terminal.is_some();
     let create_fifo =
         |name, is_needed| if is_needed { fifo_dir.create(name) } else { Ok(Default::default()) };
@@ -111,11 +111,12 @@ pub(super) fn start(
     };
     match exec.call::<containerd::StartResponse>(START, None)? {
         Ok(started) => exec.pid = started.pid,
-        Err(status) if status.code == Code::Unknown => exec.record_start_error(status),
-        Err(status) => {
-            return Err(Rpc::write(CALL, container.as_str(), START)
-                .status_error(error_kind(&status), status));
+        Err(status) if status.code == Code::Unknown => {
+            exec.exit_code = Some(exec::start_failure_exit_code(&status.message));
+            exec.start_error = Some(status);
+            exec.outputs = OutputPipes::default();
         }
+        Err(status) => return Err(rpc.status_error(error_kind(&status), status)),
     }
     Ok(exec)
 }
@@ -158,7 +159,7 @@ fn process_spec(
     container: &ContainerId,
     command: &[String],
     terminal: Option<Size>,
-) -> Result<containerd::Any, EngineError> {
+) -> EngineResult<containerd::Any> {
     let rpc = Rpc::read(CALL, container.as_str(), EXEC);
     let invalid_response =
         || rpc.error(InvalidResponse, "the container's OCI spec has no valid process section");
@@ -227,17 +228,11 @@ impl Exec {
         &self,
         method: &'static str,
         wait: Option<Duration>,
-    ) -> Result<Result<R, Status>, EngineError> {
+    ) -> EngineResult<Result<R, Status>> {
         let rpc = Rpc::write(CALL, self.container.as_str(), method);
         let (container_id, exec_id) = (self.container.to_string(), self.id.clone());
         let request = containerd::ExecProcess { container_id, exec_id };
         self.client.call_with_timeout(&rpc, &request, wait.unwrap_or(self.client.timeouts.read))
-    }
-
-    fn record_start_error(&mut self, status: Status) {
-        self.exit_code = Some(exec::start_failure_exit_code(&status.message));
-        self.start_error = Some(status);
-        self.outputs = OutputPipes::default();
     }
 
     fn is_running(&self) -> bool {
@@ -246,7 +241,7 @@ impl Exec {
     }
 
     /// Waits for the command to exit and returns its exit code, or `None` on timeout.
-    fn wait(&self, wait: Duration) -> Result<Option<i32>, EngineError> {
+    fn wait(&self, wait: Duration) -> EngineResult<Option<i32>> {
         match self.call::<containerd::WaitResponse>(WAIT, Some(wait)) {
             Ok(Ok(exit)) => Ok(Some(i32::try_from(exit.exit_status).unwrap_or(i32::MAX))),
             Ok(Err(status)) if status.code == Code::DeadlineExceeded => Ok(None),
@@ -260,7 +255,7 @@ impl Exec {
     }
 
     /// Deletes containerd's record of the exec process.
-    fn delete(&mut self) -> Result<(), EngineError> {
+    fn delete(&mut self) -> EngineResult<()> {
         self.is_finished = true;
         // Ignore an error status, because the exec process may have been deleted already.
         self.call::<()>(DELETE, None).map(drop)
@@ -268,7 +263,7 @@ impl Exec {
 }
 
 impl exec::Exec for Exec {
-    fn next(&mut self, wait: Duration) -> Result<Option<Output>, EngineError> {
+    fn next(&mut self, wait: Duration) -> EngineResult<Option<Output>> {
         if let Some(start_error) = self.start_error.take() {
             return Ok(Some(Output::Err(format!("{}\n", start_error.message).into_bytes())));
         }
@@ -302,7 +297,7 @@ impl exec::Exec for Exec {
         self.input.take()
     }
 
-    fn kill(&mut self) -> Result<(), EngineError> {
+    fn kill(&mut self) -> EngineResult<()> {
         if self.is_finished {
             return Ok(());
         }

@@ -7,12 +7,12 @@ use serde::Deserialize;
 use super::client::{Client, Rpc};
 use super::wire::{containerd, cri};
 use super::{Containerd, convert};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineErrorKind, EngineResult};
 use crate::domain::runtime::inventory::{ResourceUser, StoredImage};
 
 impl Containerd {
     /// Lists all images in containerd. Never returns a partial list.
-    pub(crate) fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
+    pub(crate) fn images(&self) -> EngineResult<Vec<StoredImage>> {
         let mut stored = Vec::new();
         for image in list(&self.client)? {
             // The CRI only reports an image's build time in the status of a single image.
@@ -26,15 +26,15 @@ impl Containerd {
     }
 
     /// Removes an image and all its tags from containerd. Succeeds if the image does not exist.
-    pub(crate) fn remove_image(&self, image: &StoredImage) -> Result<(), EngineError> {
+    pub(crate) fn remove_image(&self, image: &StoredImage) -> EngineResult<()> {
         let rpc = Rpc::write("remove image", &image.id, "/runtime.v1.ImageService/RemoveImage");
         let image = Some(cri::ImageSpec { image: image.id.clone() });
-        self.client.request(&rpc, &cri::RemoveImageRequest { image })
+        self.client.request(&rpc, &cri::ImageRequest { image, verbose: false })
     }
 
     /// Lists everything that uses an image or volume in containerd. This includes all containers
     /// and sandboxes in the CRI's namespace, and containerd itself, which needs the sandbox image.
-    pub(crate) fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
+    pub(crate) fn resource_users(&self) -> EngineResult<Vec<ResourceUser>> {
         let method = "/containerd.services.containers.v1.Containers/List";
         let rpc = Rpc::read("list all containers", "", method);
         let all: containerd::ListContainersResponse = self.client.request(&rpc, &())?;
@@ -75,7 +75,7 @@ impl Containerd {
     }
 }
 
-fn list(client: &Client) -> Result<Vec<cri::Image>, EngineError> {
+fn list(client: &Client) -> EngineResult<Vec<cri::Image>> {
     let rpc = Rpc::read("list images", "", "/runtime.v1.ImageService/ListImages");
     Ok(client.request::<cri::ListImagesResponse>(&rpc, &())?.images)
 }

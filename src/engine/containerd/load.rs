@@ -18,8 +18,8 @@ use super::grpc::Code;
 use super::state_dirs::StateDirs;
 use super::wire::containerd::{self, WriteContentRequest};
 use super::{Containerd, reference};
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{Conflict, InvalidSpec, Timeout, Transient};
+use crate::domain::runtime::error::{EngineError, EngineResult};
 use crate::engine::archive::{self, Kind};
 use crate::limits::{
     ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, MAX_ARCHIVE_METADATA_BYTES,
@@ -61,17 +61,21 @@ struct Blob {
 impl Containerd {
     /// Loads the images in `archive` into containerd and returns their names. See
     /// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
-    pub(crate) fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
+    pub(crate) fn load_images(&self, archive: &mut dyn Read) -> EngineResult<Vec<String>> {
         let rpc = Rpc::write("load images", "", "/containerd.services.content.v1.Content/Write");
         // Wait briefly for the lock, because `delete_stale_lease` also takes it for a short time.
         let Some(_guard) = LOAD_LOCK.try_lock_for(Duration::from_millis(ENGINE_STATE_LAG_MS))
         else {
             return Err(rpc.error(Conflict, "another archive is being loaded; try again later"));
         };
-        let lease = Lease::create(&self.client, self.dirs.lease_name())?;
-        let loaded = ArchiveLoader { client: &self.client, rpc, lease: &lease.0, blob_count: 0 }
-            .load(archive);
-        lease.delete(&self.client);
+        let lease = self.dirs.lease_name();
+        delete_lease(&self.client, &lease);
+        let create = Rpc { method: "/containerd.services.leases.v1.Leases/Create", ..rpc };
+        let request = containerd::Lease { id: lease.clone(), sync: false };
+        self.client.request::<()>(&create, &request)?;
+        let loader = ArchiveLoader { client: &self.client, rpc, lease: &lease, blob_count: 0 };
+        let loaded = loader.load(archive);
+        delete_lease(&self.client, &lease);
         loaded
     }
 }
@@ -80,31 +84,17 @@ impl Containerd {
 /// keep the partly loaded content forever.
 pub(super) fn delete_stale_lease(client: &Client, dirs: &StateDirs) {
     if let Some(_guard) = LOAD_LOCK.try_lock() {
-        Lease(dirs.lease_name()).delete(client);
+        delete_lease(client, &dirs.lease_name());
     }
 }
 
-/// A containerd lease, which protects blobs that no image refers to yet from garbage collection. An
-/// agent always uses the same lease name, so that it can find the lease again after a crash.
-struct Lease(String);
-
-impl Lease {
-    fn create(client: &Client, name: String) -> Result<Self, EngineError> {
-        let lease = Self(name);
-        lease.delete(client);
-        let rpc = Rpc::write("load images", "", "/containerd.services.leases.v1.Leases/Create");
-        let request = containerd::Lease { id: lease.0.clone(), sync: false };
-        client.request::<()>(&rpc, &request)?;
-        Ok(lease)
-    }
-
-    fn delete(&self, client: &Client) {
-        let rpc = Rpc::write("load images", "", "/containerd.services.leases.v1.Leases/Delete");
-        // Ignore errors: the lease may not exist, and one that remains is deleted on the next
-        // reconnect or image load.
-        let request = containerd::Lease { id: self.0.clone(), sync: true };
-        let _ = client.call::<()>(&rpc, &request);
-    }
+/// Deletes a containerd lease, which protects blobs that no image refers to yet from garbage
+/// collection. An agent always uses the same lease name, so that it finds the lease after a crash.
+fn delete_lease(client: &Client, name: &str) {
+    let rpc = Rpc::write("load images", "", "/containerd.services.leases.v1.Leases/Delete");
+    // Ignore errors: the lease may not exist, and one that remains is deleted on the next
+    // reconnect or image load.
+    let _ = client.call::<()>(&rpc, &containerd::Lease { id: name.to_owned(), sync: true });
 }
 
 /// The state of an image archive that is being loaded into containerd.
@@ -117,7 +107,7 @@ struct ArchiveLoader<'a> {
 }
 
 impl ArchiveLoader<'_> {
-    fn load(mut self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
+    fn load(mut self, archive: &mut dyn Read) -> EngineResult<Vec<String>> {
         let (mut files, mut links) = (BTreeMap::new(), BTreeMap::new());
         let mut manifests = None;
         let rpc = self.rpc;
@@ -141,10 +131,7 @@ impl ArchiveLoader<'_> {
         let manifests = manifests.ok_or_else(|| {
             self.invalid_archive("manifest.json is missing; create the archive with `docker save`")
         })?;
-        let find = |name: &str| {
-            let name = links.get(name).map_or(name, String::as_str);
-            files.get(name).cloned()
-        };
+        let find = |name: &str| files.get(links.get(name).map_or(name, String::as_str)).cloned();
         let mut names = Vec::new();
         for image in manifests {
             names.extend(self.create_image(&image, &find)?);
@@ -152,11 +139,7 @@ impl ArchiveLoader<'_> {
         Ok(names)
     }
 
-    fn read_manifests(
-        &self,
-        size: u64,
-        file: &mut dyn Read,
-    ) -> Result<Vec<ArchiveManifest>, EngineError> {
+    fn read_manifests(&self, size: u64, file: &mut dyn Read) -> EngineResult<Vec<ArchiveManifest>> {
         if size > MAX_ARCHIVE_METADATA_BYTES {
             return Err(self.invalid_archive("manifest.json is too large"));
         }
@@ -173,7 +156,7 @@ impl ArchiveLoader<'_> {
         &mut self,
         image: &ArchiveManifest,
         find: &dyn Fn(&str) -> Option<Blob>,
-    ) -> Result<Vec<String>, EngineError> {
+    ) -> EngineResult<Vec<String>> {
         let blob = |name: &String| {
             find(name).ok_or_else(|| self.invalid_archive(&format!("{name} is missing")))
         };
@@ -201,7 +184,7 @@ impl ArchiveLoader<'_> {
 
     /// Gives an image manifest a name in containerd, then waits until the CRI reports the image.
     /// The CRI learns of new images asynchronously, through an event.
-    fn tag_image(&self, name: &str, manifest: &Blob, id: &str) -> Result<(), EngineError> {
+    fn tag_image(&self, name: &str, manifest: &Blob, id: &str) -> EngineResult<()> {
         let target = containerd::Descriptor {
             media_type: MANIFEST_MEDIA_TYPE.to_owned(),
             digest: manifest.digest.clone(),
@@ -221,9 +204,8 @@ impl ArchiveLoader<'_> {
         let deadline_ms = clock::boot_ms() + ENGINE_LOADED_MS;
         while self.client.image_status(name)?.is_none_or(|image| image.id != id) {
             if clock::boot_ms() > deadline_ms {
-                return Err(
-                    create.error(Timeout, "timed out waiting for the image to appear in the CRI")
-                );
+                let message = "timed out waiting for the image to appear in the CRI";
+                return Err(create.error(Timeout, message));
             }
             thread::park_timeout(Duration::from_millis(ENGINE_STATE_LAG_POLL_INTERVAL_MS));
         }
@@ -236,7 +218,7 @@ impl ArchiveLoader<'_> {
         size: u64,
         content: &mut dyn Read,
         labels: BTreeMap<String, String>,
-    ) -> Result<Blob, EngineError> {
+    ) -> EngineResult<Blob> {
         self.blob_count += 1;
         let reference = format!("{}-{}", self.lease, self.blob_count);
         let total = i64::try_from(size).unwrap_or(i64::MAX);
@@ -244,7 +226,7 @@ impl ArchiveLoader<'_> {
         let mut request = WriteContentRequest { action, reference, total, ..Default::default() };
         let timeout = self.client.timeouts.stall;
         let failed = |failure| self.client.to_engine_error(&self.rpc, &failure, timeout);
-        let mut stream = self.client.bidi_stream(&self.rpc, ("containerd-lease", self.lease))?;
+        let mut stream = self.client.bidi_stream(&self.rpc, "containerd-lease", self.lease)?;
         let mut blob = Blob { digest: String::new(), size };
         let mut chunk = vec![0; UPLOAD_CHUNK_BYTES];
         loop {
@@ -263,9 +245,7 @@ impl ArchiveLoader<'_> {
                 }
                 // The content store already has this blob, from another image or an earlier load.
                 Err(status) if length == 0 && status.code == Code::AlreadyExists => {}
-                Err(status) => {
-                    return Err(self.rpc.status_error(Transient, status));
-                }
+                Err(status) => return Err(self.rpc.status_error(Transient, status)),
             }
             if length == 0 {
                 return Ok(blob);

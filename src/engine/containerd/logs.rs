@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::client::Client;
-use super::wire::cri;
+use super::wire::cri::state::{CREATED, RUNNING};
 use super::{Containerd, log_rotation};
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{ContainerNotFound, Transient};
+use crate::domain::runtime::error::{EngineError, EngineResult};
 use crate::engine::logs::files::{Follower, Log};
 use crate::engine::{LogReader, LogRequest};
 
@@ -20,12 +20,10 @@ impl Containerd {
         &self,
         id: &ContainerId,
         request: LogRequest,
-    ) -> Result<LogReader, EngineError> {
+    ) -> EngineResult<LogReader> {
         let log_error =
             |kind, text: String| EngineError::new(kind, "read the log of", id.as_str(), text);
-        let Some(status) =
-            self.client.container_status(id.as_str())?.and_then(|response| response.status)
-        else {
+        let Some(status) = self.client.container_status(id.as_str())? else {
             return Err(log_error(ContainerNotFound, "no such container".into()));
         };
         let Some(dir) = PathBuf::from(status.log_path).parent().map(PathBuf::from) else {
@@ -44,10 +42,8 @@ impl Containerd {
 }
 
 fn has_exited(client: &Client, id: &ContainerId) -> io::Result<bool> {
-    let response = client.container_status(id.as_str());
     // Fail if containerd is unreachable. The log files remain, but it is unknown whether the
     // container will write more.
-    let status = response.map_err(io::Error::other)?.and_then(|response| response.status);
-    Ok(!status
-        .is_some_and(|status| matches!(status.state, cri::state::CREATED | cri::state::RUNNING)))
+    let status = client.container_status(id.as_str()).map_err(io::Error::other)?;
+    Ok(!status.is_some_and(|status| matches!(status.state, CREATED | RUNNING)))
 }

@@ -41,12 +41,11 @@ use self::state_dirs::StateDirs;
 use super::cancel_set::EventSlot;
 use super::exec::Exec;
 use super::timeouts::Timeouts;
-use super::trust;
-use super::trust::{Trust, TrustFile};
+use super::trust::{self, Trust, TrustFile};
 use crate::domain::ids::{ContainerId, EngineId, Uid};
 use crate::domain::runtime::capabilities::{Capabilities, EngineInfo};
 use crate::domain::runtime::container::{ContainerDetails, ContainerSummary};
-use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::error::EngineResult;
 use crate::domain::runtime::inventory::StoredVolume;
 use crate::domain::runtime::streams::Attach;
 
@@ -78,7 +77,7 @@ impl Containerd {
         }
     }
 
-    pub(super) fn ping(&self) -> Result<EngineInfo, EngineError> {
+    pub(super) fn ping(&self) -> EngineResult<EngineInfo> {
         let version = self.client.version()?;
         Ok(EngineInfo {
             name: "containerd".into(),
@@ -92,11 +91,11 @@ impl Containerd {
         })
     }
 
-    pub(super) fn identity(&self) -> Result<Option<EngineId>, EngineError> {
+    pub(super) fn identity(&self) -> EngineResult<Option<EngineId>> {
         Ok(self.client.uuid()?.filter(|uuid| !uuid.is_empty()).map(EngineId::new))
     }
 
-    pub(super) fn list(&self) -> Result<Vec<ContainerSummary>, EngineError> {
+    pub(super) fn list(&self) -> EngineResult<Vec<ContainerSummary>> {
         // List sandboxes before containers, so that a sandbox whose container is created between
         // the two calls is not mistaken for an empty sandbox.
         let sandboxes = self.client.list_sandboxes(None)?;
@@ -108,10 +107,7 @@ impl Containerd {
         Ok(listed)
     }
 
-    pub(super) fn inspect(
-        &self,
-        name_or_id: &str,
-    ) -> Result<Option<ContainerDetails>, EngineError> {
+    pub(super) fn inspect(&self, name_or_id: &str) -> EngineResult<Option<ContainerDetails>> {
         let details = self.client.inspect(name_or_id)?;
         if let Some(ContainerDetails { id, labels: Some(labels), .. }) = &details {
             self.owners.insert(id, &labels.uid);
@@ -119,24 +115,20 @@ impl Containerd {
         Ok(details)
     }
 
-    pub(super) fn trust_file(
-        &self,
-        host: &str,
-        trust: Trust<'_>,
-    ) -> Result<TrustFile, EngineError> {
+    pub(super) fn trust_file(&self, host: &str, trust: Trust<'_>) -> EngineResult<TrustFile> {
         let config_path = self.client.settings()?.registry.map(|registry| registry.config_path);
         trust::containerd_file(config_path.as_deref(), host, trust)
     }
 
-    pub(super) fn image_id(&self, image: &str) -> Result<Option<String>, EngineError> {
-        self.client.image_status(image).map(|found| found.map(|image| image.id))
+    pub(super) fn image_id(&self, image: &str) -> EngineResult<Option<String>> {
+        Ok(self.client.image_status(image)?.map(|image| image.id))
     }
 
-    pub(super) fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
+    pub(super) fn volumes(&self) -> EngineResult<Vec<StoredVolume>> {
         self.dirs.volumes()
     }
 
-    pub(super) fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
+    pub(super) fn remove_volume(&self, name: &str) -> EngineResult<()> {
         self.dirs.remove_volume(name)
     }
 
@@ -145,7 +137,7 @@ impl Containerd {
         id: &ContainerId,
         command: &[String],
         attach: Attach,
-    ) -> Result<Box<dyn Exec>, EngineError> {
+    ) -> EngineResult<Box<dyn Exec>> {
         Ok(Box::new(exec::start(&self.client, id, command, attach)?))
     }
 

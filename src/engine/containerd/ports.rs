@@ -12,7 +12,7 @@ use super::annotations::{self, Annotations};
 use super::client::{Client, Rpc};
 use super::remove;
 use super::wire::cri::{sandbox_state, state};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::workload::Port;
 use crate::engine::host::ports;
 
@@ -31,13 +31,11 @@ pub(super) struct PortReservation<'a> {
 /// Assigns a free host port to each port that does not specify one. Fails if the host has no free
 /// port.
 pub(super) fn assign_host_ports(ports: &[Port]) -> io::Result<Vec<Port>> {
-    let assign = |port: &Port| match port.host_port {
-        Some(_) => Ok(port.clone()),
-        None => {
-            ports::find_free(port).map(|number| Port { host_port: Some(number), ..port.clone() })
-        }
-    };
-    ports.iter().map(assign).collect()
+    let mut assigned = ports.to_vec();
+    for port in assigned.iter_mut().filter(|port| port.host_port.is_none()) {
+        port.host_port = Some(ports::find_free(port)?);
+    }
+    Ok(assigned)
 }
 
 impl PortReservations {
@@ -52,15 +50,14 @@ impl PortReservations {
         client: &Client,
         rpc: &Rpc,
         ports: &[Port],
-    ) -> Result<PortReservation<'a>, EngineError> {
+    ) -> EngineResult<PortReservation<'a>> {
         let mut reservation = PortReservation { reservations: self, ports: Vec::new() };
         if ports.is_empty() {
             return Ok(reservation);
         }
         {
             let mut reserved = self.0.lock();
-            if let Some(port) = ports.iter().find(|port| reserved.iter().any(|o| overlap(o, port)))
-            {
+            if let Some(port) = ports.iter().find(|port| overlaps_any(port, &*reserved)) {
                 return Err(port_in_use(rpc, port, "another workload that is starting"));
             }
             reserved.extend(ports.iter().cloned());
@@ -74,16 +71,13 @@ impl PortReservations {
 
 impl Drop for PortReservation<'_> {
     fn drop(&mut self) {
-        let mut reserved = self.reservations.0.lock();
-        for port in &self.ports {
-            reserved.remove(port);
-        }
+        self.reservations.0.lock().retain(|port| !self.ports.contains(port));
     }
 }
 
 /// Checks all pod sandboxes, including those of other agents, for conflicts with `ports`. Stops a
 /// conflicting sandbox if its container is not running, and fails otherwise.
-fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> Result<(), EngineError> {
+fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> EngineResult<()> {
     let sandboxes = client.list_sandboxes(None)?;
     let containers = client.list_containers(None)?;
     let by_sandbox: BTreeMap<&str, _> =
@@ -96,8 +90,7 @@ fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> Result<(), E
             continue;
         }
         let sandbox_ports = Annotations::decode(&sandbox.annotations).ports;
-        let Some(port) = ports.iter().find(|port| sandbox_ports.iter().any(|o| overlap(o, port)))
-        else {
+        let Some(port) = ports.iter().find(|port| overlaps_any(port, &sandbox_ports)) else {
             continue;
         };
         match container.map(|item| item.state) {
@@ -115,6 +108,10 @@ fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> Result<(), E
     Ok(())
 }
 
+fn overlaps_any<'a>(port: &Port, others: impl IntoIterator<Item = &'a Port>) -> bool {
+    others.into_iter().any(|other| overlap(other, port))
+}
+
 /// Returns true if two port mappings use the same host port and protocol on overlapping addresses.
 fn overlap(first: &Port, second: &Port) -> bool {
     first.protocol == second.protocol
@@ -123,8 +120,6 @@ fn overlap(first: &Port, second: &Port) -> bool {
 }
 
 fn port_in_use(rpc: &Rpc, port: &Port, owner: &str) -> EngineError {
-    rpc.error(
-        EngineErrorKind::Transient,
-        format!("port {} is already in use by {owner}", annotations::format_port(port)),
-    )
+    let message = format!("port {} is already in use by {owner}", annotations::format_port(port));
+    rpc.error(EngineErrorKind::Transient, message)
 }

@@ -7,8 +7,8 @@ use super::grpc::connection::TransportError;
 use super::pull_progress::ProgressTracker;
 use super::wire::cri;
 use super::{Containerd, reference};
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, Transient};
+use crate::domain::runtime::error::EngineResult;
 use crate::domain::spec::image_ref::host_of;
 use crate::domain::spec::registry::Secret;
 use crate::domain::status::workload::PullProgress;
@@ -28,7 +28,7 @@ impl Containerd {
         PullRequest { image, auth, .. }: PullRequest<'_>,
         cancel: &Cancel,
         on_progress: &mut dyn FnMut(PullProgress),
-    ) -> Result<bool, EngineError> {
+    ) -> EngineResult<bool> {
         let rpc = Rpc::write("pull", image, PULL);
         if let Some(problem) = reference::validation_error(image) {
             return Err(rpc.error(InvalidSpec, problem));
@@ -54,7 +54,7 @@ impl Containerd {
                     if progress.poll(&self.client) {
                         on_progress(progress.totals());
                     }
-                    let waited = clock::boot_ms().saturating_sub(progress.last_progress_ms());
+                    let waited = clock::boot_ms().saturating_sub(progress.last_progress_ms);
                     if u128::from(waited) > timeout.as_millis() {
                         return Err(self.client.to_engine_error(&rpc, &failure, timeout));
                     }
@@ -71,10 +71,8 @@ impl Containerd {
             // verification and report only the certificate error. A real certificate error is not
             // possible, because the first attempt skips verification.
             let is_insecure = auth.is_some_and(|auth| auth.insecure);
-            match is_insecure && error.message.contains("x509: ") {
-                true => rpc.error(Transient, "not found"),
-                false => error,
-            }
+            let is_not_found = is_insecure && error.message.contains("x509: ");
+            if is_not_found { rpc.error(Transient, "not found") } else { error }
         })?;
         decode::<()>(&rpc, response.unwrap_or_default())?;
         let Some(after) = self.client.image_status(image)? else {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::client::{Client, Rpc, decode};
 use super::wire::containerd;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineErrorKind, EngineResult};
 use crate::domain::spec::image_ref::{host_of, path_of};
 use crate::domain::status::workload::PullProgress;
 use crate::limits::{PULL_LAYERS, QUIET_PULL_MS};
@@ -28,7 +28,8 @@ pub(super) struct ProgressTracker {
     /// The boot-clock time in milliseconds at which all started downloads were complete. From then
     /// on containerd is unpacking the image, and no progress can be observed.
     unpacking_since_ms: Option<u64>,
-    last_progress_ms: u64,
+    /// The boot-clock time in milliseconds at which the pull last made progress.
+    pub last_progress_ms: u64,
 }
 
 #[derive(Debug)]
@@ -60,11 +61,6 @@ impl ProgressTracker {
         Self { origin, blobs: BTreeMap::new(), unpacking_since_ms: None, last_progress_ms }
     }
 
-    /// Returns the boot-clock time in milliseconds at which the pull last made progress.
-    pub fn last_progress_ms(&self) -> u64 {
-        self.last_progress_ms
-    }
-
     /// Returns the downloaded and total bytes, summed over the image's blobs whose download has
     /// started.
     pub fn totals(&self) -> PullProgress {
@@ -85,7 +81,7 @@ impl ProgressTracker {
         progressed
     }
 
-    fn query(&mut self, client: &Client) -> Result<bool, EngineError> {
+    fn query(&mut self, client: &Client) -> EngineResult<bool> {
         let rpc = Rpc::read("get progress of", "a pull", LIST_INGESTS);
         let containerd::ListStatusesResponse { statuses } = client.request(&rpc, &())?;
         let is_new = |ingest: &containerd::Ingest| !self.blobs.contains_key(&ingest.reference);
@@ -144,11 +140,9 @@ impl Origin {
     /// Returns true if a manifest from this repository refers to the blob that is being written as
     /// `ingest`. An ingest's reference ends with the blob's digest.
     fn owns_ingest(&self, ingest: &str, registry_content: &[containerd::Content]) -> bool {
-        let is_from_repository = |content: &&containerd::Content| {
-            let repositories =
-                content.labels.get(&self.label).into_iter().flat_map(|all| all.split(','));
-            repositories.into_iter().any(|repository| repository == self.repository)
-        };
+        let is_listed = |all: &String| all.split(',').any(|name| name == self.repository);
+        let is_from_repository =
+            |content: &&containerd::Content| content.labels.get(&self.label).is_some_and(is_listed);
         let labels =
             registry_content.iter().filter(is_from_repository).flat_map(|item| &item.labels);
         let mut references =
@@ -158,15 +152,15 @@ impl Origin {
 }
 
 /// Lists all content in containerd's content store that has the given label.
-fn list_content(client: &Client, label: &str) -> Result<Vec<containerd::Content>, EngineError> {
+fn list_content(client: &Client, label: &str) -> EngineResult<Vec<containerd::Content>> {
     let rpc = Rpc::read("list content of", "an image", LIST_CONTENT);
-    let request = containerd::ListContentRequest { filters: vec![format!("labels.\"{label}\"")] };
+    let request = containerd::FilterRequest { filters: vec![format!("labels.\"{label}\"")] };
     let responses = collect_stream::<containerd::ListContentResponse>(client, &rpc, &request)?;
     Ok(responses.into_iter().flat_map(|response| response.content).collect())
 }
 
 /// Returns true if containerd is unpacking any image.
-fn is_unpacking(client: &Client) -> Result<bool, EngineError> {
+fn is_unpacking(client: &Client) -> EngineResult<bool> {
     let rpc = Rpc::read("list snapshots of", "an image", LIST_SNAPSHOTS);
     let snapshotter = match client.settings()?.containerd.snapshotter {
         unset if unset.is_empty() => "overlayfs".to_owned(),
@@ -182,7 +176,7 @@ fn collect_stream<R: prost::Message + Default>(
     client: &Client,
     rpc: &Rpc,
     request: &impl prost::Message,
-) -> Result<Vec<R>, EngineError> {
+) -> EngineResult<Vec<R>> {
     let mut stream = client.stream(client.connect(rpc)?, rpc, request)?;
     let timeout = client.timeouts.read;
     let deadline_ms = clock::boot_ms_after(timeout);

@@ -8,10 +8,10 @@ use super::convert;
 use super::grpc::{Code, Status};
 use super::wire::{Id, containerd, cri};
 use crate::domain::runtime::container::{ContainerDetails, label};
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{
     self, InvalidResponse, Transient, Unreachable,
 };
+use crate::domain::runtime::error::{EngineError, EngineResult};
 
 const CONTAINER_STATUS: &str = "/runtime.v1.RuntimeService/ContainerStatus";
 const STATUS: &str = "/runtime.v1.RuntimeService/Status";
@@ -20,27 +20,24 @@ impl Client {
     /// Returns containerd's version and the version of its CRI API.
     ///
     /// Fails with `Unreachable` if containerd does not serve CRI v1.
-    pub fn version(&self) -> Result<cri::VersionResponse, EngineError> {
+    pub fn version(&self) -> EngineResult<cri::VersionResponse> {
         let method = "/runtime.v1.RuntimeService/Version";
         let rpc = Rpc::read("get containerd version", "", method);
+        let cri_unavailable = format!(
+            "containerd at {} does not serve CRI v1: use containerd 1.6 or later, and remove \
+             `cri` from disabled_plugins in /etc/containerd/config.toml (it is disabled by \
+             default if containerd was installed with Docker)",
+            self.socket.display()
+        );
         self.call(&rpc, &())?.map_err(|status| match status.code {
-            Code::Unimplemented => rpc.error(Unreachable, self.cri_unavailable_message()),
+            Code::Unimplemented => rpc.error(Unreachable, cri_unavailable),
             _ => rpc.status_error(Transient, status),
         })
     }
 
-    fn cri_unavailable_message(&self) -> String {
-        let socket = self.socket().display();
-        format!(
-            "containerd at {socket} does not serve CRI v1: use containerd 1.6 or later, and \
-             remove `cri` from disabled_plugins in /etc/containerd/config.toml (it is disabled \
-             by default if containerd was installed with Docker)"
-        )
-    }
-
     /// Returns the random UUID that containerd generated when it created its data directory, or
     /// `None` if containerd does not report one.
-    pub fn uuid(&self) -> Result<Option<String>, EngineError> {
+    pub fn uuid(&self) -> EngineResult<Option<String>> {
         let method = "/containerd.services.introspection.v1.Introspection/Server";
         let rpc = Rpc::read("get containerd identity", "", method);
         let response = self.call::<containerd::ServerResponse>(&rpc, &())?;
@@ -49,7 +46,7 @@ impl Client {
 
     /// Returns the configuration that containerd reports in the verbose response of the CRI
     /// `Status` call.
-    pub fn settings(&self) -> Result<convert::Settings, EngineError> {
+    pub fn settings(&self) -> EngineResult<convert::Settings> {
         let rpc = Rpc::read("get containerd configuration", "", STATUS);
         let response: cri::StatusResponse =
             self.request(&rpc, &cri::StatusRequest { verbose: true })?;
@@ -58,10 +55,7 @@ impl Client {
 
     /// Lists all pod sandboxes, or only those for the container named `instance`. Never returns a
     /// partial list.
-    pub fn list_sandboxes(
-        &self,
-        instance: Option<&str>,
-    ) -> Result<Vec<cri::PodSandbox>, EngineError> {
+    pub fn list_sandboxes(&self, instance: Option<&str>) -> EngineResult<Vec<cri::PodSandbox>> {
         let method = "/runtime.v1.RuntimeService/ListPodSandbox";
         let rpc = Rpc::read("list sandboxes", instance.unwrap_or_default(), method);
         let filter =
@@ -81,7 +75,7 @@ impl Client {
     pub fn list_containers(
         &self,
         filter: Option<cri::ContainerFilter>,
-    ) -> Result<Vec<cri::Container>, EngineError> {
+    ) -> EngineResult<Vec<cri::Container>> {
         let method = "/runtime.v1.RuntimeService/ListContainers";
         let rpc = Rpc::read("list containers", "", method);
         let request = cri::ListContainersRequest { filter };
@@ -89,10 +83,9 @@ impl Client {
     }
 
     /// Lists the containers that have the given name or full ID.
-    pub fn find_containers(&self, name_or_id: &str) -> Result<Vec<cri::Container>, EngineError> {
+    pub fn find_containers(&self, name_or_id: &str) -> EngineResult<Vec<cri::Container>> {
         if is_full_id(name_or_id) {
-            let id = name_or_id.to_owned();
-            let filter = cri::ContainerFilter { id, label_selector: BTreeMap::new() };
+            let filter = cri::ContainerFilter { id: name_or_id.to_owned(), ..Default::default() };
             return self.list_containers(Some(filter));
         }
         let label_selector = name_selector(name_or_id);
@@ -104,17 +97,19 @@ impl Client {
     }
 
     /// Returns the CRI status of a container, or `None` if no container has this ID.
-    pub fn container_status(
-        &self,
-        id: &str,
-    ) -> Result<Option<cri::ContainerStatusResponse>, EngineError> {
+    pub fn container_status(&self, id: &str) -> EngineResult<Option<cri::ContainerStatus>> {
+        Ok(self.verbose_status(id)?.and_then(|response| response.status))
+    }
+
+    /// Returns a container's status with containerd's own details, or `None` if it is missing.
+    pub fn verbose_status(&self, id: &str) -> EngineResult<Option<cri::ContainerStatusResponse>> {
         let rpc = Rpc::read("inspect container", id, CONTAINER_STATUS);
         let request = cri::ContainerStatusRequest { container_id: id.to_owned(), verbose: true };
         not_found_as_none(&rpc, self.call(&rpc, &request)?)
     }
 
     /// Returns the CRI status of a pod sandbox, or `None` if no sandbox has this ID.
-    pub fn sandbox_status(&self, id: &str) -> Result<Option<cri::PodSandboxStatus>, EngineError> {
+    pub fn sandbox_status(&self, id: &str) -> EngineResult<Option<cri::PodSandboxStatus>> {
         let method = "/runtime.v1.RuntimeService/PodSandboxStatus";
         let rpc = Rpc::read("inspect sandbox", id, method);
         let response =
@@ -124,7 +119,7 @@ impl Client {
 
     /// Inspects a container by ID or name. If there is only a pod sandbox without a container, the
     /// sandbox is reported as a dead container. Returns `None` if neither exists.
-    pub fn inspect(&self, name_or_id: &str) -> Result<Option<ContainerDetails>, EngineError> {
+    pub fn inspect(&self, name_or_id: &str) -> EngineResult<Option<ContainerDetails>> {
         if is_full_id(name_or_id) {
             return self.inspect_by_id(name_or_id);
         }
@@ -139,8 +134,8 @@ impl Client {
         Ok(self.sandbox_status(&sandbox.id)?.map(convert::empty_sandbox_details))
     }
 
-    fn inspect_by_id(&self, id: &str) -> Result<Option<ContainerDetails>, EngineError> {
-        let Some(response) = self.container_status(id)? else {
+    fn inspect_by_id(&self, id: &str) -> EngineResult<Option<ContainerDetails>> {
+        let Some(response) = self.verbose_status(id)? else {
             return Ok(self.sandbox_status(id)?.map(convert::empty_sandbox_details));
         };
         let sandbox = match convert::sandbox_id(&response) {
@@ -154,11 +149,11 @@ impl Client {
 
     /// Returns the ID and metadata of an image, or `None` if the image is not present on the
     /// device.
-    pub fn image_status(&self, image: &str) -> Result<Option<convert::Image>, EngineError> {
+    pub fn image_status(&self, image: &str) -> EngineResult<Option<convert::Image>> {
         let method = "/runtime.v1.ImageService/ImageStatus";
         let rpc = Rpc::read("inspect image", image, method);
         let spec = cri::ImageSpec { image: image.to_owned() };
-        let request = cri::ImageStatusRequest { image: Some(spec), verbose: true };
+        let request = cri::ImageRequest { image: Some(spec), verbose: true };
         self.request(&rpc, &request).map(convert::image)
     }
 
@@ -169,18 +164,16 @@ impl Client {
         &self,
         rpc: &Rpc,
         kind: impl Fn(&Status) -> EngineErrorKind,
-    ) -> Result<(), EngineError> {
+    ) -> EngineResult<()> {
         match self.call::<()>(rpc, &Id { id: rpc.object.to_owned() })? {
-            Err(status) if status.code != Code::NotFound => {
-                Err(rpc.status_error(kind(&status), status))
-            }
-            _ => Ok(()),
+            Err(status) if status.code == Code::NotFound => Ok(()),
+            response => response.map_err(|status| rpc.status_error(kind(&status), status)),
         }
     }
 }
 
 /// Converts a `NotFound` status to `None`, and any other error status to a transient error.
-fn not_found_as_none<R>(rpc: &Rpc, response: Result<R, Status>) -> Result<Option<R>, EngineError> {
+fn not_found_as_none<R>(rpc: &Rpc, response: Result<R, Status>) -> EngineResult<Option<R>> {
     match response {
         Ok(response) => Ok(Some(response)),
         Err(status) if status.code == Code::NotFound => Ok(None),

@@ -6,10 +6,8 @@
 /// Returns an error message if `image` is not a valid image reference according to the grammar of
 /// `github.com/distribution/reference`.
 pub(super) fn validation_error(image: &str) -> Option<String> {
-    let (rest, digest) = match image.split_once('@') {
-        Some((rest, digest)) => (rest, Some(digest)),
-        None => (image, None),
-    };
+    let (rest, digest) = image.split_once('@').unzip();
+    let rest = rest.unwrap_or(image);
     let (name, tag) = match rest.rsplit_once(':') {
         // A colon before the last slash belongs to the registry's port.
         Some((name, tag)) if !tag.contains('/') => (name, Some(tag)),
@@ -23,11 +21,8 @@ pub(super) fn validation_error(image: &str) -> Option<String> {
         && path.split('/').all(is_component)
         && tag.is_none_or(is_tag)
         && digest.is_none_or(is_digest);
-    (!is_valid).then(|| {
-        format!(
-            "invalid image reference {image:?}; expected a reference like docker.io/library/nginx:1"
-        )
-    })
+    let hint = "expected a reference like docker.io/library/nginx:1";
+    (!is_valid).then(|| format!("invalid image reference {image:?}; {hint}"))
 }
 
 /// Expands a short image reference to the fully qualified form that containerd uses, by adding
@@ -54,11 +49,8 @@ fn is_host(text: &str) -> bool {
     }
     let (name, port) = text.split_once(':').map_or((text, None), |(n, p)| (n, Some(p)));
     let is_label = |label: &str| {
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-        !label.is_empty()
-            && label.bytes().all(is_allowed)
-            && !label.starts_with('-')
-            && !label.ends_with('-')
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-';
+        !label.is_empty() && label.chars().all(is_allowed) && label.trim_matches('-') == label
     };
     name.split('.').all(is_label) && port.is_none_or(is_port)
 }
@@ -70,17 +62,13 @@ fn is_port(text: &str) -> bool {
 /// Returns true for a valid repository path component: lowercase letters and digits, separated by
 /// one dot, one or two underscores, or any number of dashes.
 fn is_component(text: &str) -> bool {
-    let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let bytes = text.as_bytes();
-    let has_valid_ends = bytes.first().is_some_and(|b| is_alphanumeric(*b))
-        && bytes.last().is_some_and(|b| is_alphanumeric(*b));
-    let has_valid_chars =
-        bytes.iter().all(|byte| is_alphanumeric(*byte) || matches!(byte, b'.' | b'_' | b'-'));
-    let separators = text.split(|c: char| c.is_ascii_alphanumeric());
+    let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let has_valid_ends = text.starts_with(is_alphanumeric) && text.ends_with(is_alphanumeric);
+    let mut separators = text.split(is_alphanumeric);
     let is_valid_separator = |separator: &str| {
         matches!(separator, "" | "." | "_" | "__") || separator.bytes().all(|byte| byte == b'-')
     };
-    has_valid_ends && has_valid_chars && separators.into_iter().all(is_valid_separator)
+    has_valid_ends && separators.all(is_valid_separator)
 }
 
 fn is_tag(text: &str) -> bool {

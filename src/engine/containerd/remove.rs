@@ -1,15 +1,17 @@
 //! Sends signals to containerd containers, and removes containers and their pod sandboxes.
 
+use std::collections::BTreeSet;
+
 use super::Containerd;
 use super::client::{Client, Rpc};
 use super::grpc::{Code, Status};
 use super::queries::is_full_id;
 use super::wire::containerd;
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{
     self, Conflict, ContainerNotFound, InvalidSpec, Transient,
 };
+use crate::domain::runtime::error::EngineResult;
 use crate::util::signal;
 
 const KILL: &str = "/containerd.services.tasks.v1.Tasks/Kill";
@@ -21,7 +23,7 @@ const REMOVE_CONTAINER: &str = "/runtime.v1.RuntimeService/RemoveContainer";
 impl Containerd {
     /// Sends a signal through containerd's native task service. The CRI cannot do this: its
     /// `StopContainer` chooses the signal itself and follows it with SIGKILL after a timeout.
-    pub(crate) fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
+    pub(crate) fn signal(&self, id: &ContainerId, signal: &str) -> EngineResult<()> {
         // containerd sends the signal immediately, so the short read timeout is enough.
         let rpc = Rpc::read("signal container", id.as_str(), KILL);
         let Some(signal) = signal::number(signal) else {
@@ -36,10 +38,8 @@ impl Containerd {
             // containerd returns these codes both for a missing process and for a missing
             // container, so check whether the container exists.
             Code::NotFound | Code::FailedPrecondition => {
-                match self.client.container_status(id.as_str())? {
-                    Some(_) => Conflict,
-                    None => ContainerNotFound,
-                }
+                let exists = self.client.verbose_status(id.as_str())?.is_some();
+                if exists { Conflict } else { ContainerNotFound }
             }
             _ => Transient,
         };
@@ -48,29 +48,25 @@ impl Containerd {
 
     /// Removes the container with this ID, or all containers with this name, together with their
     /// sandboxes and logs. See [`Engine::remove`](crate::engine::Engine::remove) for the errors.
-    pub(crate) fn remove(&self, name_or_id: &str) -> Result<(), EngineError> {
+    pub(crate) fn remove(&self, name_or_id: &str) -> EngineResult<()> {
         let containers = self.client.find_containers(name_or_id)?;
-        let mut sandboxes: Vec<String> =
-            containers.iter().map(|item| item.pod_sandbox_id.clone()).collect();
-        let mut names: Vec<String> = containers
-            .iter()
-            .filter_map(|item| Some(item.metadata.as_ref()?.name.clone()))
-            .collect();
+        let (mut sandboxes, mut names) = (BTreeSet::new(), Vec::new());
+        for container in &containers {
+            sandboxes.insert(container.pod_sandbox_id.clone());
+            names.extend(container.metadata.clone().map(|metadata| metadata.name));
+        }
         if is_full_id(name_or_id) {
             if containers.is_empty()
                 && let Some(empty_sandbox) = self.client.sandbox_status(name_or_id)?
             {
                 names.extend(empty_sandbox.metadata.map(|metadata| metadata.name));
-                sandboxes.push(empty_sandbox.id);
+                sandboxes.insert(empty_sandbox.id);
             }
         } else {
-            sandboxes.extend(
-                self.client.list_sandboxes(Some(name_or_id))?.into_iter().map(|item| item.id),
-            );
+            let named = self.client.list_sandboxes(Some(name_or_id))?;
+            sandboxes.extend(named.into_iter().map(|sandbox| sandbox.id));
             names.push(name_or_id.to_owned());
         }
-        sandboxes.sort_unstable();
-        sandboxes.dedup();
         for sandbox in &sandboxes {
             stop_sandbox(&self.client, sandbox)?;
         }
@@ -97,7 +93,7 @@ impl Containerd {
     /// Kills and deletes the task of a container that the CRI wrongly considers exited. The CRI
     /// loses track of the task if the client disconnects before `StartContainer` returns
     /// (containerd 1.6.20).
-    fn delete_task(&self, id: &str) -> Result<(), EngineError> {
+    fn delete_task(&self, id: &str) -> EngineResult<()> {
         // Ignore errors: the container's process may have exited already.
         let _ = self.signal(&ContainerId::new(id), "SIGKILL");
         self.client.call_by_id(&Rpc::write("delete task of", id, DELETE_TASK), removal_error_kind)
@@ -105,12 +101,12 @@ impl Containerd {
 }
 
 /// Stops a pod sandbox, which kills its containers and releases its IP address and host ports.
-pub(super) fn stop_sandbox(client: &Client, id: &str) -> Result<(), EngineError> {
+pub(super) fn stop_sandbox(client: &Client, id: &str) -> EngineResult<()> {
     client.call_by_id(&Rpc::write("stop sandbox", id, STOP_SANDBOX), removal_error_kind)
 }
 
 /// Stops and removes a pod sandbox, including any container in it.
-pub(super) fn remove_sandbox(client: &Client, id: &str) -> Result<(), EngineError> {
+pub(super) fn remove_sandbox(client: &Client, id: &str) -> EngineResult<()> {
     stop_sandbox(client, id)?;
     client.call_by_id(&Rpc::write("remove sandbox", id, REMOVE_SANDBOX), removal_error_kind)
 }

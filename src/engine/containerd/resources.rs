@@ -9,8 +9,8 @@ use super::wire::cri::{LinuxContainerResources, UpdateContainerResourcesRequest}
 use super::{Containerd, runtime_spec};
 use crate::domain::ids::ContainerId;
 use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{ContainerNotFound, InvalidSpec, Transient};
+use crate::domain::runtime::error::EngineResult;
 use crate::domain::spec::workload::Resources;
 use crate::os::capacity;
 
@@ -79,7 +79,7 @@ impl Containerd {
         &self,
         id: &ContainerId,
         limits: &ResourceUpdate,
-    ) -> Result<(), EngineError> {
+    ) -> EngineResult<()> {
         let method = "/runtime.v1.RuntimeService/UpdateContainerResources";
         let rpc = Rpc::write("limit container", id.as_str(), method);
         // Patch the OCI spec first. The CRI update preserves the fields that it does not know, and

@@ -13,10 +13,10 @@ use super::grpc::{Code, Status};
 use super::wire::{Id, containerd};
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::container::label;
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{
     ContainerNotFound, InvalidResponse, Transient,
 };
+use crate::domain::runtime::error::{EngineError, EngineResult};
 use crate::domain::runtime::redact::Environment;
 use crate::domain::spec::security::Tmpfs;
 use crate::domain::spec::workload::{Network, Spec};
@@ -86,10 +86,7 @@ fn tmpfs(tmpfs: &Tmpfs) -> Value {
 /// `rpc.object`.
 ///
 /// Fails with `ContainerNotFound`, or with `InvalidResponse` if the spec is missing or not JSON.
-pub(super) fn read(
-    client: &Client,
-    rpc: &Rpc,
-) -> Result<(containerd::Container, Value), EngineError> {
+pub(super) fn read(client: &Client, rpc: &Rpc) -> EngineResult<(containerd::Container, Value)> {
     let get = Rpc { method: GET, ..*rpc };
     let request = Id { id: rpc.object.to_owned() };
     let response = client.call::<containerd::GetContainerResponse>(&get, &request)?;
@@ -104,7 +101,7 @@ pub(super) fn read(
 
 impl Containerd {
     /// Returns a container's environment variables from its OCI spec.
-    pub(crate) fn environment(&self, id: &ContainerId) -> Result<Environment, EngineError> {
+    pub(crate) fn environment(&self, id: &ContainerId) -> EngineResult<Environment> {
         let rpc = Rpc::read("inspect container", id.as_str(), GET);
         let (mut container, spec) = read(&self.client, &rpc)?;
         let env = spec.pointer("/process/env").and_then(Value::as_array);
@@ -123,7 +120,7 @@ fn to_engine_error(rpc: &Rpc, status: Status) -> EngineError {
 
 /// Merges `patch` into the OCI spec that containerd stores for the container named by `rpc.object`.
 /// Applying the same patch again changes nothing.
-pub(super) fn apply_patch(client: &Client, rpc: &Rpc, patch: &str) -> Result<(), EngineError> {
+pub(super) fn apply_patch(client: &Client, rpc: &Rpc, patch: &str) -> EngineResult<()> {
     let (mut container, full_spec) = read(client, rpc)?;
     let full_spec = patched(full_spec, patch).ok_or_else(|| {
         rpc.error(InvalidResponse, "the container's OCI spec patch is not valid JSON")

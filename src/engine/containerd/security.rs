@@ -48,6 +48,8 @@ pub(super) fn container_security_context(
 ) -> LinuxContainerSecurityContext {
     let security = &spec.security_context;
     let has = |option: &SecurityOpt| security.security_opts.contains(option);
+    let is_unconfined = has(&SecurityOpt::SeccompUnconfined);
+    let seccomp = if is_unconfined { profile::UNCONFINED } else { profile::RUNTIME_DEFAULT };
     let to_strings = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect();
     LinuxContainerSecurityContext {
         capabilities: Some(Capability {
@@ -68,14 +70,7 @@ pub(super) fn container_security_context(
         readonly_paths: to_strings(READ_ONLY_PATHS),
         // Request the default seccomp profile explicitly. Without one, containerd allows every
         // system call, unlike Docker.
-        seccomp: has_seccomp.then(|| {
-            let is_unconfined = has(&SecurityOpt::SeccompUnconfined);
-            builtin_profile(if is_unconfined {
-                profile::UNCONFINED
-            } else {
-                profile::RUNTIME_DEFAULT
-            })
-        }),
+        seccomp: has_seccomp.then(|| builtin_profile(seccomp)),
         apparmor: security.security_opts.iter().find_map(apparmor),
     }
 }
@@ -98,15 +93,11 @@ fn builtin_profile(profile_type: i32) -> SecurityProfile {
 }
 
 fn apparmor(option: &SecurityOpt) -> Option<SecurityProfile> {
-    match option {
-        SecurityOpt::AppArmor(name) if name == "unconfined" => {
-            Some(builtin_profile(profile::UNCONFINED))
-        }
-        SecurityOpt::AppArmor(name) => {
-            Some(SecurityProfile { profile_type: profile::LOCALHOST, localhost_ref: name.clone() })
-        }
-        _ => None,
+    let SecurityOpt::AppArmor(name) = option else { return None };
+    if name == "unconfined" {
+        return Some(builtin_profile(profile::UNCONFINED));
     }
+    Some(SecurityProfile { profile_type: profile::LOCALHOST, localhost_ref: name.clone() })
 }
 
 /// Returns the container's DNS configuration, or `None` to use the host's name servers.

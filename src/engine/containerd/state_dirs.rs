@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::config::LOG_FILE;
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::Transient;
+use crate::domain::runtime::error::{EngineError, EngineResult};
 use crate::domain::runtime::inventory::{StoredVolume, volume_parts};
 use crate::domain::spec::workload::{MountSource, Spec};
 use crate::limits::LOG_ORPHAN_MS;
@@ -59,10 +59,7 @@ impl StateDirs {
         let Some(dir) = self.log_dir(instance) else { return };
         for entry in fs::read_dir(&dir).into_iter().flatten().flatten() {
             let name = entry.file_name();
-            let is_log = name.to_str().is_some_and(|name| {
-                name == LOG_FILE || name.strip_prefix(LOG_FILE).is_some_and(|n| n.starts_with('.'))
-            });
-            if is_log {
+            if name.to_str().is_some_and(|name| name.split('.').next() == Some(LOG_FILE)) {
                 // Ignore errors: a log file that cannot be removed now is found again by the next
                 // cleanup.
                 let _ = fs::remove_file(entry.path());
@@ -109,7 +106,7 @@ impl StateDirs {
 
     /// Lists the named volumes in the agent's data directory. Disk errors are reported as
     /// `Transient`.
-    pub fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
+    pub fn volumes(&self) -> EngineResult<Vec<StoredVolume>> {
         let dir = self.volumes.display().to_string();
         let failed = |error: io::Error| {
             EngineError::new(Transient, "list volumes in", &*dir, error.to_string())
@@ -138,7 +135,7 @@ impl StateDirs {
 
     /// Removes a named volume and its contents. Succeeds if the volume does not exist. Disk errors
     /// are reported as `Transient`.
-    pub fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
+    pub fn remove_volume(&self, name: &str) -> EngineResult<()> {
         let failed = |message: String| EngineError::new(Transient, "remove volume", name, message);
         // Reject any volume name that could refer to a path outside the volumes directory.
         if volume_parts(name).is_none() || name.contains(['/', '\0']) {
@@ -170,12 +167,8 @@ impl StateDirs {
 
 /// Converts a path to the UTF-8 string that containerd's API requires.
 fn path_to_string(path: &Path) -> io::Result<String> {
-    path.to_str().map(str::to_owned).ok_or_else(|| {
-        io::Error::new(
-            io::ErrorKind::InvalidInput,
-            "the path of the data directory must be valid UTF-8",
-        )
-    })
+    let message = "the path of the data directory must be valid UTF-8";
+    path.to_str().map(str::to_owned).ok_or(io::Error::new(io::ErrorKind::InvalidInput, message))
 }
 
 #[cfg(test)]

@@ -2,143 +2,53 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde_json::{Value, json};
 
-use super::health::Healthcheck;
 use super::resources::Limits;
-use super::security::SecurityFields;
 use super::wire::HostPort;
+use super::{health, security};
 use crate::domain::protocol::operation::{AppNetwork, NewContainer};
 use crate::domain::runtime::container::label;
 use crate::domain::spec::health_check::HealthCheck;
 use crate::domain::spec::workload::{LogSpec, Mount, MountSource, Network, Port, Spec};
 
-/// Body of `POST /containers/create`.
-#[derive(Serialize, Debug)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct CreateRequest<'a> {
-    image: &'a str,
-    entrypoint: Option<&'a [String]>,
-    cmd: Option<&'a [String]>,
-    env: Vec<String>,
-    working_dir: Option<&'a str>,
-    user: Option<&'a str>,
-    hostname: Option<&'a str>,
-    labels: &'a BTreeMap<String, String>,
-    exposed_ports: BTreeMap<String, Empty>,
-    stop_signal: Option<&'a str>,
-    /// The grace period in seconds that the engine gives the container when the engine itself shuts
-    /// down.
-    stop_timeout: u64,
-    healthcheck: Option<Healthcheck<'a>>,
-    host_config: HostConfig<'a>,
-    networking_config: NetworkingConfig<'a>,
+/// Returns the body of `POST /containers/create`. Null fields are omitted when it is sent.
+pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck>) -> Value {
+    let spec = &new.manifest.spec;
+    let env: Vec<_> = new.env.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let exposed_ports: Value = spec.ports.iter().map(|port| (port_key(port), json!({}))).collect();
+    let endpoint = |network: &AppNetwork| json!({&network.name: {"Aliases": network.aliases}});
+    json!({
+        "Image": spec.image,
+        "Entrypoint": spec.entrypoint,
+        "Cmd": spec.command,
+        "Env": env,
+        "WorkingDir": spec.working_dir,
+        "User": spec.user,
+        "Hostname": spec.security_context.hostname,
+        "Labels": new.labels,
+        "ExposedPorts": exposed_ports,
+        "StopSignal": spec.stop.signal,
+        // The grace period in seconds that applies when the engine itself shuts down.
+        "StopTimeout": spec.stop.grace.0.div_ceil(1_000),
+        "Healthcheck": health_check.map(health::request_field),
+        "HostConfig": host_config(new, spec),
+        "NetworkingConfig": {"EndpointsConfig": new.network.as_ref().map_or(json!({}), endpoint)},
+    })
 }
 
-#[derive(Serialize, Debug)]
-struct Empty {}
-
-#[derive(Serialize, Debug)]
-#[serde(rename_all = "PascalCase")]
-struct HostConfig<'a> {
-    port_bindings: BTreeMap<String, Vec<HostPort>>,
-    mounts: Vec<WireMount<'a>>,
-    network_mode: &'a str,
-    restart_policy: RestartPolicy,
-    #[serde(flatten)]
-    limits: Limits<'a>,
-    #[serde(flatten)]
-    security: SecurityFields<'a>,
-    log_config: LogConfig<'a>,
-}
-
-/// Docker's restart policy. It is always `no`, because bargee restarts containers itself.
-#[derive(Serialize, Debug)]
-#[serde(rename_all = "PascalCase")]
-struct RestartPolicy {
-    name: &'static str,
-}
-
-#[derive(Serialize, Debug)]
-#[serde(rename_all = "PascalCase")]
-struct LogConfig<'a> {
-    #[serde(rename = "Type")]
-    driver: &'a str,
-    config: BTreeMap<&'static str, String>,
-}
-
-/// An entry of Docker's `HostConfig.Mounts`. This form fails if a bind source is missing, whereas
-/// the older `Binds` form creates the source.
-#[derive(Serialize, Debug)]
-#[serde(rename_all = "PascalCase")]
-struct WireMount<'a> {
-    #[serde(rename = "Type")]
-    kind: &'static str,
-    source: String,
-    target: &'a str,
-    read_only: bool,
-    volume_options: Option<VolumeOptions<'a>>,
-}
-
-#[derive(Serialize, Debug)]
-#[serde(rename_all = "PascalCase")]
-struct VolumeOptions<'a> {
-    labels: BTreeMap<&'static str, &'a str>,
-}
-
-#[derive(Serialize, Debug)]
-#[serde(rename_all = "PascalCase")]
-struct NetworkingConfig<'a> {
-    endpoints_config: BTreeMap<&'a str, Endpoint<'a>>,
-}
-
-/// The requested settings for a container's attachment to a network.
-#[derive(Serialize, Debug)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Endpoint<'a> {
-    pub aliases: &'a [String],
-}
-
-impl<'a> CreateRequest<'a> {
-    /// Builds the create request body for the container `new`.
-    pub fn new(new: &'a NewContainer) -> Self {
-        let spec = &new.manifest.spec;
-        Self {
-            image: &spec.image,
-            entrypoint: spec.entrypoint.as_deref(),
-            cmd: spec.command.as_deref(),
-            env: new.env.iter().map(|(name, value)| format!("{name}={value}")).collect(),
-            working_dir: spec.working_dir.as_deref(),
-            user: spec.user.as_deref(),
-            hostname: spec.security_context.hostname.as_deref(),
-            labels: &new.labels,
-            exposed_ports: spec.ports.iter().map(|port| (port_key(port), Empty {})).collect(),
-            stop_signal: spec.stop.signal.as_deref(),
-            stop_timeout: spec.stop.grace.0.div_ceil(1_000),
-            healthcheck: spec.health_check.as_ref().map(Healthcheck::new),
-            host_config: host_config(new, spec),
-            networking_config: networking_config(new.network.as_ref()),
-        }
+fn host_config(new: &NewContainer, spec: &Spec) -> Value {
+    let mut config = json!(Limits::new(&spec.resources));
+    config["PortBindings"] = json!(port_bindings(&spec.ports));
+    config["Mounts"] = spec.mounts.iter().map(|mount| wire_mount(new, mount)).collect();
+    config["NetworkMode"] = network_mode(new, spec).into();
+    // bargee restarts containers itself.
+    config["RestartPolicy"] = json!({"Name": "no"});
+    config["LogConfig"] = log_config(&spec.log);
+    for (name, value) in security::host_config_fields(&spec.security_context) {
+        config[name] = value;
     }
-
-    /// Replaces the request's health check with `check`. Does nothing if the manifest has no health
-    /// check.
-    pub fn with_health_check(self, check: &'a HealthCheck) -> Self {
-        let healthcheck = self.healthcheck.map(|_| Healthcheck::new(check));
-        Self { healthcheck, ..self }
-    }
-}
-
-fn host_config<'a>(new: &'a NewContainer, spec: &'a Spec) -> HostConfig<'a> {
-    HostConfig {
-        port_bindings: port_bindings(&spec.ports),
-        mounts: spec.mounts.iter().map(|mount| wire_mount(new, mount)).collect(),
-        network_mode: network_mode(new, spec),
-        restart_policy: RestartPolicy { name: "no" },
-        limits: Limits::new(&spec.resources),
-        security: SecurityFields::new(&spec.security_context),
-        log_config: log_config(&spec.log),
-    }
+    config
 }
 
 fn network_mode<'a>(new: &'a NewContainer, spec: &Spec) -> &'a str {
@@ -147,13 +57,6 @@ fn network_mode<'a>(new: &'a NewContainer, spec: &Spec) -> &'a str {
         (None, Network::None) => "none",
         (None, _) => "host",
     }
-}
-
-fn networking_config(network: Option<&AppNetwork>) -> NetworkingConfig<'_> {
-    let endpoints = network
-        .iter()
-        .map(|AppNetwork { name, aliases, .. }| (name.as_str(), Endpoint { aliases }));
-    NetworkingConfig { endpoints_config: endpoints.collect() }
 }
 
 fn port_key(port: &Port) -> String {
@@ -172,30 +75,30 @@ fn port_bindings(ports: &[Port]) -> BTreeMap<String, Vec<HostPort>> {
     bindings
 }
 
-fn wire_mount<'a>(new: &'a NewContainer, mount: &'a Mount) -> WireMount<'a> {
-    let (kind, source, volume_options) = match &mount.source {
-        MountSource::Host { path, .. } => ("bind", path.clone(), None),
-        MountSource::Volume(name) => {
-            let labels = shared_resource_labels(&new.labels);
-            ("volume", format!("{}{name}", new.volume_prefix), Some(VolumeOptions { labels }))
-        }
+/// Returns an entry of `HostConfig.Mounts`. This form fails if a bind source is missing, whereas
+/// the older `Binds` form creates the source.
+fn wire_mount(new: &NewContainer, mount: &Mount) -> Value {
+    let mut entry = match &mount.source {
+        MountSource::Host { path, .. } => json!({"Type": "bind", "Source": path}),
+        MountSource::Volume(name) => json!({
+            "Type": "volume",
+            "Source": format!("{}{name}", new.volume_prefix),
+            "VolumeOptions": {"Labels": shared_resource_labels(&new.labels)},
+        }),
     };
-    let Mount { target, read_only, .. } = mount;
-    WireMount { kind, source, target, read_only: *read_only, volume_options }
+    entry["Target"] = json!(mount.target);
+    entry["ReadOnly"] = json!(mount.read_only);
+    entry
 }
 
 /// Returns the subset of a container's labels that also applies to shared resources, namely its
 /// volumes and network.
-pub(super) fn shared_resource_labels(
-    labels: &BTreeMap<String, String>,
-) -> BTreeMap<&'static str, &str> {
-    [label::STORE, label::APPLICATION, label::NODE]
-        .into_iter()
-        .filter_map(|name| Some((name, labels.get(name)?.as_str())))
-        .collect()
+pub(super) fn shared_resource_labels(labels: &BTreeMap<String, String>) -> BTreeMap<&str, &str> {
+    let shared = [label::STORE, label::APPLICATION, label::NODE];
+    shared.into_iter().filter_map(|name| Some((name, labels.get(name)?.as_str()))).collect()
 }
 
-fn log_config(log: &LogSpec) -> LogConfig<'_> {
+fn log_config(log: &LogSpec) -> Value {
     let driver = if log.driver.is_empty() { "json-file" } else { &log.driver };
     let mut config = BTreeMap::new();
     // Other log drivers store nothing on the device and reject these options.
@@ -208,5 +111,5 @@ fn log_config(log: &LogSpec) -> LogConfig<'_> {
         // be none.
         config.insert("compress", "false".to_owned());
     }
-    LogConfig { driver, config }
+    json!({"Type": driver, "Config": config})
 }

@@ -6,7 +6,7 @@ use super::lines::Lines;
 use super::wire::EventLine;
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
 use crate::engine::EventStream;
 
 /// The Docker event filter that selects containers with bargee's labels. It lists the actions
@@ -21,7 +21,7 @@ pub(super) const FILTER: &str = concat!(
 pub(super) struct Events(pub Lines<BodyReader<'static>>);
 
 impl EventStream for Events {
-    fn next(&mut self) -> Result<ContainerEvent, EngineError> {
+    fn next(&mut self) -> EngineResult<ContainerEvent> {
         let message = loop {
             match self.0.next().map(|line| line.map(parse_event)) {
                 Ok(Some(Some(event))) => return Ok(event),

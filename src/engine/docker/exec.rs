@@ -1,6 +1,7 @@
 //! Runs commands in a container through the Docker exec API. The exec is created first, and then
 //! started on a connection that is upgraded to carry its input and output.
 
+use std::io::ErrorKind::{ConnectionReset, Interrupted, WouldBlock};
 use std::io::{self, Chain, Cursor, Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
@@ -8,16 +9,17 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
+use serde_json::json;
 
 use super::transport::{ApiRequest, ErrorKinds, TimeoutClass, Transport};
 use super::wire::IdResponse;
 use super::{Flavor, url};
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{
     Conflict, ContainerNotFound, InvalidSpec, Unreachable,
 };
+use crate::domain::runtime::error::{EngineError, EngineResult};
 use crate::domain::runtime::streams::{Attach, Input, Output, Size};
 use crate::engine::exec::{self, CALL, ExecInput};
 use crate::limits::{
@@ -31,31 +33,6 @@ use crate::os::http::stdcopy::{self, Frames};
 const DETACH_KEYS: &str = "ctrl-^,ctrl-_,ctrl-],ctrl-@,ctrl-^,ctrl-],ctrl-_,ctrl-^";
 
 const ERRORS: ErrorKinds = &[(400, InvalidSpec), (404, ContainerNotFound), (409, Conflict)];
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct CreateExecRequest<'a> {
-    attach_stdin: bool,
-    attach_stdout: bool,
-    attach_stderr: bool,
-    tty: bool,
-    detach_keys: &'static str,
-    cmd: &'a [String],
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct StartExecRequest {
-    detach: bool,
-    tty: bool,
-    /// The initial terminal size as rows and columns. Supported since Docker 23.
-    console_size: Option<[u16; 2]>,
-    /// The initial terminal height for Podman, which takes the size as `h` and `w`.
-    #[serde(rename = "h")]
-    rows: Option<u16>,
-    #[serde(rename = "w")]
-    columns: Option<u16>,
-}
 
 /// The state of an exec command, from `GET /exec/{id}/json`.
 #[derive(Deserialize)]
@@ -103,29 +80,29 @@ pub(super) fn start(
     container: &ContainerId,
     command: &[String],
     attach: Attach,
-) -> Result<Exec, EngineError> {
+) -> EngineResult<Exec> {
     let target = format!("{}/exec", url::container(container.as_str()));
-    let (attach_stdin, tty) = (attach.has_input, attach.terminal.is_some());
-    let create = CreateExecRequest {
-        attach_stdin,
-        attach_stdout: true,
-        attach_stderr: true,
-        tty,
-        detach_keys: DETACH_KEYS,
-        cmd: command,
-    };
+    let tty = attach.terminal.is_some();
+    let create = json!({
+        "AttachStdin": attach.has_input,
+        "AttachStdout": true,
+        "AttachStderr": true,
+        "Tty": tty,
+        "DetachKeys": DETACH_KEYS,
+        "Cmd": command,
+    });
     // Use the short read timeout, because callers do not wait as long for a command as for a
     // container.
-    let request = ApiRequest::post(CALL, container.as_str(), target)
-        .json(&create)?
-        .with_timeout_class(TimeoutClass::Read);
+    let request = ApiRequest::post(CALL, container.as_str(), target).json(create);
+    let request = request.with_timeout_class(TimeoutClass::Read);
     let created: IdResponse =
         transport.call(&request)?.check(&request, &[201], ERRORS)?.json(&request)?;
     let target = format!("/exec/{}/start", url::escape(&created.id));
     let (rows, columns) = attach.terminal.map(|size| (size.rows, size.columns)).unzip();
-    let console_size = rows.zip(columns).map(Into::into);
-    let start = StartExecRequest { detach: false, tty, console_size, rows, columns };
-    let request = ApiRequest::post(CALL, container.as_str(), target).json(&start)?;
+    // Docker 23 and later take the initial size as `ConsoleSize`, and Podman as `h` and `w`.
+    let size = rows.zip(columns);
+    let start = json!({"Detach": false, "Tty": tty, "ConsoleSize": size, "h": rows, "w": columns});
+    let request = ApiRequest::post(CALL, container.as_str(), target).json(start);
     let (buffered, stream) = transport.upgrade(&request, ERRORS)?;
     let exec = Exec {
         transport: Arc::clone(transport),
@@ -135,7 +112,7 @@ pub(super) fn start(
         attach,
         phase: ExecPhase::NoOutputYet,
     };
-    if transport.flavor() == Flavor::Docker {
+    if transport.flavor == Flavor::Docker {
         exec.wait_for_process()?;
     }
     if let Some(size) = attach.terminal {
@@ -145,7 +122,7 @@ pub(super) fn start(
     Ok(exec)
 }
 
-fn resize(transport: &Transport, id: &str, size: Size) -> Result<(), EngineError> {
+fn resize(transport: &Transport, id: &str, size: Size) -> EngineResult<()> {
     let target = format!("/exec/{}/resize?h={}&w={}", url::escape(id), size.rows, size.columns);
     let request = ApiRequest::post("resize terminal of", id, target);
     transport.call(&request.with_timeout_class(TimeoutClass::Read)).map(drop)
@@ -154,7 +131,7 @@ fn resize(transport: &Transport, id: &str, size: Size) -> Result<(), EngineError
 impl Exec {
     /// Waits until the command's process has started. Docker upgrades the connection before it
     /// calls the container runtime, which can hang.
-    fn wait_for_process(&self) -> Result<(), EngineError> {
+    fn wait_for_process(&self) -> EngineResult<()> {
         let (deadline_ms, mut pause_ms) =
             (clock::boot_ms() + EXEC_START_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS);
         loop {
@@ -182,19 +159,12 @@ impl Exec {
                 count.map(|count| (count > 0).then_some((stdcopy::OUT, count)))
             }
         };
-        match read {
-            // A connection reset here means that the command exited without reading all of its
-            // input.
-            Err(error)
-                if error.kind() == io::ErrorKind::ConnectionReset && self.attach.has_input =>
-            {
-                Ok(None)
-            }
-            read => read,
-        }
+        // A connection reset here means that the command exited without reading all of its input.
+        let is_reset = matches!(&read, Err(error) if error.kind() == ConnectionReset);
+        if is_reset && self.attach.has_input { Ok(None) } else { read }
     }
 
-    fn inspect(&self) -> Result<ExecState, EngineError> {
+    fn inspect(&self) -> EngineResult<ExecState> {
         let target = format!("/exec/{}/json", url::escape(&self.id));
         let request = ApiRequest::get("inspect exec in", self.container.as_str(), target);
         self.transport.call(&request)?.check(&request, &[200], ERRORS)?.json(&request)
@@ -202,14 +172,11 @@ impl Exec {
 
     /// Reads the next chunk of the command's output. Returns `None` if nothing arrives within
     /// `wait` or the output has closed.
-    fn read(&mut self, wait: Duration) -> Result<Option<Output>, EngineError> {
+    fn read(&mut self, wait: Duration) -> EngineResult<Option<Output>> {
         let mut buffer = vec![0; LOG_CHUNK_BYTES];
         // Use at least 1 ms, because a socket timeout of zero would mean no timeout.
-        let read = self
-            .stream()
-            .set_read_timeout(Some(wait.max(Duration::from_millis(1))))
-            .and_then(|()| self.read_chunk(&mut buffer));
-        match read {
+        let timeout_set = self.stream().set_read_timeout(Some(wait.max(Duration::from_millis(1))));
+        match timeout_set.and_then(|()| self.read_chunk(&mut buffer)) {
             Ok(Some((stream, count))) => {
                 buffer.truncate(count);
                 self.classify_output(stream, buffer).map(Some)
@@ -220,7 +187,7 @@ impl Exec {
                 }
                 Ok(None)
             }
-            Err(error) if is_retryable(&error) => Ok(None),
+            Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => Ok(None),
             Err(error) => {
                 let message = format!("the connection to the engine was lost: {error}");
                 Err(EngineError::new(Unreachable, CALL, self.container.as_str(), message))
@@ -231,10 +198,10 @@ impl Exec {
     /// Classifies a chunk of output as stdout or stderr. Docker writes the reason for a failed
     /// start to stdout, so this detects that case on the first chunk and reports the text as
     /// stderr.
-    fn classify_output(&mut self, stream: u8, bytes: Vec<u8>) -> Result<Output, EngineError> {
+    fn classify_output(&mut self, stream: u8, bytes: Vec<u8>) -> EngineResult<Output> {
         if self.phase == ExecPhase::NoOutputYet {
             self.phase = ExecPhase::Streaming;
-            if self.transport.flavor() == Flavor::Docker {
+            if self.transport.flavor == Flavor::Docker {
                 let state = self.inspect()?;
                 if !state.running && state.pid == 0 {
                     let code = exec::start_failure_exit_code(&String::from_utf8_lossy(&bytes));
@@ -242,21 +209,13 @@ impl Exec {
                 }
             }
         }
-        let failed_to_start = matches!(self.phase, ExecPhase::FailedToStart(_));
-        Ok(if stream == stdcopy::OUT && !failed_to_start {
-            Output::Out(bytes)
-        } else {
-            Output::Err(bytes)
-        })
+        let is_stdout = stream == stdcopy::OUT && self.phase == ExecPhase::Streaming;
+        Ok(if is_stdout { Output::Out(bytes) } else { Output::Err(bytes) })
     }
 }
 
-fn is_retryable(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
-}
-
 impl exec::Exec for Exec {
-    fn next(&mut self, wait: Duration) -> Result<Option<Output>, EngineError> {
+    fn next(&mut self, wait: Duration) -> EngineResult<Option<Output>> {
         let deadline_ms = clock::boot_ms_after(wait);
         if matches!(self.phase, ExecPhase::NoOutputYet | ExecPhase::Streaming) {
             let read = self.read(wait)?;
@@ -301,7 +260,7 @@ impl exec::Exec for Exec {
         }))
     }
 
-    fn kill(&mut self) -> Result<(), EngineError> {
+    fn kill(&mut self) -> EngineResult<()> {
         if self.phase == ExecPhase::Finished {
             return Ok(());
         }

@@ -1,7 +1,7 @@
 //! Converts health checks to Docker's request format, and parses the health status that Docker
 //! reports. Performs no I/O.
 
-use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::wire;
 use crate::domain::message::Message;
@@ -10,31 +10,16 @@ use crate::domain::runtime::health::{Health, HealthResult};
 use crate::domain::spec::health_check::HealthCheck;
 use crate::domain::time::Millis;
 
-/// The `Healthcheck` field of Docker's container create request. Durations are in nanoseconds.
-#[derive(Serialize, Debug, Default)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Healthcheck<'a> {
-    test: Vec<&'a str>,
-    interval: Option<u64>,
-    timeout: Option<u64>,
-    start_period: Option<u64>,
-    retries: Option<u32>,
-}
-
-impl<'a> Healthcheck<'a> {
-    /// Converts a manifest's health check to Docker's format.
-    pub fn new(check: &'a HealthCheck) -> Self {
-        let HealthCheck::On(check) = check else {
-            return Self { test: vec!["NONE"], ..Self::default() };
-        };
-        Self {
-            test: check.test.to_list(),
-            interval: Some(nanoseconds(check.interval)),
-            timeout: Some(nanoseconds(check.timeout)),
-            start_period: Some(nanoseconds(check.start_period)),
-            retries: Some(check.retries),
-        }
-    }
+/// Returns the `Healthcheck` field of Docker's container create request.
+pub(super) fn request_field(check: &HealthCheck) -> Value {
+    let HealthCheck::On(check) = check else { return json!({"Test": ["NONE"]}) };
+    json!({
+        "Test": check.test.to_list(),
+        "Interval": nanoseconds(check.interval),
+        "Timeout": nanoseconds(check.timeout),
+        "StartPeriod": nanoseconds(check.start_period),
+        "Retries": check.retries,
+    })
 }
 
 fn nanoseconds(span: Millis) -> u64 {
@@ -80,7 +65,7 @@ mod tests {
     }
 
     fn to_json(check: &HealthCheck) -> Value {
-        request_body(&Healthcheck::new(check))
+        request_body(&request_field(check))
     }
 
     #[test]

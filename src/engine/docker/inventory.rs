@@ -10,8 +10,8 @@ use super::transport::ApiRequest;
 use super::wire::PullLine;
 use super::{Docker, url};
 use crate::domain::runtime::container::OwnerLabels;
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, Transient};
+use crate::domain::runtime::error::EngineResult;
 use crate::domain::runtime::inventory::{self, ResourceUser, StoredImage, StoredVolume};
 
 /// One entry in the response of `GET /images/json`.
@@ -63,43 +63,37 @@ struct Mount {
 
 impl Docker {
     /// Lists all of the engine's images. Never returns a partial list.
-    pub(crate) fn images(&self) -> Result<Vec<StoredImage>, EngineError> {
-        let request = ApiRequest::get("list images", "", "/images/json".into());
+    pub(crate) fn images(&self) -> EngineResult<Vec<StoredImage>> {
+        let request = ApiRequest::get("list images", "", "/images/json");
         let images: Option<Vec<Image>> = self.transport.get_json(&request)?;
         Ok(images.unwrap_or_default().into_iter().map(to_stored_image).collect())
     }
 
     /// Removes an image and all its tags. Succeeds if the image does not exist, and fails with
     /// `Conflict` if it is in use.
-    pub(crate) fn remove_image(&self, image: &StoredImage) -> Result<(), EngineError> {
+    pub(crate) fn remove_image(&self, image: &StoredImage) -> EngineResult<()> {
         // Remove each tag first. Removing an image with several tags by ID requires `force`, which
         // would also remove an image that a stopped container uses.
         for name in image.tags.iter().chain([&image.id]) {
-            self.transport.delete(
-                "remove image",
-                name,
-                format!("/images/{}", url::escape(name)),
-            )?;
+            let path = format!("/images/{}", url::escape(name));
+            self.transport.delete("remove image", name, path)?;
         }
         Ok(())
     }
 
     /// Uploads an image archive to the engine and returns the names of the loaded images. See
     /// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
-    pub(crate) fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<String>, EngineError> {
-        let request = ApiRequest::post("load images", "", "/images/load?quiet=1".into());
+    pub(crate) fn load_images(&self, archive: &mut dyn Read) -> EngineResult<Vec<String>> {
+        let request = ApiRequest::post("load images", "", "/images/load?quiet=1");
         // Check the archive format here, because the engine reports an invalid archive like an
         // internal error.
         let mut header = Vec::new();
-        let read = archive.take(TAR_BLOCK_BYTES).read_to_end(&mut header);
-        read.map_err(|error| {
-            request.error(InvalidSpec, format!("the upload was interrupted: {error}"))
-        })?;
+        if let Err(error) = archive.take(TAR_BLOCK_BYTES).read_to_end(&mut header) {
+            return Err(request.error(InvalidSpec, format!("the upload was interrupted: {error}")));
+        }
         if !may_be_archive(&header) {
-            return Err(request.error(
-                InvalidSpec,
-                "the upload is not an image archive; create one with `docker save`",
-            ));
+            let message = "the upload is not an image archive; create one with `docker save`";
+            return Err(request.error(InvalidSpec, message));
         }
         let reply = self.transport.upload(&request, &mut header.as_slice().chain(archive))?;
         let reply = reply.check(&request, &[200], &[])?;
@@ -118,8 +112,8 @@ impl Docker {
     }
 
     /// Lists the engine's volumes that have bargee's naming scheme. Never returns a partial list.
-    pub(crate) fn volumes(&self) -> Result<Vec<StoredVolume>, EngineError> {
-        let request = ApiRequest::get("list volumes", "", "/volumes".into());
+    pub(crate) fn volumes(&self) -> EngineResult<Vec<StoredVolume>> {
+        let request = ApiRequest::get("list volumes", "", "/volumes");
         let all =
             self.transport.get_json::<Volumes>(&request)?.volumes.unwrap_or_default().into_iter();
         let ours = all.filter(|volume| inventory::volume_parts(&volume.name).is_some());
@@ -128,14 +122,14 @@ impl Docker {
 
     /// Removes a named volume. Succeeds if the volume does not exist, and fails with `Conflict` if
     /// it is in use.
-    pub(crate) fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
+    pub(crate) fn remove_volume(&self, name: &str) -> EngineResult<()> {
         self.transport.delete("remove volume", name, format!("/volumes/{}", url::escape(name)))
     }
 
     /// Lists all containers, including those that are not bargee's, with the image and volumes that
     /// each one uses.
-    pub(crate) fn resource_users(&self) -> Result<Vec<ResourceUser>, EngineError> {
-        let request = ApiRequest::get("list all containers", "", "/containers/json?all=1".into());
+    pub(crate) fn resource_users(&self) -> EngineResult<Vec<ResourceUser>> {
+        let request = ApiRequest::get("list all containers", "", "/containers/json?all=1");
         let containers: Option<Vec<Container>> = self.transport.get_json(&request)?;
         Ok(containers.unwrap_or_default().into_iter().map(to_resource_user).collect())
     }

@@ -20,12 +20,8 @@ pub(super) struct Lines<R> {
 
 impl<R: Read> Lines<R> {
     pub fn new(reader: R) -> Self {
-        Self {
-            reader: BufReader::new(reader),
-            line: Vec::new(),
-            is_returned: false,
-            is_skipping: false,
-        }
+        let reader = BufReader::new(reader);
+        Self { reader, line: Vec::new(), is_returned: false, is_skipping: false }
     }
 
     /// Returns the next line without its newline, or `None` at the end of the stream. Text after

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use ureq::{Agent, BodyReader};
 
-use super::transport::{ApiRequest, TimeoutClass, Transport};
+use super::transport::TimeoutClass::{DeferredStream, FiniteStream};
+use super::transport::{ApiRequest, Transport};
 use super::url;
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineErrorKind, EngineResult};
 use crate::engine::cancel_set::{CancelSet, Cancelable};
 use crate::engine::{LogOptions, LogRequest};
 
@@ -43,7 +44,7 @@ impl Log {
 
     /// Sends the logs request and returns the response body. Fails with `ContainerNotFound` if the
     /// container does not exist.
-    pub fn open(&mut self) -> Result<&mut BodyReader<'static>, EngineError> {
+    pub fn open(&mut self) -> EngineResult<&mut BodyReader<'static>> {
         let tail = self.options.tail.map_or("all".to_owned(), |lines| lines.to_string());
         let target = format!(
             "{}/logs?stdout=1&stderr=1&follow={}&tail={tail}{}",
@@ -51,18 +52,10 @@ impl Log {
             u8::from(self.options.follow),
             if self.with_timestamps { "&timestamps=1" } else { "" },
         );
-        let class = if self.options.follow {
-            TimeoutClass::DeferredStream
-        } else {
-            TimeoutClass::FiniteStream
-        };
-        let request =
-            ApiRequest::get("read the log of", self.id.as_str(), target).with_timeout_class(class);
-        let body = self.transport.stream(
-            &self.connection,
-            &request,
-            &[(404, EngineErrorKind::ContainerNotFound)],
-        )?;
+        let mut request = ApiRequest::get("read the log of", self.id.as_str(), target);
+        request.timeout_class = if self.options.follow { DeferredStream } else { FiniteStream };
+        let errors = [(404, EngineErrorKind::ContainerNotFound)];
+        let body = self.transport.stream(&self.connection, &request, &errors)?;
         Ok(self.frames.insert(body))
     }
 }

@@ -32,7 +32,6 @@ use podman::conmon;
 
 pub(super) use podman::Flavor;
 
-use self::create::CreateRequest;
 use self::events::Events;
 use self::lines::Lines;
 use self::logs::Log;
@@ -49,11 +48,11 @@ use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::container::{
     ContainerDetails, ContainerState, ContainerSummary, label,
 };
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{
     Conflict, ContainerNotFound, ImageNotFound, InvalidResponse, InvalidSpec, NameConflict,
     Timeout, Transient, Unreachable,
 };
+use crate::domain::runtime::error::{EngineError, EngineResult};
 use crate::domain::runtime::redact::Environment;
 use crate::domain::runtime::streams::Attach;
 use crate::limits::ENGINE_STATE_LAG_POLL_INTERVAL_MS;
@@ -83,20 +82,24 @@ impl Docker {
     }
 
     pub(super) fn kind(&self) -> EngineKind {
-        self.transport.flavor().kind()
+        self.transport.flavor.kind()
     }
 
-    pub(super) fn ping(&self) -> Result<EngineInfo, EngineError> {
+    fn is_podman(&self) -> bool {
+        self.transport.flavor == Flavor::Podman
+    }
+
+    pub(super) fn ping(&self) -> EngineResult<EngineInfo> {
         self.transport.ping()
     }
 
-    pub(super) fn identity(&self) -> Result<Option<EngineId>, EngineError> {
+    pub(super) fn identity(&self) -> EngineResult<Option<EngineId>> {
         self.networks.clear_cache();
-        let request = ApiRequest::get("get engine identity", "", "/info".into());
+        let request = ApiRequest::get("get engine identity", "", "/info");
         match self.transport.call(&request) {
             Ok(reply) if reply.status == 200 => {
                 let info: Option<wire::Info> = reply.json(&request).ok();
-                Ok(info.and_then(|info| match self.transport.flavor() {
+                Ok(info.and_then(|info| match self.transport.flavor {
                     Flavor::Docker => info.identity(),
                     Flavor::Podman => podman::identity(&info.docker_root_dir),
                 }))
@@ -112,7 +115,7 @@ impl Docker {
         }
     }
 
-    pub(super) fn list(&self) -> Result<Vec<ContainerSummary>, EngineError> {
+    pub(super) fn list(&self) -> EngineResult<Vec<ContainerSummary>> {
         let filter = url::escape(&format!(r#"{{"label":["{}"]}}"#, label::UID));
         let target = format!("/containers/json?all=1&filters={filter}");
         let request = ApiRequest::get("list containers", "", target);
@@ -120,10 +123,7 @@ impl Docker {
         Ok(convert::list(reply.json(&request)?))
     }
 
-    pub(super) fn inspect(
-        &self,
-        name_or_id: &str,
-    ) -> Result<Option<ContainerDetails>, EngineError> {
+    pub(super) fn inspect(&self, name_or_id: &str) -> EngineResult<Option<ContainerDetails>> {
         // Once the exit is reported, the agent may start another container on the same ports.
         let container = self.inspect_after_cleanup(name_or_id, podman::awaits_port_cleanup)?;
         let Some(container) = container else { return Ok(None) };
@@ -132,26 +132,20 @@ impl Docker {
         let details = convert::container_details(container).map_err(invalid_response)?;
         // Check that the exit was not caused by Docker shutting down. Podman needs no check,
         // because its containers keep running when it stops.
-        if details.state == ContainerState::Exited && self.transport.flavor() == Flavor::Docker {
+        if details.state == ContainerState::Exited && !self.is_podman() {
             self.transport.check_accepts_connections()?;
         }
         Ok(Some(details))
     }
 
-    pub(super) fn environment(&self, id: &ContainerId) -> Result<Environment, EngineError> {
+    pub(super) fn environment(&self, id: &ContainerId) -> EngineResult<Environment> {
         let error = |kind, text| EngineError::new(kind, "inspect container", id.as_str(), text);
         let not_found = || error(ContainerNotFound, "no such container");
-        let container = self.inspect_raw(id.as_str())?.ok_or_else(not_found)?;
+        let container = self.transport.inspect(id.as_str())?.ok_or_else(not_found)?;
         let mut config = container.config.unwrap_or_default();
         let missing = "the engine did not report the container's environment";
         let variables = config.env.ok_or_else(|| error(InvalidResponse, missing))?;
         Ok(Environment { variables, secret_names: config.labels.remove(label::SECRETS) })
-    }
-
-    /// Returns the engine's unconverted inspect response, or `None` if the container does not
-    /// exist.
-    fn inspect_raw(&self, name_or_id: &str) -> Result<Option<wire::Container>, EngineError> {
-        inspect_container(&self.transport, name_or_id)
     }
 
     /// Inspects a container until `awaits_cleanup` is false for it. The wait is short because it
@@ -160,11 +154,11 @@ impl Docker {
         &self,
         name_or_id: &str,
         awaits_cleanup: fn(&wire::Container) -> bool,
-    ) -> Result<Option<wire::Container>, EngineError> {
+    ) -> EngineResult<Option<wire::Container>> {
         let deadline_ms = clock::boot_ms() + PODMAN_CLEANUP_MS;
         let mut pause_ms = ENGINE_STATE_LAG_POLL_INTERVAL_MS;
         loop {
-            let container = self.inspect_raw(name_or_id)?;
+            let container = self.transport.inspect(name_or_id)?;
             let is_pending = container.as_ref().is_some_and(awaits_cleanup);
             if !is_pending || clock::boot_ms() >= deadline_ms {
                 return Ok(container);
@@ -174,7 +168,7 @@ impl Docker {
         }
     }
 
-    pub(super) fn create(&self, new: &NewContainer) -> Result<ContainerId, EngineError> {
+    pub(super) fn create(&self, new: &NewContainer) -> EngineResult<ContainerId> {
         let ensure_network = || match &new.network {
             Some(AppNetwork { name, labels: Some(labels), .. }) => {
                 self.networks.ensure(&self.transport, name, labels)
@@ -183,7 +177,7 @@ impl Docker {
             None => Ok(()),
         };
         ensure_network()?;
-        let is_podman = self.transport.flavor() == Flavor::Podman;
+        let is_podman = self.is_podman();
         if is_podman {
             paths::check(&new.manifest.spec)?;
         }
@@ -192,10 +186,11 @@ impl Docker {
         if let Some(platform) = &new.manifest.spec.platform {
             target.push_str(&format!("&platform={}", url::escape(platform)));
         }
-        let create = CreateRequest::new(new);
-        let create =
-            if is_podman { create.with_health_check(&podman::HEALTH_CHECK) } else { create };
-        let request = ApiRequest::post("create container", name, target).json(&create)?;
+        let health_check = new.manifest.spec.health_check.as_ref();
+        let health_check =
+            health_check.map(|check| if is_podman { &podman::HEALTH_CHECK } else { check });
+        let body = create::request_body(new, health_check);
+        let request = ApiRequest::post("create container", name, target).json(body);
         let mut reply = self.transport.call(&request)?;
         if is_podman && podman::is_network_not_found(&reply.body) {
             self.networks.clear_cache();
@@ -210,14 +205,14 @@ impl Docker {
         Ok(ContainerId::new(created.id))
     }
 
-    pub(super) fn start(&self, id: &ContainerId) -> Result<(), EngineError> {
+    pub(super) fn start(&self, id: &ContainerId) -> EngineResult<()> {
         let target = format!("{}/start", url::container(id.as_str()));
         let request = ApiRequest::post("start container", id.as_str(), target);
         let mut reply = self.call_restoring_network(&request)?;
         if reply.status == 404 {
             // Either the container or its network is missing. `docker network prune` removes
             // networks whose containers are all stopped.
-            let Some(container) = self.inspect_raw(id.as_str())? else {
+            let Some(container) = self.transport.inspect(id.as_str())? else {
                 return Err(reply.to_error(ContainerNotFound, &request));
             };
             if !is_builtin_network_mode(&container.host_config.network_mode) {
@@ -235,12 +230,12 @@ impl Docker {
 
     /// Sends a request that needs the container's network. If Podman reports that the network is
     /// missing, this recreates the network and retries once.
-    fn call_restoring_network(&self, request: &ApiRequest) -> Result<Reply, EngineError> {
+    fn call_restoring_network(&self, request: &ApiRequest) -> EngineResult<Reply> {
         let reply = self.transport.call(request)?;
         if reply.status != 500 || !podman::is_network_not_found(&reply.body) {
             return Ok(reply);
         }
-        let Some(container) = self.inspect_raw(request.object)? else {
+        let Some(container) = self.transport.inspect(request.object)? else {
             return Err(reply.to_error(ContainerNotFound, request));
         };
         self.networks.restore_all(&self.transport, &container)?;
@@ -249,13 +244,13 @@ impl Docker {
 
     /// Removes other networks that have the same name as the container's network. Returns true if
     /// any was removed.
-    fn deduplicate_network(&self, id: &ContainerId) -> Result<bool, EngineError> {
-        let Some(container) = self.inspect_raw(id.as_str())? else { return Ok(false) };
+    fn deduplicate_network(&self, id: &ContainerId) -> EngineResult<bool> {
+        let Some(container) = self.transport.inspect(id.as_str())? else { return Ok(false) };
         let mode = container.host_config.network_mode.as_str();
         Ok(!is_builtin_network_mode(mode) && networks::remove_duplicates(&self.transport, mode)?)
     }
 
-    pub(super) fn signal(&self, id: &ContainerId, signal: &str) -> Result<(), EngineError> {
+    pub(super) fn signal(&self, id: &ContainerId, signal: &str) -> EngineResult<()> {
         let path = url::container(id.as_str());
         let target = format!("{path}/kill?signal={}", url::escape(signal));
         let request = ApiRequest::post("signal container", id.as_str(), target);
@@ -266,17 +261,17 @@ impl Docker {
         self.transport.call(&request)?.check(&request, &[200, 204], &errors).map(drop)
     }
 
-    pub(super) fn remove(&self, name_or_id: &str) -> Result<(), EngineError> {
+    pub(super) fn remove(&self, name_or_id: &str) -> EngineResult<()> {
         let target = format!("{}?force=1&v=1", url::container(name_or_id));
         self.transport.delete("remove container", name_or_id, target)
     }
 
-    pub(super) fn remove_network(&self, name: &str) -> Result<(), EngineError> {
+    pub(super) fn remove_network(&self, name: &str) -> EngineResult<()> {
         self.networks.remove(&self.transport, name)
     }
 
-    pub(super) fn events(&self) -> Result<Box<dyn EventStream>, EngineError> {
-        let filter = match self.transport.flavor() {
+    pub(super) fn events(&self) -> EngineResult<Box<dyn EventStream>> {
+        let filter = match self.transport.flavor {
             Flavor::Docker => events::FILTER,
             Flavor::Podman => podman::EVENT_FILTER,
         };
@@ -296,13 +291,13 @@ impl Docker {
         &self,
         id: &ContainerId,
         request: LogRequest,
-    ) -> Result<LogReader, EngineError> {
+    ) -> EngineResult<LogReader> {
         let log_error =
             |kind, text: String| EngineError::new(kind, "read the log of", id.as_str(), text);
-        let is_podman = self.transport.flavor() == Flavor::Podman;
+        let is_podman = self.is_podman();
         if request.options.follow || is_podman && request.with_timestamps {
             let not_found = || log_error(ContainerNotFound, "no such container".into());
-            let container = self.inspect_raw(id.as_str())?.ok_or_else(not_found)?;
+            let container = self.transport.inspect(id.as_str())?.ok_or_else(not_found)?;
             let (transport, id) = (Arc::clone(&self.transport), id.clone());
             let exit_check = Box::new(move || has_exited(&transport, &id));
             if !is_podman {
@@ -331,10 +326,10 @@ impl Docker {
         id: &ContainerId,
         command: &[String],
         attach: Attach,
-    ) -> Result<Box<dyn Exec>, EngineError> {
-        if self.transport.flavor() == Flavor::Podman
+    ) -> EngineResult<Box<dyn Exec>> {
+        if self.is_podman()
             && attach == Attach::default()
-            && let Some(container) = self.inspect_raw(id.as_str())?
+            && let Some(container) = self.transport.inspect(id.as_str())?
             && let Some(exec) =
                 conmon::start(id, container.state.pid, command, self.transport.timeouts.read)?
         {
@@ -354,21 +349,6 @@ impl Docker {
     }
 }
 
-fn inspect_container(
-    transport: &Transport,
-    name_or_id: &str,
-) -> Result<Option<wire::Container>, EngineError> {
-    let target = format!("{}/json", url::container(name_or_id));
-    let request = ApiRequest::get("inspect container", name_or_id, target);
-    let mut reply = transport.call(&request)?;
-    // Retry once: Podman's inspect reads the process's cgroup, and fails if the process exits at
-    // that moment.
-    if reply.status == 500 && transport.flavor() == Flavor::Podman {
-        reply = transport.call(&request)?;
-    }
-    reply.json_if_found(&request)
-}
-
 /// Parses `bytes` as each kind of Docker response, for fuzzing: container list, inspect, info, pull
 /// progress, event and error.
 #[cfg(feature = "testkit")]
@@ -383,11 +363,10 @@ pub(super) fn parse_as_every_response(bytes: &[u8]) {
 
 /// Returns true if the container has exited or no longer exists.
 fn has_exited(transport: &Transport, id: &ContainerId) -> io::Result<bool> {
-    let details = inspect_container(transport, id.as_str())
-        .map_err(io::Error::other)?
-        .map(convert::container_details);
-    let phase = details.transpose().map_err(io::Error::other)?.map(|details| details.state);
-    Ok(!phase.is_some_and(|phase| phase == ContainerState::Created || phase.is_live()))
+    let container = transport.inspect(id.as_str()).map_err(io::Error::other)?;
+    let Some(container) = container else { return Ok(true) };
+    let state = convert::container_details(container).map_err(io::Error::other)?.state;
+    Ok(state != ContainerState::Created && !state.is_live())
 }
 
 /// Returns true if a Docker network mode is built in, and so does not name a user-defined network.

@@ -4,35 +4,18 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use serde::Serialize;
+use serde_json::json;
 
 use super::transport::{ApiRequest, Transport};
 use super::{create, url, wire};
 use crate::domain::runtime::container::{NETWORK_PREFIX, label};
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, NetworkNotFound, Transient};
+use crate::domain::runtime::error::EngineResult;
 
 /// The maximum number of attempts to create a network. The engine scans the host's interfaces for a
 /// free subnet, and fails if one disappears during the scan, which happens whenever a container
 /// exits (Podman 4.3.1: `no such network interface`). Each attempt scans again.
 const MAX_CREATE_ATTEMPTS: usize = 5;
-
-/// Body of `POST /networks/create`.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct CreateNetwork<'a, L> {
-    name: &'a str,
-    /// Without this flag, old Docker versions create a second network with the same name.
-    check_duplicate: bool,
-    labels: L,
-}
-
-/// Body of `POST /networks/{name}/connect`.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Connect<'a> {
-    container: &'a str,
-    endpoint_config: create::Endpoint<'a>,
-}
 
 /// A cache of the names of networks that are known to exist. The lock is held while a network is
 /// created, so that concurrent workers create it only once.
@@ -47,14 +30,14 @@ impl Networks {
         transport: &Transport,
         name: &str,
         labels: impl Serialize,
-    ) -> Result<(), EngineError> {
+    ) -> EngineResult<()> {
         let mut known = self.0.lock();
         if known.contains(name) {
             return Ok(());
         }
-        let body = CreateNetwork { name, check_duplicate: true, labels };
-        let request =
-            ApiRequest::post("create network", name, "/networks/create".into()).json(&body)?;
+        // Without `CheckDuplicate`, old Docker versions create a second network with the same name.
+        let body = json!({"Name": name, "CheckDuplicate": true, "Labels": labels});
+        let request = ApiRequest::post("create network", name, "/networks/create").json(body);
         let mut reply = transport.call(&request)?;
         for _ in 1..MAX_CREATE_ATTEMPTS {
             if reply.status != 500 {
@@ -74,13 +57,12 @@ impl Networks {
 
     /// Removes a network. Also succeeds if the network does not exist, or is in use and therefore
     /// kept.
-    pub fn remove(&self, transport: &Transport, name: &str) -> Result<(), EngineError> {
+    pub fn remove(&self, transport: &Transport, name: &str) -> EngineResult<()> {
         // Hold the lock during the removal, so that no other worker finds the network in the cache
         // meanwhile.
         let mut known = self.0.lock();
         known.remove(name);
-        let request =
-            ApiRequest::delete("remove network", name, format!("/networks/{}", url::escape(name)));
+        let request = ApiRequest::delete("remove network", name, url::network(name));
         let mut reply = transport.call(&request)?;
         if reply.status == 400 && remove_duplicates(transport, name)? {
             reply = transport.call(&request)?;
@@ -95,7 +77,7 @@ impl Networks {
         &self,
         transport: &Transport,
         container: &wire::Container,
-    ) -> Result<(), EngineError> {
+    ) -> EngineResult<()> {
         let mut names = container.network_settings.networks.keys();
         names.try_for_each(|name| self.restore(transport, name, container))
     }
@@ -107,7 +89,7 @@ impl Networks {
         transport: &Transport,
         name: &str,
         container: &wire::Container,
-    ) -> Result<(), EngineError> {
+    ) -> EngineResult<()> {
         if !name.starts_with(NETWORK_PREFIX) {
             return check_exists(transport, name);
         }
@@ -123,26 +105,24 @@ impl Networks {
         &self,
         transport: &Transport,
         container: &wire::Container,
-    ) -> Result<(), EngineError> {
+    ) -> EngineResult<()> {
         let name = &container.host_config.network_mode;
         self.restore(transport, name, container)?;
         let endpoint = container.network_settings.networks.get(name);
         let mut aliases = endpoint.map(|endpoint| endpoint.aliases.clone()).unwrap_or_default();
         // Docker adds the short container ID as an alias itself.
         aliases.retain(|alias| !container.id.starts_with(alias.as_str()));
-        let endpoint_config = create::Endpoint { aliases: &aliases };
-        let body = Connect { container: &container.id, endpoint_config };
-        let target = format!("/networks/{}/connect", url::escape(name));
-        let request = ApiRequest::post("connect to network", name, target).json(&body)?;
+        let body = json!({"Container": container.id, "EndpointConfig": {"Aliases": aliases}});
+        let target = format!("{}/connect", url::network(name));
+        let request = ApiRequest::post("connect to network", name, target).json(body);
         transport.call(&request)?.check(&request, &[200], &[(404, NetworkNotFound)]).map(drop)
     }
 }
 
 /// Checks that an external network, which bargee does not create, exists. Fails with a `Transient`
 /// error if it is missing or cannot be inspected.
-pub(super) fn check_exists(transport: &Transport, name: &str) -> Result<(), EngineError> {
-    let target = format!("/networks/{}", url::escape(name));
-    let request = ApiRequest::get("inspect network", name, target);
+pub(super) fn check_exists(transport: &Transport, name: &str) -> EngineResult<()> {
+    let request = ApiRequest::get("inspect network", name, url::network(name));
     if transport.call(&request)?.check(&request, &[200, 404], &[])?.status == 404 {
         let text = "no such network; create it, or use another network in the manifest";
         return Err(request.error(Transient, text));
@@ -157,7 +137,7 @@ pub(super) fn check_exists(transport: &Transport, name: &str) -> Result<(), Engi
 /// a killed agent and one from its successor. The name is then ambiguous, so starting a container
 /// on it and removing it both fail. The engine never removes a network that is in use, so no
 /// running container loses its network.
-pub(super) fn remove_duplicates(transport: &Transport, name: &str) -> Result<bool, EngineError> {
+pub(super) fn remove_duplicates(transport: &Transport, name: &str) -> EngineResult<bool> {
     let filter = url::escape(&format!(r#"{{"name":["{name}"],"label":["{}"]}}"#, label::STORE));
     let request = ApiRequest::get("list networks", name, format!("/networks?filters={filter}"));
     let mut found: Vec<wire::Network> = transport.get_json(&request)?;
@@ -168,8 +148,7 @@ pub(super) fn remove_duplicates(transport: &Transport, name: &str) -> Result<boo
         if remaining <= 1 {
             break;
         }
-        let target = format!("/networks/{}", url::escape(&network.id));
-        let request = ApiRequest::delete("remove network", &network.id, target);
+        let request = ApiRequest::delete("remove network", &network.id, url::network(&network.id));
         if matches!(transport.call(&request)?.status, 200 | 204 | 404) {
             remaining -= 1;
         }

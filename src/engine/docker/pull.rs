@@ -10,8 +10,8 @@ use super::lines::Lines;
 use super::transport::{ApiRequest, TimeoutClass};
 use super::wire::{IdResponse, Info, PullLine};
 use super::{Docker, Flavor, podman, url};
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, Transient};
+use crate::domain::runtime::error::EngineResult;
 use crate::domain::spec::registry::Secret;
 use crate::domain::status::workload::PullProgress;
 use crate::engine::PullRequest;
@@ -27,7 +27,7 @@ impl Docker {
         pull_request: PullRequest<'_>,
         cancel: &Cancel,
         on_progress: &mut dyn FnMut(PullProgress),
-    ) -> Result<bool, EngineError> {
+    ) -> EngineResult<bool> {
         let PullRequest { image, platform, auth } = pull_request;
         let login = auth.and_then(|auth| auth.credentials.as_ref()).map(auth_header);
         let (name, tag) = split_reference(image);
@@ -37,13 +37,11 @@ impl Docker {
             target.push_str(&format!("&platform={}", url::escape(platform)));
         }
         let mut pull = |target| {
-            let request = ApiRequest {
-                registry_auth: login.clone(),
-                ..ApiRequest::post("pull", image, target)
-            };
+            let mut request = ApiRequest::post("pull", image, target);
+            request.registry_auth = login.clone();
             self.run_pull(request, cancel, on_progress)
         };
-        if self.transport.flavor() == Flavor::Docker {
+        if self.transport.flavor == Flavor::Docker {
             return pull(target);
         }
         if auth.is_some_and(|auth| auth.insecure) {
@@ -62,8 +60,8 @@ impl Docker {
         request: ApiRequest<'_>,
         cancel: &Cancel,
         on_progress: &mut dyn FnMut(PullProgress),
-    ) -> Result<bool, EngineError> {
-        let request = request.with_timeout_class(match self.transport.flavor() {
+    ) -> EngineResult<bool> {
+        let request = request.with_timeout_class(match self.transport.flavor {
             Flavor::Docker => TimeoutClass::Pull,
             Flavor::Podman => TimeoutClass::QuietPull,
         });
@@ -114,10 +112,10 @@ impl Docker {
     /// Returns the engine's data directory, if images are stored there and it has the expected
     /// layout.
     pub(crate) fn image_root(&self) -> Option<String> {
-        let request = ApiRequest::get("get engine data directory", "", "/info".into());
+        let request = ApiRequest::get("get engine data directory", "", "/info");
         let info: Info = self.transport.get_json(&request).ok()?;
         let root = Path::new(&info.docker_root_dir);
-        let has_expected_layout = match self.transport.flavor() {
+        let has_expected_layout = match self.transport.flavor {
             Flavor::Docker => root.join("containers").is_dir(),
             Flavor::Podman => podman::is_data_root(root),
         };
@@ -125,7 +123,7 @@ impl Docker {
     }
 
     /// Returns the engine's ID of an image, or `None` if the image is not present on the device.
-    pub(crate) fn image_id(&self, image: &str) -> Result<Option<String>, EngineError> {
+    pub(crate) fn image_id(&self, image: &str) -> EngineResult<Option<String>> {
         let request =
             ApiRequest::get("inspect image", image, format!("/images/{}/json", url::escape(image)));
         let image: Option<IdResponse> = self.transport.call(&request)?.json_if_found(&request)?;

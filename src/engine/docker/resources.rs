@@ -5,11 +5,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::transport::ApiRequest;
-use super::{Docker, Flavor, podman, url};
+use super::{Docker, podman, url};
 use crate::domain::ids::ContainerId;
 use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{Conflict, ContainerNotFound, InvalidSpec};
+use crate::domain::runtime::error::EngineResult;
 use crate::domain::spec::workload::Resources;
 use crate::os::capacity;
 
@@ -57,13 +57,14 @@ impl<'a> Limits<'a> {
         let quota = limits.touches(|item| item.cpus_milli).then(|| to.cpus_milli.map_or(-1, quota));
         let memory = limits.touches(|item| item.memory_bytes).then(|| memory(to));
         let updates_reservation = limits.touches(|item| item.memory_reservation_bytes);
+        let reservation = to.memory_reservation_bytes.map_or(-1, u64::cast_signed);
         let updates_cpuset = limits.touches(|item| item.cpuset.clone());
         let updates_pids = limits.touches(|item| item.pids);
         Self {
             cpu_period: quota.map(|_| PERIOD_US),
             cpu_quota: quota,
             memory: memory.map(|[memory, _]| memory),
-            memory_reservation: updates_reservation.then(|| reservation(to)),
+            memory_reservation: updates_reservation.then_some(reservation),
             memory_swap: memory.map(|[_, swap]| swap),
             cpuset_cpus: to.cpuset.as_deref().or(online_cpus).filter(|_| updates_cpuset),
             pids_limit: updates_pids.then(|| to.pids.map_or(-1, i64::from)),
@@ -73,10 +74,6 @@ impl<'a> Limits<'a> {
 
 fn quota(milli: u32) -> i64 {
     i64::from(milli) * (PERIOD_US / 1_000).cast_signed()
-}
-
-fn reservation(resources: &Resources) -> i64 {
-    resources.memory_reservation_bytes.map_or(-1, u64::cast_signed)
 }
 
 /// Returns the memory limit and the memory-plus-swap limit in bytes. The latter defaults to twice
@@ -106,19 +103,19 @@ impl Docker {
         &self,
         id: &ContainerId,
         limits: &ResourceUpdate,
-    ) -> Result<(), EngineError> {
+    ) -> EngineResult<()> {
         let cpus = capacity::cpus_online();
         let path = url::container(id.as_str());
         let limits = Limits::for_update(limits, cpus.as_deref());
         let post = |target| ApiRequest::post("limit container", id.as_str(), target);
-        let flavor = self.transport.flavor();
-        let request = match flavor {
-            Flavor::Docker => post(format!("{path}/update")).json(&limits),
-            Flavor::Podman => post(format!("/libpod{path}/update")).json(&podman_limits(&limits)),
-        }?;
+        let request = if self.is_podman() {
+            post(format!("/libpod{path}/update")).json(podman_limits(&limits))
+        } else {
+            post(format!("{path}/update")).json(json!(limits))
+        };
         // Podman returns 409 if the container is not running. Docker can update a stopped
         // container, and returns 409 for limits that conflict with each other.
-        let conflict = if flavor == Flavor::Podman { Conflict } else { InvalidSpec };
+        let conflict = if self.is_podman() { Conflict } else { InvalidSpec };
         let errors = [(400, InvalidSpec), (404, ContainerNotFound), (409, conflict)];
         self.transport.call(&request)?.check(&request, &[200, 201], &errors).map(drop)
     }
@@ -130,8 +127,8 @@ impl Docker {
         &self,
         id: &ContainerId,
         limits: &ResourceUpdate,
-    ) -> Result<(), EngineError> {
-        if self.transport.flavor() == Flavor::Podman {
+    ) -> EngineResult<()> {
+        if self.is_podman() {
             // Wait for Podman's cleanup of the previous run, which would otherwise undo the
             // initialization and the new limits with it.
             self.inspect_after_cleanup(id.as_str(), podman::awaits_cleanup)?;

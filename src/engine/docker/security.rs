@@ -1,105 +1,45 @@
 //! Converts a workload's security and namespace settings to fields of Docker's container create
 //! request. Unset fields are omitted, so that the engine's defaults apply. Performs no I/O.
 
-use std::collections::BTreeMap;
-use std::ops::Not;
-
-use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::domain::spec::security::{Device, SecurityContext, Tmpfs};
 
-/// The security, namespace and device fields of Docker's `HostConfig`.
-#[derive(Serialize, Debug)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct SecurityFields<'a> {
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    group_add: &'a [String],
-    #[serde(skip_serializing_if = "Not::not")]
-    privileged: bool,
-    #[serde(skip_serializing_if = "Not::not")]
-    readonly_rootfs: bool,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    cap_add: &'a [String],
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    cap_drop: &'a [String],
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    security_opt: Vec<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    sysctls: &'a BTreeMap<String, String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    ulimits: Vec<WireUlimit<'a>>,
-    pid_mode: Option<&'static str>,
-    ipc_mode: Option<&'static str>,
-    shm_size: Option<u64>,
-    #[serde(skip_serializing_if = "Not::not")]
-    init: bool,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    extra_hosts: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    dns: Vec<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    tmpfs: BTreeMap<&'a str, String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    devices: Vec<WireDevice<'a>>,
+/// Returns the security, namespace and device fields of Docker's `HostConfig` that are set.
+pub(super) fn host_config_fields(security: &SecurityContext) -> Vec<(&'static str, Value)> {
+    // An unlimited ulimit is sent as -1.
+    let limit = |limit: Option<u64>| limit.map_or(-1, |n| i64::try_from(n).unwrap_or(i64::MAX));
+    let ulimits = security.ulimits.iter().map(|(name, ulimit)| {
+        let (soft, hard) = (limit(ulimit.soft), limit(ulimit.hard));
+        json!({"Name": name, "Soft": soft, "Hard": hard})
+    });
+    let extra_hosts = security.extra_hosts.iter().map(|(name, ip)| format!("{name}:{ip}"));
+    let tmpfs = security.tmpfs.iter().map(|mount| (mount.target.as_str(), tmpfs_options(mount)));
+    let mut fields = vec![
+        ("GroupAdd", json!(security.groups)),
+        ("Privileged", json!(security.privileged)),
+        ("ReadonlyRootfs", json!(security.read_only)),
+        ("CapAdd", json!(security.cap_add)),
+        ("CapDrop", json!(security.cap_drop)),
+        ("SecurityOpt", security.security_opts.iter().map(ToString::to_string).collect()),
+        ("Sysctls", json!(security.sysctls)),
+        ("Ulimits", ulimits.collect()),
+        ("PidMode", json!(security.host_pid.then_some("host"))),
+        ("IpcMode", json!(security.host_ipc.then_some("host"))),
+        ("ShmSize", json!(security.shm_bytes)),
+        ("Init", json!(security.init)),
+        ("ExtraHosts", extra_hosts.collect()),
+        ("Dns", security.dns.iter().map(ToString::to_string).collect()),
+        ("Tmpfs", tmpfs.collect()),
+        ("Devices", security.devices.iter().map(wire_device).collect()),
+    ];
+    let unset = [json!(null), json!(false), json!([]), json!({})];
+    fields.retain(|(_, value)| !unset.contains(value));
+    fields
 }
 
-#[derive(Serialize, Debug)]
-#[serde(rename_all = "PascalCase")]
-struct WireUlimit<'a> {
-    name: &'a str,
-    /// The soft limit, or -1 for unlimited.
-    soft: i64,
-    hard: i64,
-}
-
-#[derive(Serialize, Debug)]
-#[serde(rename_all = "PascalCase")]
-struct WireDevice<'a> {
-    path_on_host: &'a str,
-    path_in_container: &'a str,
-    cgroup_permissions: &'a str,
-}
-
-impl<'a> SecurityFields<'a> {
-    /// Converts a manifest's security context to Docker's format.
-    pub fn new(security: &'a SecurityContext) -> Self {
-        let host = |uses_host: bool| uses_host.then_some("host");
-        let limit = |limit: Option<u64>| limit.map_or(-1, |n| i64::try_from(n).unwrap_or(i64::MAX));
-        let ulimits = security.ulimits.iter().map(|(name, ulimit)| WireUlimit {
-            name,
-            soft: limit(ulimit.soft),
-            hard: limit(ulimit.hard),
-        });
-        let extra_hosts = security.extra_hosts.iter().map(|(name, ip)| format!("{name}:{ip}"));
-        let tmpfs =
-            security.tmpfs.iter().map(|mount| (mount.target.as_str(), tmpfs_options(mount)));
-        Self {
-            group_add: &security.groups,
-            privileged: security.privileged,
-            readonly_rootfs: security.read_only,
-            cap_add: &security.cap_add,
-            cap_drop: &security.cap_drop,
-            security_opt: security.security_opts.iter().map(ToString::to_string).collect(),
-            sysctls: &security.sysctls,
-            ulimits: ulimits.collect(),
-            pid_mode: host(security.host_pid),
-            ipc_mode: host(security.host_ipc),
-            shm_size: security.shm_bytes,
-            init: security.init,
-            extra_hosts: extra_hosts.collect(),
-            dns: security.dns.iter().map(ToString::to_string).collect(),
-            tmpfs: tmpfs.collect(),
-            devices: security.devices.iter().map(wire_device).collect(),
-        }
-    }
-}
-
-fn wire_device(device: &Device) -> WireDevice<'_> {
-    WireDevice {
-        path_on_host: &device.path,
-        path_in_container: &device.target,
-        cgroup_permissions: &device.permissions,
-    }
+fn wire_device(Device { path, target, permissions }: &Device) -> Value {
+    json!({"PathOnHost": path, "PathInContainer": target, "CgroupPermissions": permissions})
 }
 
 /// Formats the options of a tmpfs mount in the syntax of mount(8).

@@ -7,18 +7,19 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::http::{Method, Request, Response, StatusCode};
 use ureq::{Agent, Body, BodyReader};
 
 use super::version::{ApiVersion, NEWEST_TESTED};
-use super::{Flavor, podman, wire};
+use super::{Flavor, podman, url, wire};
 use crate::domain::runtime::capabilities::{Capabilities, EngineInfo};
-use crate::domain::runtime::error::EngineError;
 use crate::domain::runtime::error::EngineErrorKind::{
     self, Conflict, InvalidResponse, InvalidSpec, Timeout, Transient, Unreachable,
 };
+use crate::domain::runtime::error::{EngineError, EngineResult};
 use crate::domain::spec::registry::Secret;
 use crate::engine::cancel_set::Cancelable;
 use crate::engine::timeouts::Timeouts;
@@ -74,29 +75,26 @@ pub(super) struct ApiRequest<'a> {
 
 impl<'a> ApiRequest<'a> {
     /// Creates a GET request with the read timeout.
-    pub fn get(call: &'static str, object: &'a str, target: String) -> Self {
-        let (method, timeout_class) = (Method::GET, TimeoutClass::Read);
+    pub fn get(call: &'static str, object: &'a str, target: impl Into<String>) -> Self {
+        let (method, target, timeout_class) = (Method::GET, target.into(), TimeoutClass::Read);
         Self { call, object, method, target, body: None, registry_auth: None, timeout_class }
     }
 
     /// Creates a POST request with an empty body and the write timeout.
-    pub fn post(call: &'static str, object: &'a str, target: String) -> Self {
+    pub fn post(call: &'static str, object: &'a str, target: impl Into<String>) -> Self {
         Self { method: Method::POST, body: Some(Vec::new()), ..Self::delete(call, object, target) }
     }
 
     /// Creates a DELETE request with the write timeout.
-    pub fn delete(call: &'static str, object: &'a str, target: String) -> Self {
+    pub fn delete(call: &'static str, object: &'a str, target: impl Into<String>) -> Self {
         let (method, timeout_class) = (Method::DELETE, TimeoutClass::Write);
         Self { method, timeout_class, ..Self::get(call, object, target) }
     }
 
-    /// Sets the request body to `body`, serialized as JSON. Fields that are `None` are omitted, so
-    /// that the engine's defaults apply.
-    pub fn json(self, body: &impl serde::Serialize) -> Result<Self, EngineError> {
-        let mut body = serde_json::to_value(body)
-            .map_err(|error| self.error(InvalidSpec, error.to_string()))?;
+    /// Sets the request body. Null fields are omitted, so that the engine's defaults apply.
+    pub fn json(self, mut body: Value) -> Self {
         remove_nulls(&mut body);
-        Ok(Self { body: Some(body.to_string().into_bytes()), ..self })
+        Self { body: Some(body.to_string().into_bytes()), ..self }
     }
 
     pub fn with_timeout_class(self, timeout_class: TimeoutClass) -> Self {
@@ -110,12 +108,10 @@ impl<'a> ApiRequest<'a> {
 
     /// Converts an I/O error that occurred while reading the response body to an engine error.
     pub fn body_error(&self, error: &io::Error) -> EngineError {
-        match unix::classify_io(error) {
-            Failure::Timeout => self.error(Timeout, "timed out reading the engine's response"),
-            _ => {
-                self.error(InvalidResponse, format!("truncated response from the engine: {error}"))
-            }
+        if unix::classify_io(error) == Failure::Timeout {
+            return self.error(Timeout, "timed out reading the engine's response");
         }
+        self.error(InvalidResponse, format!("truncated response from the engine: {error}"))
     }
 }
 
@@ -131,11 +127,13 @@ pub(super) struct Reply {
 }
 
 impl Reply {
+    fn new(flavor: Flavor, status: u16, body: Vec<u8>) -> Self {
+        let is_podman = flavor == Flavor::Podman;
+        Self { status: if is_podman { podman::docker_status(status, &body) } else { status }, body }
+    }
+
     /// Parses the response body as JSON. Fails with `InvalidResponse` if it does not match `T`.
-    pub fn json<'a, T: serde::Deserialize<'a>>(
-        &'a self,
-        request: &ApiRequest,
-    ) -> Result<T, EngineError> {
+    pub fn json<'a, T: Deserialize<'a>>(&'a self, request: &ApiRequest) -> EngineResult<T> {
         serde_json::from_slice(&self.body).map_err(|error| {
             request.error(InvalidResponse, format!("invalid response from the engine: {error}"))
         })
@@ -145,7 +143,7 @@ impl Reply {
     pub fn json_if_found<T: DeserializeOwned>(
         self,
         request: &ApiRequest,
-    ) -> Result<Option<T>, EngineError> {
+    ) -> EngineResult<Option<T>> {
         (self.status != 404).then(|| self.check(request, &[200], &[])?.json(request)).transpose()
     }
 
@@ -155,7 +153,7 @@ impl Reply {
         request: &ApiRequest,
         success: &[u16],
         errors: ErrorKinds,
-    ) -> Result<Self, EngineError> {
+    ) -> EngineResult<Self> {
         if success.contains(&self.status) { Ok(self) } else { Err(self.classify(request, errors)) }
     }
 
@@ -173,7 +171,7 @@ impl Reply {
 /// An HTTP client for the Unix socket of Docker or Podman.
 #[derive(Debug)]
 pub(super) struct Transport {
-    flavor: Flavor,
+    pub flavor: Flavor,
     socket: PathBuf,
     pub timeouts: Timeouts,
     agent: Agent,
@@ -185,11 +183,6 @@ impl Transport {
     pub fn new(flavor: Flavor, socket: PathBuf, timeouts: Timeouts) -> Self {
         let agent = unix::agent(&socket, timeouts.connect);
         Self { flavor, socket, timeouts, agent, version: Mutex::new(None) }
-    }
-
-    /// Returns whether the socket is configured as Docker or as Podman.
-    pub fn flavor(&self) -> Flavor {
-        self.flavor
     }
 
     /// Returns a new HTTP client with its own connections, which can be shut down without affecting
@@ -205,7 +198,7 @@ impl Transport {
 
     /// Queries the engine's version and negotiates the API version for later requests. If this
     /// fails, the previously negotiated version is discarded.
-    pub fn ping(&self) -> Result<EngineInfo, EngineError> {
+    pub fn ping(&self) -> EngineResult<EngineInfo> {
         *self.version.lock() = None;
         let (negotiated, version) = self.negotiate()?;
         *self.version.lock() = Some(negotiated);
@@ -224,24 +217,22 @@ impl Transport {
     }
 
     /// Returns the Docker API version to use, and the engine's product version.
-    fn negotiate(&self) -> Result<(ApiVersion, String), EngineError> {
-        let request = ApiRequest::get("ping engine", "", "/_ping".into());
+    fn negotiate(&self) -> EngineResult<(ApiVersion, String)> {
+        let request = ApiRequest::get("ping engine", "", "/_ping");
         let response = self.send(&self.agent, &request, "")?;
         let headers = response.headers().clone();
         read_reply(&request, response)?.check(&request, &[200], &[])?;
         self.check_flavor(&request, Flavor::from_headers(&headers))?;
         let newest = headers.get("Api-Version").and_then(|value| value.to_str().ok());
-        let newest = newest.and_then(ApiVersion::parse).ok_or_else(|| {
+        let Some(newest) = newest.and_then(ApiVersion::parse) else {
             let socket = self.socket.display();
-            request.error(
-                InvalidResponse,
-                format!("the server on {socket} did not report a Docker API version"),
-            )
-        })?;
+            let message = format!("the server on {socket} did not report a Docker API version");
+            return Err(request.error(InvalidResponse, message));
+        };
         if let Some(version) = podman::version(&headers) {
             return Ok((ApiVersion::negotiate(newest, None), version.to_owned()));
         }
-        let request = ApiRequest::get("get engine version", "", "/version".into());
+        let request = ApiRequest::get("get engine version", "", "/version");
         let reply = read_reply(&request, self.send(&self.agent, &request, "")?)?;
         let reported: wire::Version = reply.check(&request, &[200], &[])?.json(&request)?;
         let oldest = ApiVersion::parse(&reported.min_api_version);
@@ -250,7 +241,7 @@ impl Transport {
 
     /// Fails if the socket is served by Podman although Docker is configured, or the other way
     /// around.
-    fn check_flavor(&self, request: &ApiRequest, actual: Flavor) -> Result<(), EngineError> {
+    fn check_flavor(&self, request: &ApiRequest, actual: Flavor) -> EngineResult<()> {
         if actual == self.flavor {
             return Ok(());
         }
@@ -268,8 +259,8 @@ impl Transport {
     /// A Docker daemon that is shutting down accepts no new connections, but still responds on
     /// existing ones while it stops its containers. The resulting exit events must not be treated
     /// as the containers exiting on their own.
-    pub fn check_accepts_connections(&self) -> Result<(), EngineError> {
-        let request = ApiRequest::get("ping engine", "", "/_ping".into());
+    pub fn check_accepts_connections(&self) -> EngineResult<()> {
+        let request = ApiRequest::get("ping engine", "", "/_ping");
         match read_reply(&request, self.send(&self.dedicated_agent(), &request, "")?)?.status {
             200 => Ok(()),
             _ => Err(request.error(Unreachable, "the engine is shutting down")),
@@ -277,7 +268,7 @@ impl Transport {
     }
 
     /// Returns the negotiated Docker API version, negotiating it first if necessary.
-    fn version(&self) -> Result<ApiVersion, EngineError> {
+    fn version(&self) -> EngineResult<ApiVersion> {
         let known = *self.version.lock();
         if let Some(version) = known {
             return Ok(version);
@@ -289,18 +280,31 @@ impl Transport {
 
     /// Sends a request to the engine and reads the whole response. An HTTP error status is returned
     /// as a normal reply; only connection and read failures are errors.
-    pub fn call(&self, request: &ApiRequest) -> Result<Reply, EngineError> {
+    pub fn call(&self, request: &ApiRequest) -> EngineResult<Reply> {
         read_reply(request, self.send(&self.agent, request, &format!("/v{}", self.version()?))?)
     }
 
     /// Sends a request and parses the response, which must have status 200.
-    pub fn get_json<T: DeserializeOwned>(&self, request: &ApiRequest) -> Result<T, EngineError> {
+    pub fn get_json<T: DeserializeOwned>(&self, request: &ApiRequest) -> EngineResult<T> {
         self.call(request)?.check(request, &[200], &[])?.json(request)
+    }
+
+    /// Returns the unconverted inspect response, or `None` if the container does not exist.
+    pub fn inspect(&self, name_or_id: &str) -> EngineResult<Option<wire::Container>> {
+        let target = format!("{}/json", url::container(name_or_id));
+        let request = ApiRequest::get("inspect container", name_or_id, target);
+        let mut reply = self.call(&request)?;
+        // Retry once: Podman's inspect reads the process's cgroup, and fails if the process exits
+        // at that moment.
+        if reply.status == 500 && self.flavor == Flavor::Podman {
+            reply = self.call(&request)?;
+        }
+        reply.json_if_found(&request)
     }
 
     /// Sends a DELETE request. Succeeds if the object does not exist, and fails with `Conflict` if
     /// it is in use.
-    pub fn delete(&self, call: &'static str, name: &str, path: String) -> Result<(), EngineError> {
+    pub fn delete(&self, call: &'static str, name: &str, path: String) -> EngineResult<()> {
         let request = ApiRequest::delete(call, name, path);
         let errors = [(409, Conflict)];
         self.call(&request)?.check(&request, &[200, 204, 404], &errors).map(drop)
@@ -313,7 +317,7 @@ impl Transport {
         agent: &Agent,
         request: &ApiRequest,
         errors: ErrorKinds,
-    ) -> Result<BodyReader<'static>, EngineError> {
+    ) -> EngineResult<BodyReader<'static>> {
         let response = self.send(agent, request, &format!("/v{}", self.version()?))?;
         if response.status() == StatusCode::OK {
             return Ok(response.into_body().into_reader());
@@ -327,7 +331,7 @@ impl Transport {
         &self,
         request: &ApiRequest,
         errors: ErrorKinds,
-    ) -> Result<(Vec<u8>, UnixStream), EngineError> {
+    ) -> EngineResult<(Vec<u8>, UnixStream)> {
         let target = format!("/v{}{}", self.version()?, request.target);
         let body = request.body.as_deref().unwrap_or_default();
         let response = unix::upgrade(&self.socket, &target, body, self.timeouts.read)
@@ -335,20 +339,13 @@ impl Transport {
         if response.status == unix::SWITCHING_PROTOCOLS {
             return Ok((response.initial_bytes, response.stream));
         }
-        let status = match self.flavor {
-            Flavor::Docker => response.status,
-            Flavor::Podman => podman::docker_status(response.status, &response.initial_bytes),
-        };
-        Err(Reply { status, body: response.initial_bytes }.classify(request, errors))
+        let reply = Reply::new(self.flavor, response.status, response.initial_bytes);
+        Err(reply.classify(request, errors))
     }
 
     /// Streams `source` to the engine as a POST body and reads the whole response, for which it
     /// allows a long time. Fails with `InvalidSpec` if reading `source` fails.
-    pub fn upload(
-        &self,
-        request: &ApiRequest,
-        source: &mut dyn Read,
-    ) -> Result<Reply, EngineError> {
+    pub fn upload(&self, request: &ApiRequest, source: &mut dyn Read) -> EngineResult<Reply> {
         let target = format!("/v{}{}", self.version()?, request.target);
         let Timeouts { connect, stall: chunk, .. } = self.timeouts;
         let response = Duration::from_millis(limits::QUIET_PULL_MS);
@@ -367,18 +364,17 @@ impl Transport {
         agent: &Agent,
         api_request: &ApiRequest,
         prefix: &str,
-    ) -> Result<Response<Body>, EngineError> {
+    ) -> EngineResult<Response<Body>> {
         let uri = format!("http://engine{prefix}{}", api_request.target);
         let mut request = Request::builder().method(api_request.method.clone()).uri(uri);
         if let Some(login) = &api_request.registry_auth {
             request = request.header("X-Registry-Auth", login.reveal());
         }
+        if api_request.body.as_ref().is_some_and(|body| !body.is_empty()) {
+            request = request.header("Content-Type", "application/json");
+        }
         let response = match &api_request.body {
-            Some(body) if body.is_empty() => self.run(agent, api_request, request.body(&body[..])),
-            Some(body) => {
-                let request = request.header("Content-Type", "application/json");
-                self.run(agent, api_request, request.body(&body[..]))
-            }
+            Some(body) => self.run(agent, api_request, request.body(&body[..])),
             None => self.run(agent, api_request, request.body(())),
         };
         response.map_err(|error| self.to_engine_error(api_request, &error))
@@ -458,15 +454,11 @@ fn remove_nulls(value: &mut Value) {
 }
 
 /// Reads a whole response body, up to a size limit, and maps Podman's status codes to Docker's.
-fn read_reply(request: &ApiRequest, response: Response<Body>) -> Result<Reply, EngineError> {
+fn read_reply(request: &ApiRequest, response: Response<Body>) -> EngineResult<Reply> {
     let status = response.status().as_u16();
     let flavor = Flavor::from_headers(response.headers());
     let mut body = Vec::new();
     let limited = response.into_body().into_with_config().limit(limits::ENGINE_REPLY_BYTES);
     limited.reader().read_to_end(&mut body).map_err(|error| request.body_error(&error))?;
-    let status = match flavor {
-        Flavor::Docker => status,
-        Flavor::Podman => podman::docker_status(status, &body),
-    };
-    Ok(Reply { status, body })
+    Ok(Reply::new(flavor, status, body))
 }

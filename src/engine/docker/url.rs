@@ -9,6 +9,11 @@ pub(super) fn escape(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
+/// Returns the Docker API path of a network.
+pub(super) fn network(name_or_id: &str) -> String {
+    format!("/networks/{}", escape(name_or_id))
+}
+
 /// Returns the Docker API path of a container.
 pub(super) fn container(name_or_id: &str) -> String {
     // An empty name would produce the path of another endpoint, so use `-`, which is never a valid

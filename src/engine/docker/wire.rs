@@ -61,7 +61,6 @@ pub(super) struct Container {
     pub state: State,
     #[serde(default, deserialize_with = "lenient")]
     pub image: String,
-    #[serde(default)]
     pub config: Option<Config>,
     #[serde(default, deserialize_with = "lenient")]
     pub host_config: HostConfig,
@@ -138,11 +137,10 @@ pub(super) struct HostConfig {
 
 /// A container's log driver and its options.
 #[derive(Deserialize, Debug, Default)]
-#[serde(default)]
+#[serde(default, rename_all = "PascalCase")]
 pub(super) struct LogConfig {
     #[serde(rename = "Type")]
     pub driver: String,
-    #[serde(rename = "Config")]
     pub config: BTreeMap<String, String>,
 }
 
@@ -159,21 +157,17 @@ pub(super) struct NetworkSettings {
 /// The host address and port of a published port. Used in both inspect responses and create
 /// requests.
 #[derive(Serialize, Deserialize, PartialEq, Eq, PartialOrd, Ord, Clone, Debug, Default)]
-#[serde(rename_all = "PascalCase")]
+#[serde(default, rename_all = "PascalCase")]
 pub(super) struct HostPort {
-    #[serde(default)]
     pub host_ip: String,
-    #[serde(default)]
     pub host_port: String,
 }
 
 /// One entry in the response of `GET /networks`.
 #[derive(Deserialize, Debug, Default)]
-#[serde(rename_all = "PascalCase")]
+#[serde(default, rename_all = "PascalCase")]
 pub(super) struct Network {
-    #[serde(default)]
     pub id: String,
-    #[serde(default)]
     pub name: String,
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::workload::Spec;
 
 /// Checks that every bind mount source exists. Fails with `InvalidSpec`, naming the first missing
@@ -11,14 +11,9 @@ use crate::domain::spec::workload::Spec;
 /// Podman (with any mount syntax) and containerd (containerd/pkg/cri/opts, `WithMounts`) create a
 /// missing source as an empty directory, which would hide a missing disk. Docker rejects a missing
 /// source itself.
-pub(crate) fn check(spec: &Spec) -> Result<(), EngineError> {
-    match spec.host_paths().find(|(path, _)| !Path::new(path).exists()) {
-        None => Ok(()),
-        Some((path, _)) => Err(EngineError::new(
-            EngineErrorKind::InvalidSpec,
-            "mount",
-            path,
-            "the mount source does not exist",
-        )),
-    }
+pub(crate) fn check(spec: &Spec) -> EngineResult<()> {
+    let missing = spec.host_paths().find(|(path, _)| !Path::new(path).exists());
+    let Some((path, _)) = missing else { return Ok(()) };
+    let message = "the mount source does not exist";
+    Err(EngineError::new(EngineErrorKind::InvalidSpec, "mount", path, message))
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
 
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::workload::{Port, Protocol};
 
 /// Checks that the host ports in `ports` are free by briefly binding each one. Fails with a
@@ -11,7 +11,7 @@ use crate::domain::spec::workload::{Port, Protocol};
 ///
 /// A port that only the engine may bind, such as a privileged port, counts as free. Any conflict on
 /// it shows up when the container starts.
-pub fn check(ports: &[Port]) -> Result<(), EngineError> {
+pub fn check(ports: &[Port]) -> EngineResult<()> {
     for port in ports {
         let Some(number) = port.host_port else { continue };
         if let Err(error) = try_bind(port)

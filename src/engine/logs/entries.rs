@@ -26,11 +26,8 @@ impl LogEntries {
     /// sometimes reads the new file twice after a rotation. Repeats are detected by timestamp,
     /// since timestamps within one stream only increase unless the clock is set.
     pub(crate) fn new(log: Box<dyn Read + Send>, may_repeat: bool) -> Self {
-        Self {
-            frames: Frames::new(log),
-            last_lines: may_repeat.then(Default::default),
-            pending: None,
-        }
+        let last_lines = may_repeat.then(Default::default);
+        Self { frames: Frames::new(log), last_lines, pending: None }
     }
 
     fn parse_line(&mut self, stream: u8, bytes: Vec<u8>) -> LogItem {

@@ -72,19 +72,16 @@ impl Log {
             keep_tail(&mut files, tail);
         }
         let mut newer_files: VecDeque<File> = files.into_iter().rev().collect();
-        let (file, lines, ready) =
-            (newer_files.pop_front(), LineSplitter::default(), VecDeque::new());
-        let (with_timestamps, has_gap) = (request.with_timestamps, false);
         Self {
             path,
             open_files,
             encoder: encode_cri_line,
-            file,
+            file: newer_files.pop_front(),
             newer_files,
-            lines,
-            ready,
-            with_timestamps,
-            has_gap,
+            lines: LineSplitter::default(),
+            ready: VecDeque::new(),
+            with_timestamps: request.with_timestamps,
+            has_gap: false,
             follow,
         }
     }
@@ -114,13 +111,9 @@ impl Log {
             // rotation.
             return true;
         }
-        match self.newer_files.pop_front() {
-            Some(next) => {
-                self.file = Some(next);
-                true
-            }
-            None => false,
-        }
+        let Some(next) = self.newer_files.pop_front() else { return false };
+        self.file = Some(next);
+        true
     }
 
     /// Queues any log files that are newer than the current one. Returns false if the current file
@@ -302,19 +295,16 @@ impl Follower {
         }
         // Check for the exit after the watch is set up, so that no write is missed and an already
         // exited container is not waited for.
-        let has_ended = check_exited().unwrap_or(false);
-        let (fast_poll_until_ms, wait_ms, temp_name, unread_files) =
-            (0, LOG_FOLLOW_MS / 16, None, 0);
-        let _stopper = stopper;
+        let has_exited = check_exited().unwrap_or(false);
         Ok(Self {
             check_exited,
             watch,
-            _stopper,
-            has_exited: has_ended,
-            fast_poll_until_ms,
-            wait_ms,
-            temp_name,
-            unread_files,
+            _stopper: stopper,
+            has_exited,
+            fast_poll_until_ms: 0,
+            wait_ms: LOG_FOLLOW_MS / 16,
+            temp_name: None,
+            unread_files: 0,
         })
     }
 

@@ -6,14 +6,9 @@ pub(crate) mod recover;
 
 use std::sync::Arc;
 
+use files::{Files, IdFile, Sidecars};
+use recover::{DatabaseState, RepairPlan, Rows};
 use rusqlite::{Connection, TransactionBehavior};
-
-use crate::domain::ids::{EngineId, EngineKind};
-use crate::domain::record::WorkloadRecord;
-use crate::domain::record::journal_entry::{Entry, Seq};
-use crate::domain::spec::registry::Registries;
-use crate::store::rows::meta::Meta;
-use crate::util::text::join_limited;
 
 use super::database::{self, DamagedRow, WriteError, Writer, get_meta, put_meta};
 use super::error::{StoreError, is_corruption};
@@ -25,8 +20,12 @@ use super::rows::{meta, registry};
 use super::snapshot::{Snapshot, SnapshotFile};
 use super::uncertain::UncertainWrites;
 use super::{OpenedStore, Settings, Store, StoredManifestParser, migrate, to_store_error};
-use files::{Files, IdFile, Sidecars};
-use recover::{DatabaseState, RepairPlan, Rows};
+use crate::domain::ids::{EngineId, EngineKind};
+use crate::domain::record::WorkloadRecord;
+use crate::domain::record::journal_entry::{Entry, Seq};
+use crate::domain::spec::registry::Registries;
+use crate::store::rows::meta::Meta;
+use crate::util::text::join_limited;
 
 /// Maximum number of workload names listed in a notice; the rest are only counted.
 const MAX_NAMES_LISTED: usize = 8;
@@ -291,10 +290,9 @@ impl Opener<'_> {
     /// Creates the reserve file if it is missing. A failure only produces a notice, because the
     /// store works without the file.
     fn ensure_reserve(&mut self) {
-        if !self.reserve.is_missing() {
-            return;
-        }
-        if let Err(error) = self.reserve.create() {
+        if self.reserve.is_missing()
+            && let Err(error) = self.reserve.create()
+        {
             self.notices.push(format!(
                 "failed to create {}, which reserves space for when the disk is full: {error}",
                 self.reserve.path().display()
@@ -307,11 +305,9 @@ impl Opener<'_> {
         match &self.sidecars.id {
             IdFile::Valid(found) if found == id => return,
             IdFile::Valid(_) => {
-                self.notices.push(format!("{file} belonged to another store and was rewritten"));
+                self.notices.push(format!("{file} belonged to another store and was rewritten"))
             }
-            IdFile::Damaged => {
-                self.notices.push(format!("{file} was damaged and was rewritten"));
-            }
+            IdFile::Damaged => self.notices.push(format!("{file} was damaged and was rewritten")),
             IdFile::Missing => {}
         }
         if let Err(error) = self.files.write_id(id) {
@@ -323,23 +319,19 @@ impl Opener<'_> {
     /// Returns true if `workloads.json` must be rewritten. A file that is corrupt or belongs to
     /// another store is first moved aside.
     fn check_snapshot(&mut self, snapshot: &Snapshot) -> bool {
+        let file = self.files.snapshot.display();
+        let is_empty = snapshot.entries.is_empty() && snapshot.registries.is_empty();
         let problem = match &self.sidecars.snapshot {
             SnapshotFile::Valid(found) if found == snapshot => return false,
             SnapshotFile::Valid(found) if found.id == snapshot.id => return true,
-            SnapshotFile::Missing
-                if snapshot.entries.is_empty() && snapshot.registries.is_empty() =>
-            {
-                return false;
-            }
+            SnapshotFile::Missing if is_empty => return false,
             SnapshotFile::Missing => {
-                let file = self.files.snapshot.display();
                 self.notices.push(format!("{file} was missing and was recreated"));
                 return true;
             }
             SnapshotFile::Valid(_) => "belongs to another store".to_owned(),
             SnapshotFile::Damaged(reason) => reason.clone(),
         };
-        let file = self.files.snapshot.display();
         let notice = match self.files.set_snapshot_aside(self.wall_ms) {
             Ok(aside) => {
                 let aside = aside.unwrap_or_default();
@@ -379,7 +371,7 @@ fn apply_repairs(
     for damaged in &plan.quarantine {
         database::quarantine(connection, damaged, wall_ms)?;
     }
-    let mut writer = Writer::new(connection, journal);
+    let writer = Writer::new(connection, journal);
     for uid in &plan.delete {
         writer.delete(uid)?;
     }
@@ -391,22 +383,21 @@ fn apply_repairs(
 
 /// Returns a notice for each damaged workload that could not be restored from `workloads.json`.
 fn lost_workload_notices(plan: &RepairPlan) -> Vec<String> {
-    let is_restored =
-        |damaged: &&DamagedRow| plan.put.iter().any(|r| r.uid.as_str() == damaged.uid);
-    let lost = plan.quarantine.iter().filter(|damaged| !is_restored(damaged));
-    let notice = |DamagedRow { uid, reason, .. }: &DamagedRow| {
-        format!(
-            "workload {uid:?} is lost: {reason}; its raw data is kept in the damaged_rows table"
-        )
-    };
-    lost.map(notice).collect()
+    let mut notices = Vec::new();
+    for DamagedRow { uid, reason, .. } in &plan.quarantine {
+        if !plan.put.iter().any(|record| record.uid.as_str() == uid) {
+            let hint = "its raw data is kept in the damaged_rows table";
+            notices.push(format!("workload {uid:?} is lost: {reason}; {hint}"));
+        }
+    }
+    notices
 }
 
 fn describe_repairs(plan: &RepairPlan) -> Option<String> {
     if plan.put.is_empty() && plan.delete.is_empty() {
         return None;
     }
-    let put: Vec<String> = plan.put.iter().map(|r| r.manifest.key.to_string()).collect();
+    let put: Vec<String> = plan.put.iter().map(|record| record.manifest.key.to_string()).collect();
     let deleted: Vec<String> = plan.delete.iter().map(ToString::to_string).collect();
     Some(format!(
         "bargee.db was damaged or out of date and was repaired from workloads.json: restored {}; \

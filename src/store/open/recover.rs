@@ -8,13 +8,12 @@ use std::path::Path;
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
+use super::files::{Files, Sidecars, file_size};
 use crate::domain::ids::Uid;
 use crate::domain::record::{Desired, WorkloadRecord};
-use crate::store::rows::meta::Meta;
-
-use super::files::{Files, Sidecars, file_size};
 use crate::store::database::{self, DamagedRow};
 use crate::store::error::{StoreError, is_corruption};
+use crate::store::rows::meta::Meta;
 use crate::store::rows::workload;
 use crate::store::snapshot::{Entry, Snapshot};
 use crate::store::{StoredManifestParser, migrate};
@@ -34,13 +33,10 @@ pub enum DatabaseState {
 /// wrote the database.
 pub fn check_database(files: &Files, sidecars: &Sidecars) -> Result<DatabaseState, StoreError> {
     let store_existed = sidecars.any_exists() || files.has_wal()?;
-    let absent = |reason: &str| match store_existed {
-        true => DatabaseState::Damaged(reason.to_owned()),
-        false => DatabaseState::New,
-    };
     match file_size(&files.database)? {
-        None => return Ok(absent("is missing")),
-        Some(0) => return Ok(absent("is empty")),
+        None | Some(0) if !store_existed => return Ok(DatabaseState::New),
+        None => return Ok(DatabaseState::Damaged("is missing".to_owned())),
+        Some(0) => return Ok(DatabaseState::Damaged("is empty".to_owned())),
         Some(_) => {}
     }
     let header = header_problem(&files.database);

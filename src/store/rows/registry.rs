@@ -69,12 +69,8 @@ impl RegistryRow {
 
 /// Converts stored rows to registries. The error describes the first invalid row.
 pub fn from_rows(rows: Vec<RegistryRow>) -> Result<Registries, String> {
-    let mut all = Registries::new();
-    for row in rows {
-        let registry = row.into_domain()?;
-        all.insert(registry.name.clone(), registry);
-    }
-    Ok(all)
+    let registries = rows.into_iter().map(RegistryRow::into_domain);
+    registries.map(|result| result.map(|registry| (registry.name.clone(), registry))).collect()
 }
 
 /// Serializes the registries as JSON for the database.

@@ -5,6 +5,11 @@
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::common::{
+    self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow, as_raw_json, is_default,
+    secret_digests,
+};
+use super::resources::AppliedResourcesRow;
 use crate::domain::ids::{BootId, ContainerId, ContainerName, SpecHash, Uid};
 use crate::domain::message::Message;
 use crate::domain::record::container::{
@@ -17,12 +22,6 @@ use crate::domain::record::{
 };
 use crate::domain::runtime::health::Health;
 use crate::domain::time::BootInstant;
-
-use super::common::{
-    self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow, as_raw_json, is_default,
-    secret_digests,
-};
-use super::resources::AppliedResourcesRow;
 use crate::store::StoredManifestParser;
 use crate::store::checksum::Checksum;
 use crate::store::database::RawRow;
@@ -504,28 +503,20 @@ impl RestartHistoryRow {
     }
 
     fn into_domain(self) -> RestartHistory {
-        RestartHistory::from_stored(
-            BootId::new(self.boot),
-            self.ticks_ms.into_iter().map(BootInstant).collect(),
-        )
+        let ticks = self.ticks_ms.into_iter().map(BootInstant).collect();
+        RestartHistory::from_stored(BootId::new(self.boot), ticks)
     }
 }
 
 impl StopRequestRow {
     fn from_domain(stop: &StopRequest) -> Self {
-        Self {
-            container: stop.container.as_str().into(),
-            started_at_ns: stop.started_at_ns,
-            unhealthy: stop.unhealthy,
-        }
+        let StopRequest { ref container, started_at_ns, unhealthy } = *stop;
+        Self { container: container.as_str().into(), started_at_ns, unhealthy }
     }
 
     fn into_domain(self) -> StopRequest {
-        StopRequest {
-            container: ContainerId::new(self.container),
-            started_at_ns: self.started_at_ns,
-            unhealthy: self.unhealthy,
-        }
+        let Self { container, started_at_ns, unhealthy } = self;
+        StopRequest { container: ContainerId::new(container), started_at_ns, unhealthy }
     }
 }
 
@@ -563,18 +554,16 @@ impl ExitRow {
 
 impl FailedUpdateRow {
     fn from_domain(failed: &FailedUpdate) -> Self {
+        let (output_of, output) = match &failed.output {
+            FailureOutput::Pending(id) => (Some(id.as_str().into()), String::new()),
+            FailureOutput::Captured(text) => (None, (&**text).into()),
+        };
         Self {
             generation: failed.generation,
             cause: failed.reason.full().into(),
             at_ms: failed.at_ms,
-            output_of: match &failed.output {
-                FailureOutput::Pending(id) => Some(id.as_str().into()),
-                FailureOutput::Captured(_) => None,
-            },
-            output: match &failed.output {
-                FailureOutput::Pending(_) => String::new(),
-                FailureOutput::Captured(text) => (&**text).into(),
-            },
+            output_of,
+            output,
             attempts: failed.attempts,
             retry_at: match &failed.retry {
                 Retry::At(at) => Some(InstantRow::from_domain(at)),

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
 use crossbeam_channel::{Sender, unbounded};
+use reader::Reader;
 
 use crate::agent::AgentContext;
 use crate::agent::workers::operation::catch_panic;
@@ -16,8 +17,6 @@ use crate::domain::protocol::scan::{FileState, ManifestDirPath, Scan, ScanResult
 use crate::limits;
 use crate::os::directory_watch::{DirectoryWatch, WakeReason};
 use crate::os::{clock, random};
-
-use reader::Reader;
 
 mod reader;
 
@@ -125,7 +124,7 @@ fn scan_to_send(
     Ok(Some(Scan { result, new_uids }))
 }
 
-fn random_uid() -> io::Result<Uid> {
+pub fn random_uid() -> io::Result<Uid> {
     let mut bytes = [0; 16];
     random::fill(&mut bytes).map(|()| Uid::from_random(bytes))
 }

@@ -240,9 +240,7 @@ impl Reader {
             let notified_at = self.changed.get(&name).copied();
             match self.files.get_mut(&name) {
                 Some(tracked) if tracked.fingerprint == fingerprint => {
-                    if let Some(at) = notified_at {
-                        tracked.changed_at_ms = tracked.changed_at_ms.max(at);
-                    }
+                    tracked.changed_at_ms = tracked.changed_at_ms.max(notified_at.unwrap_or(0));
                 }
                 _ => {
                     let changed_at_ms = notified_at.unwrap_or(now);
@@ -306,11 +304,8 @@ fn read(path: &Path, fingerprint: Fingerprint) -> io::Result<Option<Vec<u8>>> {
 }
 
 fn parse(name: String, bytes: Vec<u8>, parser: &ManifestParser) -> FileState {
-    let parsed = match manifest::text(&name, bytes) {
-        Ok(text) => parser(&[(name, text)]),
-        Err(error) => Err(vec![error]),
-    };
-    match parsed {
+    let text = manifest::text(&name, bytes).map_err(|error| vec![error]);
+    match text.and_then(|text| parser(&[(name, text)])) {
         Ok(Documents { workloads, registries }) => FileState::Valid(FileContents {
             workloads: workloads.into_iter().map(Arc::new).collect(),
             registries: registries.into(),

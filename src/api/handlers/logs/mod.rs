@@ -16,7 +16,7 @@ use crate::api::error::{ApiError, ApiResult};
 use crate::api::route::LogsQuery;
 use crate::api::select::find;
 use crate::domain::ids::{ContainerId, Uid};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::runtime::streams::LogItem;
 use crate::domain::status::state::State;
 use crate::domain::status::workload::WorkloadStatus;
@@ -103,7 +103,7 @@ struct Follower<'a> {
 }
 
 /// The result of reading a container's log once: `Ok` if the end of the log was reached.
-type ReadResult = Result<(), EngineError>;
+type ReadResult = EngineResult<()>;
 
 impl Follower<'_> {
     fn follow(&mut self, uid: &Uid) -> io::Result<()> {
@@ -304,7 +304,7 @@ impl Follower<'_> {
 
     /// Opens a container's log for reading. If lines were sent before, first scans the log for the
     /// last of them; if that line has been rotated away, everything in the log is new.
-    fn open(&mut self, position: &mut LogPosition, follow: bool) -> Result<OpenedLog, EngineError> {
+    fn open(&mut self, position: &mut LogPosition, follow: bool) -> EngineResult<OpenedLog> {
         let (backend, cancel) = (self.context.backend(), &self.context.connection.cancel);
         let request =
             LogRequest { container: &position.container, follow: false, tail: None, cancel };

@@ -52,19 +52,12 @@ pub struct Connection {
     shared_socket: Arc<SharedSocket>,
     http: client::Connection<Socket, Bytes>,
     sender: SendRequest<Bytes>,
-    wake_tracker: WakeTracker,
+    wake_flag: Arc<WakeFlag>,
     /// The reason why the connection closed, or `None` while it is open.
     close_reason: Option<String>,
 }
 
-/// A waker together with the flag that it sets, used to detect that a future needs to be polled
-/// again.
-#[derive(Debug)]
-struct WakeTracker {
-    flag: Arc<WakeFlag>,
-    waker: Waker,
-}
-
+/// A waker that only sets a flag, used to detect that a future needs to be polled again.
 #[derive(Debug, Default)]
 struct WakeFlag(AtomicBool);
 
@@ -74,18 +67,13 @@ impl Wake for WakeFlag {
     }
 }
 
-impl WakeTracker {
-    fn new() -> Self {
-        let flag = Arc::new(WakeFlag::default());
-        Self { waker: Arc::clone(&flag).into(), flag }
-    }
-
+impl WakeFlag {
     /// Runs `poll` once. Returns its result, and whether it woke the waker and so must be polled
     /// again immediately.
-    fn poll_once<T>(&self, poll: impl FnOnce(&mut Context<'_>) -> T) -> (T, bool) {
-        self.flag.0.store(false, Ordering::SeqCst);
-        let result = poll(&mut Context::from_waker(&self.waker));
-        (result, self.flag.0.load(Ordering::SeqCst))
+    fn poll_once<T>(self: &Arc<Self>, poll: impl FnOnce(&mut Context<'_>) -> T) -> (T, bool) {
+        self.0.store(false, Ordering::SeqCst);
+        let result = poll(&mut Context::from_waker(&Waker::from(Arc::clone(self))));
+        (result, self.0.load(Ordering::SeqCst))
     }
 }
 
@@ -103,19 +91,18 @@ impl Connection {
         if !cancel_set.add(&shared_socket) {
             return Err(TransportError::Closed);
         }
-        let wake_tracker = WakeTracker::new();
+        let wake_flag = Arc::<WakeFlag>::default();
         let mut handshake = Box::pin(client::handshake(Socket(Arc::clone(&shared_socket))));
         let deadline_ms = clock::boot_ms_after(timeout);
         let (sender, http) = loop {
-            let (done, was_woken) =
-                wake_tracker.poll_once(|context| handshake.as_mut().poll(context));
+            let (done, was_woken) = wake_flag.poll_once(|context| handshake.as_mut().poll(context));
             match done {
-                Poll::Ready(done) => break done.map_err(|error| connection_lost(&error))?,
+                Poll::Ready(done) => break done?,
                 Poll::Pending if was_woken => {}
                 Poll::Pending => wait_for_socket(&shared_socket, Some(deadline_ms))?,
             }
         };
-        Ok(Self { shared_socket, http, sender, wake_tracker, close_reason: None })
+        Ok(Self { shared_socket, http, sender, wake_flag, close_reason: None })
     }
 
     /// Returns the connection's socket, with which another thread can close the connection.
@@ -126,8 +113,7 @@ impl Connection {
     /// Processes any data that the server has sent, without blocking. Returns false if the
     /// connection has closed.
     pub fn is_usable(&mut self) -> bool {
-        let now = Some(0);
-        let result = self.drive(now, |_| Poll::<()>::Pending);
+        let result = self.drive(Some(0), |_| Poll::<()>::Pending);
         matches!(result, Err(TransportError::Timeout)) && self.close_reason.is_none()
     }
 
@@ -142,7 +128,10 @@ impl Connection {
         let mut exchange = self.send(headers, message, deadline_ms)?;
         let response = exchange.single_message(self, deadline_ms);
         if response.is_err() {
-            self.cancel_call(exchange);
+            // Reset the stream, so that the server knows that the client no longer waits.
+            exchange.request.send_reset(Reason::CANCEL);
+            drop(exchange);
+            self.is_usable();
         }
         response
     }
@@ -164,9 +153,9 @@ impl Connection {
         mut self,
         headers: Request<()>,
         deadline_ms: u64,
-    ) -> Result<BidiStream, TransportError> {
+    ) -> Result<Stream, TransportError> {
         let call = self.begin(headers, deadline_ms)?;
-        Ok(BidiStream(Stream { connection: self, call }))
+        Ok(Stream { connection: self, call })
     }
 
     fn send(
@@ -176,7 +165,7 @@ impl Connection {
         deadline_ms: u64,
     ) -> Result<ActiveCall, TransportError> {
         let mut call = self.begin(headers, deadline_ms)?;
-        call.request.send_data(frame(message), true).map_err(|e| connection_lost(&e))?;
+        call.request.send_data(frame(message), true)?;
         Ok(call)
     }
 
@@ -186,20 +175,10 @@ impl Connection {
         deadline_ms: u64,
     ) -> Result<ActiveCall, TransportError> {
         let mut sender = self.sender.clone();
-        self.drive(Some(deadline_ms), |context| sender.poll_ready(context))?
-            .map_err(|e| connection_lost(&e))?;
-        let (response, body) =
-            sender.send_request(headers, false).map_err(|e| connection_lost(&e))?;
+        self.drive(Some(deadline_ms), |context| sender.poll_ready(context))??;
+        let (response, body) = sender.send_request(headers, false)?;
         let frames = FrameDecoder::new(usize::try_from(ENGINE_REPLY_BYTES).unwrap_or(usize::MAX));
         Ok(ActiveCall { request: body, state: CallState::AwaitingHeaders(response), frames })
-    }
-
-    /// Resets the call's HTTP/2 stream, so that the server knows that the client no longer waits
-    /// for the response.
-    fn cancel_call(&mut self, mut call: ActiveCall) {
-        call.request.send_reset(Reason::CANCEL);
-        drop(call);
-        self.is_usable();
     }
 
     /// Drives the HTTP/2 connection until `ready` returns a value, the connection closes, or the
@@ -210,8 +189,8 @@ impl Connection {
         mut ready: impl FnMut(&mut Context<'_>) -> Poll<T>,
     ) -> Result<T, TransportError> {
         loop {
-            let Self { http, close_reason: ended, wake_tracker, .. } = self;
-            let (polled, was_woken) = wake_tracker.poll_once(|context| {
+            let Self { http, close_reason: ended, wake_flag, .. } = self;
+            let (polled, was_woken) = wake_flag.poll_once(|context| {
                 if ended.is_none()
                     && let Poll::Ready(result) = Pin::new(http).poll(context)
                 {
@@ -257,8 +236,10 @@ fn wait_for_socket(
     }
 }
 
-fn connection_lost(error: &h2::Error) -> TransportError {
-    TransportError::ConnectionLost(error.to_string())
+impl From<h2::Error> for TransportError {
+    fn from(error: h2::Error) -> Self {
+        Self::ConnectionLost(error.to_string())
+    }
 }
 
 /// A gRPC call in progress.
@@ -293,28 +274,25 @@ impl ActiveCall {
             let Self { state: phase, frames, .. } = self;
             *phase = match phase {
                 CallState::AwaitingHeaders(response) => {
-                    let response_head = connection
-                        .drive(deadline_ms, |context| Pin::new(&mut *response).poll(context));
-                    let (parts, body) =
-                        response_head?.map_err(|error| connection_lost(&error))?.into_parts();
+                    let poll = |context: &mut Context<'_>| Pin::new(&mut *response).poll(context);
+                    let (parts, body) = connection.drive(deadline_ms, poll)??.into_parts();
                     state_after_headers(parts.status, &parts.headers, body)?
                 }
-                CallState::ReadingBody { body, is_complete: is_whole } if *is_whole => {
+                CallState::ReadingBody { body, is_complete } if *is_complete => {
                     let trailers =
                         connection.drive(deadline_ms, |context| body.poll_trailers(context))?;
-                    CallState::Finished(status_from_trailers(
-                        &trailers.map_err(|error| connection_lost(&error))?.unwrap_or_default(),
-                    )?)
+                    let status = status::parse(&trailers?.unwrap_or_default());
+                    let missing = || TransportError::Protocol("the response has no status".into());
+                    CallState::Finished(status.ok_or_else(missing)?)
                 }
-                CallState::ReadingBody { body, is_complete: is_whole } => {
+                CallState::ReadingBody { body, is_complete } => {
                     match connection.drive(deadline_ms, |context| body.poll_data(context))? {
                         Some(chunk) => {
-                            let chunk = chunk.map_err(|error| connection_lost(&error))?;
+                            let chunk = chunk?;
                             frames.push(&chunk);
-                            let released = body.flow_control().release_capacity(chunk.len());
-                            released.map_err(|error| connection_lost(&error))?;
+                            body.flow_control().release_capacity(chunk.len())?;
                         }
-                        None => *is_whole = true,
+                        None => *is_complete = true,
                     }
                     continue;
                 }
@@ -365,12 +343,7 @@ fn state_after_headers(
     Err(TransportError::Protocol(format!("unexpected HTTP status {status}")))
 }
 
-fn status_from_trailers(trailers: &HeaderMap) -> Result<Result<(), Status>, TransportError> {
-    status::parse(trailers)
-        .ok_or_else(|| TransportError::Protocol("the response has no status".into()))
-}
-
-/// The response messages of a server-streaming gRPC call.
+/// A server-streaming or bidirectional gRPC call, which owns its connection.
 #[derive(Debug)]
 pub struct Stream {
     connection: Connection,
@@ -386,14 +359,7 @@ impl Stream {
     ) -> Result<Result<Option<Bytes>, Status>, TransportError> {
         self.call.next(&mut self.connection, deadline_ms)
     }
-}
 
-/// A bidirectional streaming gRPC call in which the client and the server send messages
-/// alternately.
-#[derive(Debug)]
-pub struct BidiStream(Stream);
-
-impl BidiStream {
     /// Sends one message and waits for the server's response to it. Fails with `Protocol` if the
     /// server ends the call successfully without responding.
     pub fn round_trip(
@@ -401,9 +367,8 @@ impl BidiStream {
         message: &impl prost::Message,
         deadline_ms: u64,
     ) -> Result<CallResult, TransportError> {
-        let request = &mut self.0.call.request;
-        request.send_data(frame(message), false).map_err(|e| connection_lost(&e))?;
-        match self.0.next(Some(deadline_ms))? {
+        self.call.request.send_data(frame(message), false)?;
+        match self.next(Some(deadline_ms))? {
             Ok(Some(response)) => Ok(Ok(response)),
             Ok(None) => Err(TransportError::Protocol("the call ended without a response".into())),
             Err(status) => Ok(Err(status)),

@@ -14,10 +14,10 @@ pub struct KillRequest {
     pub signal: u32,
 }
 
-/// The request to subscribe to containerd's events (`services.events.v1`). An event is delivered if
-/// any filter matches.
+/// The request to subscribe to events (`services.events.v1`) or to list content store blobs
+/// (`services.content.v1`). An item is selected if any filter matches.
 #[derive(Clone, PartialEq, Message)]
-pub struct SubscribeRequest {
+pub struct FilterRequest {
     #[prost(string, repeated, tag = "1")]
     pub filters: Vec<String>,
 }
@@ -82,14 +82,6 @@ pub struct Ingest {
     pub offset: i64,
     #[prost(int64, tag = "5")]
     pub total: i64,
-}
-
-/// The request to list the blobs in containerd's content store that match a filter
-/// (`services.content.v1`).
-#[derive(Clone, PartialEq, Message)]
-pub struct ListContentRequest {
-    #[prost(string, repeated, tag = "1")]
-    pub filters: Vec<String>,
 }
 
 /// One batch in the streamed list of content store blobs.

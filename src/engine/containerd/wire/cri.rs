@@ -147,8 +147,6 @@ pub struct PodSandboxStatus {
     pub network: Option<PodSandboxNetworkStatus>,
     #[prost(btree_map = "string, string", tag = "7")]
     pub labels: BTreeMap<String, String>,
-    #[prost(btree_map = "string, string", tag = "8")]
-    pub annotations: BTreeMap<String, String>,
 }
 
 /// The IP address of a pod sandbox.
@@ -372,8 +370,6 @@ pub struct ContainerStatusResponse {
 pub struct ContainerStatus {
     #[prost(string, tag = "1")]
     pub id: String,
-    #[prost(message, optional, tag = "2")]
-    pub metadata: Option<ContainerMetadata>,
     #[prost(int32, tag = "3")]
     pub state: i32,
     #[prost(int64, tag = "5")]
@@ -438,9 +434,9 @@ pub struct Container {
     pub annotations: BTreeMap<String, String>,
 }
 
-/// The CRI request for the status of an image.
+/// The CRI request for the status of an image or, without `verbose`, to remove it.
 #[derive(Clone, PartialEq, Message)]
-pub struct ImageStatusRequest {
+pub struct ImageRequest {
     #[prost(message, optional, tag = "1")]
     pub image: Option<ImageSpec>,
     #[prost(bool, tag = "2")]
@@ -477,13 +473,6 @@ pub struct Image {
 pub struct ListImagesResponse {
     #[prost(message, repeated, tag = "1")]
     pub images: Vec<Image>,
-}
-
-/// The CRI request to remove an image and all its tags.
-#[derive(Clone, PartialEq, Message)]
-pub struct RemoveImageRequest {
-    #[prost(message, optional, tag = "1")]
-    pub image: Option<ImageSpec>,
 }
 
 /// The CRI request to pull an image.

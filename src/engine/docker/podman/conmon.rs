@@ -19,7 +19,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::runtime::streams::Output;
 use crate::engine::exec::{self, CALL, OutputPipes};
 use crate::limits::ENGINE_STATE_LAG_MS;
@@ -49,7 +49,7 @@ pub(crate) fn start(
     pid: u32,
     command: &[String],
     timeout: Duration,
-) -> Result<Option<Exec>, EngineError> {
+) -> EngineResult<Option<Exec>> {
     let Some(supervisor) = Supervisor::find(container, pid) else { return Ok(None) };
     supervisor.kill_orphaned_commands(container);
     let Ok(mut exec) = supervisor.run(container, command) else { return Ok(None) };
@@ -90,17 +90,11 @@ impl Supervisor {
         let root = PathBuf::from(format!("/proc/{parent}/root"));
         let resolve = |path: &str| root.join(path.trim_start_matches('/'));
         let runtime = flag_value("-r")?;
-        let state = resolve("run").join(Path::new(&runtime).file_name()?);
-        let folder = resolve(&flag_value("-p")?).parent()?.to_owned();
-        let program = args.first()?.clone();
-        let is_known = state.join(container.as_str()).is_dir();
-        is_known.then_some(Self {
-            program,
-            runtime,
-            state_dir: state,
-            bundle: resolve(&flag_value("-b")?),
-            run_dir: folder,
-        })
+        let state_dir = resolve("run").join(Path::new(&runtime).file_name()?);
+        let run_dir = resolve(&flag_value("-p")?).parent()?.to_owned();
+        let (program, bundle) = (args.first()?.clone(), resolve(&flag_value("-b")?));
+        let is_known = state_dir.join(container.as_str()).is_dir();
+        is_known.then_some(Self { program, runtime, state_dir, bundle, run_dir })
     }
 
     /// Kills commands that a previous agent process left running in the container when it was
@@ -115,10 +109,8 @@ impl Supervisor {
             let pid = fs::read_to_string(entry.path()).ok().and_then(|pid| pid.parse().ok());
             // The PID may have been reused, so check that its parent is the conmon that uses this
             // PID file.
-            let is_orphan = |pid: &u32| {
-                parent_pid(*pid)
-                    .is_some_and(|parent| command_line(parent).iter().any(|w| w.ends_with(&name)))
-            };
+            let uses_file = |parent| command_line(parent).iter().any(|arg| arg.ends_with(&name));
+            let is_orphan = |pid: &u32| parent_pid(*pid).is_some_and(uses_file);
             // Keep the PID file if the kill fails, so that the next exec tries again.
             if pid.filter(is_orphan).is_none_or(|pid| exec::kill_session(container, pid).is_ok()) {
                 let _ = fs::remove_file(entry.path());
@@ -225,7 +217,7 @@ impl SyncPipe {
 }
 
 impl exec::Exec for Exec {
-    fn next(&mut self, wait: Duration) -> Result<Option<Output>, EngineError> {
+    fn next(&mut self, wait: Duration) -> EngineResult<Option<Output>> {
         let io_error = |error: io::Error| {
             let message = format!("failed to read from conmon: {error}");
             EngineError::new(EngineErrorKind::Transient, CALL, self.container.as_str(), message)
@@ -249,7 +241,7 @@ impl exec::Exec for Exec {
         Ok(read.or(Some(Output::Exited(code))))
     }
 
-    fn kill(&mut self) -> Result<(), EngineError> {
+    fn kill(&mut self) -> EngineResult<()> {
         if !self.is_finished && self.pid != 0 {
             exec::kill_session(&self.container, self.pid)?;
             // Give conmon time to notice that the command has exited.
@@ -279,7 +271,7 @@ fn parent_pid(pid: u32) -> Option<u32> {
 fn restrictions(pid: u32) -> Option<Vec<String>> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let is_restriction =
-        |line: &&str| ["CapBnd", "NoNewPrivs", "Seccomp"].iter().any(|w| line.starts_with(w));
+        |line: &&str| ["CapBnd", "NoNewPrivs", "Seccomp"].iter().any(|key| line.starts_with(key));
     Some(status.lines().filter(is_restriction).map(str::to_owned).collect())
 }
 

@@ -183,9 +183,8 @@ const DATABASE_PATHS: [&str; 2] = ["libpod/bolt_state.db", "db.sql"];
 
 /// Returns true if `root` looks like Podman's data directory.
 pub(super) fn is_data_root(root: &Path) -> bool {
-    ["overlay-images", "vfs-images", "btrfs-images", "zfs-images"]
-        .iter()
-        .any(|name| root.join(name).is_dir())
+    let image_dirs = ["overlay-images", "vfs-images", "btrfs-images", "zfs-images"];
+    image_dirs.iter().any(|name| root.join(name).is_dir())
 }
 
 /// Returns true if the image's registry is on localhost. Docker falls back from HTTPS to plain HTTP

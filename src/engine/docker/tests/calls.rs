@@ -211,7 +211,7 @@ fn create_request_omits_unset_fields() {
     spec.security_context = SecurityContext::default();
     spec.stop.signal = None;
     spec.log = LogSpec { driver: "local".into(), max_files: 1, max_size_bytes: 1 << 20 };
-    let body = request_body(&super::super::create::CreateRequest::new(&new));
+    let body = request_body(&super::super::create::request_body(&new, None));
     for absent in ["Entrypoint", "Cmd", "WorkingDir", "User", "StopSignal", "Hostname"] {
         assert!(body.get(absent).is_none(), "{absent}");
     }
@@ -224,11 +224,11 @@ fn create_request_omits_unset_fields() {
     assert_eq!(host["LogConfig"]["Config"]["compress"], "false");
 
     Arc::make_mut(&mut new.manifest).spec.network = Network::None;
-    let body = request_body(&super::super::create::CreateRequest::new(&new));
+    let body = request_body(&super::super::create::request_body(&new, None));
     assert_eq!(body["HostConfig"]["NetworkMode"], "none");
 
     Arc::make_mut(&mut new.manifest).spec.log.driver = "journald".into();
-    let body = request_body(&super::super::create::CreateRequest::new(&new));
+    let body = request_body(&super::super::create::request_body(&new, None));
     assert_eq!(
         body["HostConfig"]["LogConfig"],
         serde_json::json!({"Type": "journald", "Config": {}})

@@ -110,7 +110,7 @@ fn requests(server: &HttpStub) -> Vec<String> {
 
 /// Returns `body` as it is sent to the engine.
 pub(super) fn request_body(body: &impl serde::Serialize) -> serde_json::Value {
-    let request = ApiRequest::post("", "", String::new()).json(body).unwrap();
+    let request = ApiRequest::post("", "", String::new()).json(serde_json::json!(body));
     serde_json::from_slice(&request.body.unwrap()).unwrap()
 }
 

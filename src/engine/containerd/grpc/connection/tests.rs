@@ -1,7 +1,6 @@
 //! Tests the gRPC connection against a scripted server that sends both valid and malformed
 //! responses.
 
-use crate::engine::cancel_set::Cancelable;
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -12,6 +11,7 @@ use http::Response;
 
 use super::super::status::Code;
 use super::*;
+use crate::engine::cancel_set::Cancelable;
 
 /// A timeout in milliseconds that no call in these tests should reach.
 const LONG_TIMEOUT_MS: u64 = 20_000;
@@ -64,11 +64,11 @@ fn raw_server(mut serve: impl FnMut(UnixStream, &Sender<Reason>) + Send + 'stati
 /// Blocks until `poll` is ready. Returns `None` if waiting on the socket fails.
 fn block_on<T>(
     shared_socket: &SharedSocket,
-    wake_tracker: &WakeTracker,
+    wake_flag: &Arc<WakeFlag>,
     mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
 ) -> Option<T> {
     loop {
-        let (polled, was_woken) = wake_tracker.poll_once(&mut poll);
+        let (polled, was_woken) = wake_flag.poll_once(&mut poll);
         match polled {
             Poll::Ready(value) => return Some(value),
             Poll::Pending if was_woken => {}
@@ -81,16 +81,15 @@ fn block_on<T>(
 
 fn serve(stream: UnixStream, replies: &[Reply], resets: &Sender<Reason>) -> Option<()> {
     let shared_socket = Arc::new(SharedSocket::new(stream).unwrap());
-    let wake_tracker = WakeTracker::new();
+    let wake_flag = Arc::<WakeFlag>::default();
     let mut handshake = Box::pin(server::handshake(Socket(Arc::clone(&shared_socket))));
     let mut http =
-        block_on(&shared_socket, &wake_tracker, |context| handshake.as_mut().poll(context))?
-            .ok()?;
+        block_on(&shared_socket, &wake_flag, |context| handshake.as_mut().poll(context))?.ok()?;
     let mut replies = replies.iter().cloned();
     let mut last = replies.next().unwrap();
     let mut pending: Vec<SendResponse<Bytes>> = Vec::new();
     loop {
-        let accepted = block_on(&shared_socket, &wake_tracker, |context| {
+        let accepted = block_on(&shared_socket, &wake_flag, |context| {
             pending.retain_mut(|item| match item.poll_reset(context) {
                 Poll::Ready(Ok(reason)) => resets.send(reason).is_err(),
                 _ => true,
