@@ -113,7 +113,7 @@ mod tests {
     fn failures_have_the_kubernetes_reasons() {
         let exit = |oom_killed| {
             let reason = ExitReason::Exited { code: 137, error: String::new() };
-            Exit { oom_killed, ..Exit::new(None, 1, reason) }
+            Exit { oom_killed, ..Exit::new(None, std::num::NonZeroU64::new(1), reason) }
         };
         let restarting = |exit| StatusReason::Restarting { exit, restart: 1 };
         let start_failed = || StatusReason::StartBackOff { error: "".into(), next_attempt: 2 };

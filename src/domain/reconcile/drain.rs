@@ -2,7 +2,7 @@
 //! start order, in parallel where the order allows, and nothing is created or started.
 
 use crate::domain::reconcile::decision::{Decision, plan_inspect};
-use crate::domain::reconcile::stop::{plan_retired, plan_stop, stop_previous};
+use crate::domain::reconcile::stop::{plan_retired, plan_stop_any, stop_previous};
 use crate::domain::time::BootInstant;
 use crate::domain::workload::{Slot, Workload};
 
@@ -15,10 +15,8 @@ pub fn plan(workload: &Workload, may_stop: bool, now: BootInstant) -> Decision {
     if !may_stop || is_stopped(workload) {
         return Decision::Nothing;
     }
-    for slot in [Slot::Next, Slot::Current] {
-        if let Some(decision) = plan_stop(workload, slot, now) {
-            return decision;
-        }
+    if let Some(stop) = plan_stop_any(workload, now) {
+        return stop;
     }
     match workload.may_be_running(Slot::Previous) {
         true => stop_previous(workload, now),

@@ -7,7 +7,7 @@
 use super::drain;
 use crate::domain::reconcile::decision::{Decision, begins_new_run, plan_inspect};
 use crate::domain::reconcile::stop::{
-    is_removal_urgent, plan_previous, plan_retired, plan_stop, plan_stopped,
+    is_removal_urgent, plan_previous, plan_retired, plan_stop, plan_stop_any, plan_stopped,
 };
 use crate::domain::reconcile::update::plan_update;
 use crate::domain::record::Desired;
@@ -137,13 +137,9 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
         (Desired::Stopped, _) => plan_stopped(workload, now),
         (Desired::Running, DependencyGate::Open) => plan_running(workload, inputs),
         (Desired::Running, gate) => {
-            let stops = [Slot::Next, Slot::Current]
-                .into_iter()
-                .find_map(|slot| plan_stop(workload, slot, now));
-            match stops.filter(|_| gate == DependencyGate::StopForDependencyUpdate) {
-                Some(stop) => stop,
-                None => defer_start(workload, plan_running(workload, inputs)),
-            }
+            let must_stop = gate == DependencyGate::StopForDependencyUpdate;
+            let stop = plan_stop_any(workload, now).filter(|_| must_stop);
+            stop.unwrap_or_else(|| defer_start(workload, plan_running(workload, inputs)))
         }
     };
     let is_idle = matches!(decision, Decision::Nothing | Decision::WaitForDependencies);
@@ -186,17 +182,14 @@ fn plan_removal(workload: &Workload, inputs: &PlanContext) -> Decision {
 
 fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
     if let Some(blocked_on) = blocking_condition(workload, inputs) {
-        return if workload.blocked_on() == Some(&blocked_on) {
-            Decision::Nothing
-        } else {
-            Decision::Block(blocked_on)
-        };
+        let is_known = workload.blocked_on() == Some(&blocked_on);
+        return if is_known { Decision::Nothing } else { Decision::Block(blocked_on) };
     }
     if workload.retired_may_be_running() {
         // Do not start a replacement until every retired container has been observed stopped.
         return Decision::Nothing;
     }
-    if is_next_superseded(workload) {
+    if workload.record().next.is_some() && workload.is_superseded(Slot::Next) {
         return Decision::Retire(Slot::Next);
     }
     if workload.needs_update() {
@@ -217,13 +210,10 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
         // Keep the current container running while the new image is pulled, which may take hours.
     }
     if workload.record().current.is_none() {
-        let should_roll_back =
-            inputs.context.engine.recreate_on_restart && workload.previous_matches_desired();
-        return if should_roll_back {
-            Decision::RollBack
-        } else {
-            plan_first_container(workload, inputs)
-        };
+        if inputs.context.engine.recreate_on_restart && workload.previous_matches_desired() {
+            return Decision::RollBack;
+        }
+        return plan_first_container(workload, inputs);
     }
     plan_current(workload, inputs)
 }
@@ -232,20 +222,8 @@ fn blocking_condition(workload: &Workload, inputs: &PlanContext) -> Option<Block
     if inputs.old_workload_exists || inputs.network_being_removed {
         return Some(BlockedOn::OldWorkloadRemoval);
     }
-    match inputs.foreign_container {
-        Some(name) if workload.record().current.is_none() => {
-            Some(BlockedOn::ForeignContainer(name.to_owned()))
-        }
-        _ => None,
-    }
-}
-
-/// Returns true if the container that is being created no longer matches the desired state.
-fn is_next_superseded(workload: &Workload) -> bool {
-    let Some(next) = &workload.record().next else { return false };
-    next.spec_hash != *workload.next_hash()
-        || workload.next_precedes_rebuild()
-        || (!workload.has_no_container() && !workload.needs_update())
+    let name = inputs.foreign_container.filter(|_| workload.record().current.is_none())?;
+    Some(BlockedOn::ForeignContainer(name.to_owned()))
 }
 
 /// Releases a container name that is still reserved because of an unconfirmed create. The name is
@@ -268,9 +246,11 @@ fn plan_first_container(workload: &Workload, inputs: &PlanContext) -> Decision {
 }
 
 fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
-    use ContainerState::*;
+    use ContainerState::{
+        Created, Dead, Exited, Paused, ProcessLost, Removing, Restarting, Running, Stopping,
+        Unknown,
+    };
     let now = inputs.context.now.instant;
-
     // Finish a stop whose signal was sent, even if the workload should run again by now, because
     // the process may already be exiting.
     if workload.record().requests.restart.is_pending()
@@ -288,7 +268,6 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
         let decision = if waits_for_image { Decision::Nothing } else { Decision::Create };
         return if_restart_allowed(workload, inputs, decision);
     }
-    let recreates = inputs.context.engine.recreate_on_restart;
     let state = match workload.observation(Slot::Current) {
         Observation::Unknown => return Decision::Inspect(Slot::Current),
         Observation::Absent => None,
@@ -303,7 +282,7 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
         Some(Created) if !workload.must_recreate_after_failed_start(inputs.context) => {
             Decision::Start(Slot::Current)
         }
-        _ if recreates => Decision::RetireForRestart,
+        _ if inputs.context.engine.recreate_on_restart => Decision::RetireForRestart,
         Some(Created | Exited) => Decision::Start(Slot::Current),
         Some(Dead | ProcessLost | Removing) => Decision::Retire(Slot::Current),
         None => Decision::Recreate,
@@ -314,10 +293,10 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
 /// Returns `decision` if the workload may be restarted now, and `Nothing` if it is backing off or
 /// will not be restarted.
 fn if_restart_allowed(workload: &Workload, inputs: &PlanContext, decision: Decision) -> Decision {
-    if workload.will_not_restart(inputs.context)
-        || workload.backoff_deadline(inputs.context).is_some()
-    {
-        return Decision::Nothing;
+    let in_backoff = workload.backoff_deadline(inputs.context).is_some();
+    if in_backoff || workload.will_not_restart(inputs.context) {
+        Decision::Nothing
+    } else {
+        decision
     }
-    decision
 }

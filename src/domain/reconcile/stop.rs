@@ -23,6 +23,11 @@ pub(crate) fn plan_stop(workload: &Workload, slot: Slot, now: BootInstant) -> Op
     })
 }
 
+/// Returns the next step in stopping the workload's new container, or else its current one.
+pub(super) fn plan_stop_any(workload: &Workload, now: BootInstant) -> Option<Decision> {
+    plan_stop(workload, Slot::Next, now).or_else(|| plan_stop(workload, Slot::Current, now))
+}
+
 pub(super) fn plan_stopped(workload: &Workload, now: BootInstant) -> Decision {
     for slot in [Slot::Next, Slot::Current] {
         if workload.container(slot).is_some() {

@@ -193,12 +193,15 @@ impl Exit {
         }
     }
 
-    /// Returns an exit that the restart policy applies to. `started_at_ns` is the engine's value,
-    /// which is 0 for a container that never ran.
-    pub fn new(container: Option<ContainerId>, started_at_ns: u64, reason: ExitReason) -> Self {
+    /// Returns an exit that the restart policy applies to.
+    pub fn new(
+        container: Option<ContainerId>,
+        started_at_ns: Option<NonZeroU64>,
+        reason: ExitReason,
+    ) -> Self {
         Self {
             container,
-            started_at_ns: NonZeroU64::new(started_at_ns),
+            started_at_ns,
             reason,
             oom_killed: false,
             interrupted: false,

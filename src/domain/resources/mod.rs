@@ -197,8 +197,6 @@ pub(crate) fn reapply_resources(cx: &mut Cx, uids: &[Uid]) -> Response {
     for uid in uids {
         cx.update_and_mark(uid, |workload, _| {
             workload.invalidate_limits();
-            // Rewrite the record too, because the stored row may be what differs.
-            workload.mark_dirty();
         });
     }
     let count = count_of(uids.len(), "workload", "workloads");

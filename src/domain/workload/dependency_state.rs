@@ -174,7 +174,6 @@ impl Workload {
     /// it for long.
     pub fn is_being_replaced(&self) -> bool {
         let is_due = self.needs_update() || self.record.current.is_none();
-
         let is_failing = self.record.backoff.failures > 0
             || self.operation.unknown_results > 0
             || self.was_killed();

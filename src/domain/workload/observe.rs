@@ -178,12 +178,12 @@ impl Workload {
             Slot::Current => {
                 self.record_health_change(health, context);
                 self.track_external_removal(&state, context);
-                let has_exited = matches!(state, Exited | Dead | ProcessLost);
-                if has_exited && ran {
-                    self.classify_exit(context);
-                } else if state == Running && self.is_verifying_rollout() && self.is_stable(context)
-                {
-                    self.mark_stable();
+                match state {
+                    Exited | Dead | ProcessLost if ran => self.classify_exit(context),
+                    Running if self.is_verifying_rollout() && self.is_stable(context) => {
+                        self.mark_stable()
+                    }
+                    _ => {}
                 }
             }
             Slot::Next => self.evaluate_next(context),
@@ -220,6 +220,7 @@ impl Workload {
         let Some(container) = self.container_mut(slot) else { return };
         let known = container.run.as_ref().filter(|run| run.started_at_ns == details.started_at_ns);
         let health = known.and_then(|run| run.health.as_ref());
+        let stable = context.timing.stable;
         let run = Run {
             started_at_ns: details.started_at_ns,
             since: known.map_or(since, |run| run.since.clone()),
@@ -229,12 +230,7 @@ impl Workload {
             ports: details.ports.clone(),
             image_id: details.image_id.clone(),
             stop_signal: details.stop_signal.clone(),
-            health: RunHealth::after_inspect(
-                health,
-                details,
-                context.now.instant,
-                context.timing.stable,
-            ),
+            health: RunHealth::after_inspect(health, details, context.now.instant, stable),
         };
         let is_new = known.is_none();
         // Some engines forget resized limits when a container starts, regardless of who started it.

@@ -77,7 +77,7 @@ impl Workload {
         let container = self.container_id(slot).cloned();
         let code = if error.exit_code == 0 { EXIT_NOT_STARTED } else { error.exit_code };
         let reason = ExitReason::Exited { code, error: error.to_string() };
-        self.record.runs.last_exit = Some(Exit::new(container, 0, reason));
+        self.record.runs.last_exit = Some(Exit::new(container, None, reason));
         self.record.backoff.failures = 0;
         self.record.backoff.rejections = 0;
         self.persist.flush_now = true;

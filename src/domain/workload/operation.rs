@@ -163,7 +163,6 @@ impl Workload {
         activity_seq: u64,
     ) -> Option<InFlight> {
         let finished = self.operation.in_flight.take_if(|in_flight| in_flight.id == id)?;
-
         self.operation.last_timeout = self.operation.last_timeout.after(finished.kind, timed_out);
         self.observed.last_activity_seq = activity_seq;
         Some(finished)

@@ -168,7 +168,6 @@ impl Workload {
     /// limits, which are applied again because the update may have been partly applied.
     fn on_resize_rejected(&mut self, sent: &ResourceUpdate, error: &EngineError, context: Context) {
         let Some(container) = self.container(Slot::Current) else { return };
-
         if self.desired_limits_for(container) != sent.to {
             // The desired limits have changed since this update was sent.
             return;

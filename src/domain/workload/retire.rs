@@ -19,7 +19,7 @@ pub struct CleanupState {
     /// The error from the last failed attempt to remove a retired container.
     pub removal_error: String,
     /// Retired containers that could not be removed and were running when last inspected.
-    pub running_retired: Vec<ContainerName>,
+    pub(super) running_retired: Vec<ContainerName>,
     /// Number of consecutive failed container removals. Once it reaches the number of retired
     /// containers, each has been tried.
     pub failed_removals: usize,

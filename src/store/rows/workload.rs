@@ -2,6 +2,8 @@
 //! types can change without affecting the stored format. The JSON keys, including those given with
 //! `rename`, are stored names and must not change.
 
+use std::num::NonZeroU64;
+
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -547,7 +549,7 @@ impl ExitRow {
             interrupted: self.interrupted,
             unhealthy: self.unhealthy,
             maybe_shutdown: self.maybe_shutdown,
-            ..Exit::new(container, self.started_at_ns, reason)
+            ..Exit::new(container, NonZeroU64::new(self.started_at_ns), reason)
         }
     }
 }

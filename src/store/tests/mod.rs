@@ -279,7 +279,7 @@ fn exit() -> Exit {
         interrupted: true,
         unhealthy: true,
         maybe_shutdown: true,
-        ..Exit::new(Some(ContainerId::new("c2")), 6, reason)
+        ..Exit::new(Some(ContainerId::new("c2")), std::num::NonZeroU64::new(6), reason)
     }
 }
 

@@ -30,8 +30,7 @@ impl Spec {
     /// Returns true if an unhealthy container should be restarted. That is never the case with the
     /// restart policy `never`.
     fn restarts_unhealthy(&self) -> bool {
-        let check =
-            self.check().is_some_and(|container| container.on_unhealthy == OnUnhealthy::Restart);
+        let check = self.check().is_some_and(|check| check.on_unhealthy == OnUnhealthy::Restart);
         check && self.restart.policy != RestartPolicy::Never
     }
 }
@@ -49,10 +48,8 @@ impl Workload {
     /// Returns the health of the running container, whether its check comes from the manifest or
     /// from the image.
     pub fn health(&self) -> Option<&HealthResult> {
-        self.details(Slot::Current)
-            .filter(|details| details.state == ContainerState::Running)?
-            .health
-            .as_ref()
+        let details = self.details(Slot::Current)?;
+        details.health.as_ref().filter(|_| details.state == ContainerState::Running)
     }
 
     /// Returns the manifest of the container in `slot`, if it has a health check that the agent
@@ -73,7 +70,7 @@ impl Workload {
         let manifest = self.manifest_to_probe(Slot::Current, context)?;
         let run = self.active_run(context)?;
         Some(ProbeTarget {
-            container: self.record.current.as_ref()?.id.clone()?,
+            container: self.container_id(Slot::Current)?.clone(),
             started_at_ns: run.started_at_ns,
             since: run.since.instant,
             manifest: manifest.clone(),
@@ -110,14 +107,9 @@ impl Workload {
             return;
         }
         let probed = self.probe_result_for(&details.id, details.started_at_ns);
-        let probed = probed.map(|result| result.health.clone());
-        let recorded = || {
-            let health = self.known_health(slot, details)?;
-            Some(HealthResult { health, last_failure: Message::default() })
-        };
-        let starting =
-            || HealthResult { health: Health::Starting, last_failure: Message::default() };
-        details.health = Some(probed.or_else(recorded).unwrap_or_else(starting));
+        let health = self.known_health(slot, details).unwrap_or(Health::Starting);
+        let recorded = || HealthResult { health, last_failure: Message::default() };
+        details.health = Some(probed.map_or_else(recorded, |result| result.health.clone()));
     }
 
     /// Returns this agent process's latest probe result for the given container run.
@@ -131,14 +123,11 @@ impl Workload {
     /// accepted anyway if a newer revision is pending, because that replaces the container
     /// regardless.
     pub(super) fn awaits_probe_result(&self, context: Context) -> bool {
-        let current = self.record.current.as_ref();
-        let container_run =
-            current.and_then(|container| container.id.as_ref().zip(container.run.as_ref()));
+        let run = self.container_id(Slot::Current).zip(self.record.current_run());
         self.is_verifying_rollout()
             && !self.needs_update()
             && self.is_probed(Slot::Current, context)
-            && container_run
-                .is_none_or(|(id, run)| self.probe_result_for(id, run.started_at_ns).is_none())
+            && run.is_none_or(|(id, run)| self.probe_result_for(id, run.started_at_ns).is_none())
     }
 
     fn is_unhealthy(&self) -> bool {

@@ -30,7 +30,6 @@ impl Workload {
             return;
         }
         let run = record.current.as_ref().and_then(|current| current.run.as_ref());
-
         let Some(exit) = &mut record.runs.last_exit else { return };
         if run.is_some_and(|run| NonZeroU64::new(run.started_at_ns) != exit.started_at_ns) {
             // The container was started again after the recorded exit, and the result of that run

@@ -2,6 +2,8 @@
 //! workload's backoff and error state. Each exit is identified by container ID and start time, and
 //! is handled only once.
 
+use std::num::NonZeroU64;
+
 use super::{backoff, policy};
 use crate::domain::message::Message;
 use crate::domain::record::BootScopedInstant;
@@ -39,7 +41,6 @@ impl Workload {
             // before restarting.
             self.dependencies.revoke_admission();
         }
-
         self.observed.missed_events = false;
         if was_requested {
             self.clear_stop();
@@ -97,7 +98,7 @@ impl Workload {
                 // stopped anyway. A container from a previous boot was interrupted, whether or not
                 // the engine kept it.
                 interrupted: was_requested || self.was_interrupted(context) || started_at_ns == 0,
-                ..Exit::new(Some(container), started_at_ns, ExitReason::Vanished)
+                ..Exit::new(Some(container), NonZeroU64::new(started_at_ns), ExitReason::Vanished)
             };
             self.clear_stop();
             self.record_exit(exit, context);
@@ -219,6 +220,6 @@ pub(crate) fn exit_from_details(details: &ContainerDetails) -> Exit {
         ContainerState::ProcessLost => ExitReason::ProcessLost,
         _ => ExitReason::Exited { code: details.exit_code, error: details.error.clone() },
     };
-    let exit = Exit::new(Some(details.id.clone()), details.started_at_ns, reason);
+    let exit = Exit::new(Some(details.id.clone()), NonZeroU64::new(details.started_at_ns), reason);
     Exit { oom_killed: details.oom_killed, ..exit }
 }

@@ -29,7 +29,10 @@ mod tests {
     fn exit(code: Option<i32>, interrupted: bool) -> Exit {
         let exited = |code| ExitReason::Exited { code, error: String::new() };
         let reason = code.map_or(ExitReason::Vanished, exited);
-        Exit { interrupted, ..Exit::new(Some(ContainerId::new("c")), 1, reason) }
+        Exit {
+            interrupted,
+            ..Exit::new(Some(ContainerId::new("c")), std::num::NonZeroU64::new(1), reason)
+        }
     }
 
     #[test]

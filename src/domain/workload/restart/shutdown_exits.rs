@@ -4,9 +4,8 @@
 //! In a system shutdown, containers may get their signal just before the agent does. Their exits
 //! would otherwise count as crashes, or as the success of a job.
 
-use crate::domain::record::Errors;
-use crate::domain::record::container::NextStart;
-use crate::domain::record::restart_history::RestartHistory;
+use crate::domain::record::container::{Exit, NextStart};
+use crate::domain::record::{Errors, RunHistory};
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
@@ -16,25 +15,20 @@ use crate::domain::workload::Workload;
 #[derive(Clone, PartialEq, Debug)]
 pub struct ExitUndo {
     at: BootInstant,
-    restart_count: u64,
-    backoff_exponent: u32,
+    runs: RunHistory,
     errors: Errors,
-    restart_history: RestartHistory,
-    crash_looping: bool,
+    backoff_exponent: u32,
 }
 
 impl Workload {
     /// Saves the restart and error state before a container exit is counted, in case a shutdown
     /// follows.
     pub(in crate::domain::workload) fn save_exit_undo(&mut self, context: Context) {
-        let record = &self.record;
         let before = ExitUndo {
             at: context.now.instant,
-            restart_count: record.runs.restart_count,
-            backoff_exponent: record.backoff.exponent,
-            errors: record.errors.clone(),
-            restart_history: record.runs.restart_history.clone(),
-            crash_looping: record.runs.crash_looping,
+            runs: self.record.runs.clone(),
+            errors: self.record.errors.clone(),
+            backoff_exponent: self.record.backoff.exponent,
         };
         self.restart.recent_exits.retain(|before| is_recent(before.at, context));
         self.restart.recent_exits.push(before);
@@ -52,27 +46,21 @@ impl Workload {
             return false;
         };
         let is_done = self.has_finished();
-        let record = &mut self.record;
+        let record = self.record_mut();
         if let Some(exit) = &mut record.runs.last_exit
             && exit.code() == Some(0)
             && is_done
             && engine_is_up
         {
             exit.maybe_shutdown = true;
-            self.persist.dirty = true;
             return true;
         }
-        record.runs.restart_count = before.restart_count;
-        record.backoff.exponent = before.backoff_exponent;
+        let last_exit = record.runs.last_exit.take().map(|exit| Exit { interrupted: true, ..exit });
+        let boot = record.runs.boot.take();
+        record.runs = RunHistory { boot, last_exit, next_start: NextStart::Fresh, ..before.runs };
         record.errors = before.errors;
-        record.runs.restart_history = before.restart_history;
-        record.runs.crash_looping = before.crash_looping;
+        record.backoff.exponent = before.backoff_exponent;
         record.backoff.until = None;
-        record.runs.next_start = NextStart::Fresh;
-        if let Some(exit) = &mut record.runs.last_exit {
-            exit.interrupted = true;
-        }
-        self.persist.dirty = true;
         true
     }
 }

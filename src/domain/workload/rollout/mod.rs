@@ -61,7 +61,7 @@ impl Workload {
 
     /// Returns true if the desired state has changed so that the container in `slot` should no
     /// longer be created or started.
-    pub(super) fn is_superseded(&self, slot: Slot) -> bool {
+    pub fn is_superseded(&self, slot: Slot) -> bool {
         let is_outdated = match slot {
             // The current container is still wanted while the update's image is being pulled.
             Slot::Current => self.needs_update() && !self.is_pulling(),

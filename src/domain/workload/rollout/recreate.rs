@@ -35,20 +35,21 @@ impl Workload {
         self.revision_to_recreate().is_some() && (self.is_pulling() || !self.needs_update())
     }
 
+    /// Returns the existing revision, if the next container recreates it.
+    fn next_revision(&self) -> Option<&ContainerRecord> {
+        self.revision_to_recreate().filter(|_| self.recreates_same_revision())
+    }
+
     /// Returns the spec hash of the next container to be created.
     pub fn next_hash(&self) -> &SpecHash {
-        let revision = self.revision_to_recreate().filter(|_| self.recreates_same_revision());
-        revision.map_or(&self.desired_hash, |revision| &revision.spec_hash)
+        self.next_revision().map_or(&self.desired_hash, |revision| &revision.spec_hash)
     }
 
     /// Returns the manifest for the next container: the desired one, unless an older revision is
     /// being recreated in its place.
     pub fn next_manifest(&self) -> &Arc<WorkloadManifest> {
-        let revision = self.revision_to_recreate().filter(|revision| {
-            let is_older = revision.spec_hash != self.desired_hash;
-            is_older && self.recreates_same_revision()
-        });
-        revision.and_then(|revision| revision.manifest.as_ref()).unwrap_or(&self.record.manifest)
+        let older = self.next_revision().filter(|revision| revision.spec_hash != self.desired_hash);
+        older.and_then(|revision| revision.manifest.as_ref()).unwrap_or(&self.record.manifest)
     }
 
     /// Returns the record for the next container, which will be created under `name`.
@@ -60,8 +61,7 @@ impl Workload {
             resources: AppliedResources::at_creation(limits),
             ..ContainerRecord::new(name, record.generation, self.next_hash().clone())
         };
-        let Some(revision) = self.revision_to_recreate().filter(|_| self.recreates_same_revision())
-        else {
+        let Some(revision) = self.next_revision() else {
             return fresh;
         };
         let is_old_revision = revision.spec_hash != self.desired_hash;
@@ -148,9 +148,7 @@ impl Workload {
     /// container was created from this revision.
     pub(in crate::domain::workload) fn inherit_revision(&mut self, revision: ContainerRecord) {
         let Some(current) = &mut self.record.current else { return };
-        let created_for =
-            |container: &ContainerRecord| (container.spec_hash.clone(), container.rebuild);
-        if created_for(current) == created_for(&revision) {
+        if current.spec_hash == revision.spec_hash && current.rebuild == revision.rebuild {
             current.stable |= revision.stable;
             current.manifest = revision.manifest;
             current.image = revision.image;

@@ -182,7 +182,7 @@ impl Workload {
         if self.previous_matches_desired() {
             return self.roll_back();
         }
-        let vanished = || Exit::new(None, 0, ExitReason::Vanished);
+        let vanished = || Exit::new(None, None, ExitReason::Vanished);
         let exit = self.details(Slot::Current).map_or_else(vanished, exit_from_details);
         self.fail_verification(update_failure(&exit, context), context);
     }

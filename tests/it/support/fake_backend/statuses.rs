@@ -138,7 +138,7 @@ pub fn transition(from: Option<State>, to: State, message: impl Into<Message>) -
 /// Returns the reason of a workload that exited with code 1 and waits for restart number `restart`.
 pub fn restarting(restart: u64) -> StatusReason {
     let reason = ExitReason::Exited { code: 1, error: String::new() };
-    let exit = Exit::new(None, 1, reason);
+    let exit = Exit::new(None, std::num::NonZeroU64::new(1), reason);
     StatusReason::Restarting { exit, restart }
 }
 
