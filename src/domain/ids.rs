@@ -58,8 +58,8 @@ impl fmt::Display for WorkloadKey {
     }
 }
 
-macro_rules! string_id {
-    ($(#[$doc:meta])* $name:ident) => {
+macro_rules! string_ids {
+    ($($(#[$doc:meta])* $name:ident,)*) => {$(
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         pub struct $name(Arc<str>);
@@ -80,41 +80,27 @@ macro_rules! string_id {
                 f.write_str(&self.0)
             }
         }
-    };
+    )*};
 }
 
-string_id! {
+string_ids! {
     /// A workload's unique ID, a lowercase UUID that does not change on updates.
-    Uid
-}
-string_id! {
+    Uid,
     /// The ID that the engine assigned to a container.
-    ContainerId
-}
-string_id! {
+    ContainerId,
     /// The name of a container created for a workload: `bargee-<name>-<8 hex digits>`.
-    ContainerName
-}
-string_id! {
+    ContainerName,
     /// The ID that the engine assigned to an image, such as `sha256:<hex>`.
-    ImageId
-}
-string_id! {
+    ImageId,
     /// The unique ID of a store. Every container created with that store carries it as a label.
-    StoreId
-}
-string_id! {
+    StoreId,
     /// The kernel's ID of one boot of the device.
-    BootId
-}
-string_id! {
+    BootId,
     /// Identifies one engine installation by its self-reported ID and its data root. Containers and
     /// volumes exist on only one installation.
-    EngineId
-}
-string_id! {
+    EngineId,
     /// A hash of all settings that a container is created from, in the form `<version>-<hex>`.
-    SpecHash
+    SpecHash,
 }
 
 impl Uid {

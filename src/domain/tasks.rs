@@ -7,7 +7,6 @@ use std::sync::Arc;
 use crate::domain::ids::{TaskId, Uid};
 use crate::domain::message::Message;
 use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::request::WorkloadAction;
 use crate::domain::protocol::response::Rejection;
 use crate::domain::runtime::error::EngineError;
 use crate::domain::state::Cx;
@@ -43,6 +42,7 @@ impl Tasks {
         self.open.len()
     }
 
+    /// Returns the workload's open tasks.
     pub fn of(&self, uid: &Uid) -> Vec<TaskId> {
         self.open.iter().filter(|(_, open)| open.task.belongs_to(uid)).map(|(id, _)| *id).collect()
     }
@@ -56,42 +56,29 @@ impl Tasks {
         Err(Rejection::Busy(text))
     }
 
-    /// Checks that the task queue has space for `action`. An action that supersedes an open task
-    /// needs no extra space, so that a workload waiting for an unreachable engine can always be
-    /// stopped or removed.
-    pub fn check_limit_for_action(
-        &self,
-        action: &WorkloadAction,
-        uid: &Uid,
-    ) -> Result<(), Rejection> {
-        let replaces = !matches!(action, WorkloadAction::Kill(_)) && !self.of(uid).is_empty();
-        if replaces { Ok(()) } else { self.check_limit() }
-    }
-
     /// Opens a task for an action on a workload. Unless the action is a kill, it supersedes the
-    /// workload's earlier tasks. `done_message` is the task's message on success if there is no
-    /// more specific one.
+    /// workload's earlier tasks. `on_done` is the task's message on success if there is no more
+    /// specific one.
     pub fn open_for_action(
         &mut self,
         cx: &mut Cx,
-        action: &WorkloadAction,
+        action: TaskAction,
         uid: &Uid,
-        done_message: &str,
+        on_done: &str,
     ) -> TaskId {
-        if !matches!(action, WorkloadAction::Kill(_)) {
-            self.supersede(cx, uid, action.task_action());
+        if action != TaskAction::Kill {
+            self.supersede(cx, uid, action);
         }
         let key = cx.workloads.get(uid).map(|workload| workload.key().to_string());
-        let open = self.open(cx, action.task_action(), Some(uid.clone()), key.unwrap_or_default());
-        let id = open.task.id;
-        done_message.clone_into(&mut open.done_message);
+        let id = self.open(cx, action, Some(uid), &key.unwrap_or_default());
+        let Some(open) = self.open.get_mut(&id) else { return id };
+        on_done.clone_into(&mut open.done_message);
         if let Some(workload) = cx.workloads.get(uid) {
             let requests = &workload.record().requests;
-            open.failures = workload.restart_state().failures;
-            open.target_count = match action {
-                WorkloadAction::Rebuild => requests.rebuild.requested,
-                _ => requests.restart.requested,
-            };
+            let counter =
+                if action == TaskAction::Rebuild { &requests.rebuild } else { &requests.restart };
+            (open.failures, open.target_count) =
+                (workload.restart_state().failures, counter.requested);
         } else {
             // The workload was removed while the request was being committed, so nothing else would
             // finish the task.
@@ -100,26 +87,23 @@ impl Tasks {
         id
     }
 
-    /// Opens a task for an image pull that a user requested directly.
-    pub fn open_for_pull(&mut self, cx: &mut Cx, image: &str) -> TaskId {
-        self.open(cx, TaskAction::Pull, None, image.to_owned()).task.id
-    }
-
-    fn open(
+    /// Opens a task. `key` names its subject: the workload `uid`, or the image of a pull.
+    pub fn open(
         &mut self,
         cx: &mut Cx,
         action: TaskAction,
-        uid: Option<Uid>,
-        key: String,
-    ) -> &mut OpenTask {
+        uid: Option<&Uid>,
+        key: &str,
+    ) -> TaskId {
         self.last_id += 1;
-        let id = TaskId(self.last_id);
+        let (id, uid, key) = (TaskId(self.last_id), uid.cloned(), key.to_owned());
         let (state, message) = (TaskState::Pending, Message::default());
         let task =
             Task { id, action, uid, key, state, message, progress: None, pull_error_reason: None };
         cx.out.emit(Effect::PublishTask(Arc::new(task.clone())));
         let open = OpenTask { task, failures: 0, target_count: 0, done_message: String::new() };
-        self.open.entry(id).or_insert(open)
+        self.open.insert(id, open);
+        id
     }
 
     /// Publishes the progress of a pull task.
@@ -165,7 +149,8 @@ impl Tasks {
     /// superseded.
     pub fn end_all_of_removed(&mut self, cx: &mut Cx, uid: &Uid) {
         for id in self.of(uid) {
-            let removal = self.open.get(&id).is_some_and(|o| o.task.action == TaskAction::Remove);
+            let removal =
+                self.open.get(&id).is_some_and(|open| open.task.action == TaskAction::Remove);
             let state = if removal { TaskState::Done } else { TaskState::Superseded };
             self.end(cx, id, state, String::new());
         }
@@ -216,17 +201,14 @@ fn task_outcome(
     status: &WorkloadStatus,
 ) -> Option<(TaskState, Message)> {
     let done = Some((TaskState::Done, Message::default()));
+    let requests = &workload.record().requests;
     match open.task.action {
         TaskAction::Stop if status.state == State::StoppedOk => done,
-        TaskAction::Restart if workload.record().requests.restart.completed < open.target_count => {
-            None
-        }
+        TaskAction::Restart if requests.restart.completed < open.target_count => None,
         TaskAction::Rebuild if workload.rollout().rebuild_failed >= open.target_count => {
             Some((TaskState::Failed, status.failures.last_error.clone()))
         }
-        TaskAction::Rebuild if workload.record().requests.rebuild.completed < open.target_count => {
-            None
-        }
+        TaskAction::Rebuild if requests.rebuild.completed < open.target_count => None,
         TaskAction::Start | TaskAction::Restart | TaskAction::Rebuild => match status.state {
             State::RunningOk | State::SucceededOk if open.task.action == TaskAction::Rebuild => {
                 Some((TaskState::Done, workload.rebuild_message(open.target_count).into()))

@@ -67,6 +67,13 @@ impl PendingChange {
         }
     }
 
+    /// Returns true if this change frees a key, or changes a dependency or a registry, so that a
+    /// definition which a source had rejected may now be acceptable.
+    pub fn may_resolve_conflicts(&self) -> bool {
+        matches!(self, Self::UpdateSpec(..) | Self::Registries(_))
+            || matches!(self, Self::Action(_, action) if action.is_removal())
+    }
+
     /// Returns true if this change applies a new manifest for `key`.
     pub fn applies_manifest_for(&self, key: &WorkloadKey) -> bool {
         match self {
@@ -130,6 +137,7 @@ pub(super) fn next_generation(record: &WorkloadRecord) -> u64 {
 pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange) {
     match change {
         PendingChange::Insert(_) | PendingChange::Registries(_) | PendingChange::SkipCleanup(_) => {
+            ()
         }
         PendingChange::SetOrigin(_, origin) => record.origin = Some(origin.clone()),
         PendingChange::AcceptEngine(_) => record.engine_lost_since = None,

@@ -14,9 +14,10 @@ use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 use crate::limits;
 
-/// Rejects `changes` if they add workloads beyond the node's limit. Removals among the changes make
-/// room immediately. Earlier removals count until they have finished, so that they cannot pile up.
-pub(crate) fn check_workload_limit(cx: &Cx, changes: &[PendingChange]) -> Result<(), Rejection> {
+/// Rejects `changes` if they add workloads beyond the node's limit, or create a dependency
+/// cycle across workloads of all sources. Removals among the changes make room immediately. Earlier
+/// removals count until they have finished, so that they cannot pile up.
+pub(crate) fn check_workloads(cx: &Cx, changes: &[PendingChange]) -> Result<(), Rejection> {
     let (mut count, mut adds) = (cx.workloads.len(), false);
     for change in changes {
         match change {
@@ -30,13 +31,7 @@ pub(crate) fn check_workload_limit(cx: &Cx, changes: &[PendingChange]) -> Result
         let max = limits::MAX_WORKLOADS;
         return Err(Rejection::Conflict(format!("a node can have at most {max} workloads")));
     }
-    Ok(())
-}
-
-/// Rejects `changes` if they would create a dependency cycle, across workloads of all sources.
-pub(crate) fn check_cycles(cx: &Cx, changes: &[PendingChange]) -> Result<(), Rejection> {
-    let rejection = |keys: Vec<_>| Rejection::Manifest(cycle::describe(&keys));
-    find_cycle(cx, changes).map(rejection).map_or(Ok(()), Err)
+    find_cycle(cx, changes).map_or(Ok(()), |keys| Err(Rejection::Manifest(cycle::describe(&keys))))
 }
 
 /// Returns the workloads of a dependency cycle that would exist after `changes`, if there is
@@ -80,27 +75,18 @@ pub(crate) fn find_blocked_removal<'a>(
     key: &WorkloadKey,
     source: Source,
 ) -> Option<&'a Workload> {
-    let removed = cx.workloads.being_removed(key);
-    let mut waiting = removed.filter(|workload| {
-        !workload.record().removal_unblocked
-            && !workload.dependencies().blocking_dependents.is_empty()
-    });
-    waiting.find(|workload| workload.record().source == source)
+    cx.workloads.being_removed(key).find(|workload| {
+        let is_blocked = !workload.dependencies().blocking_dependents.is_empty();
+        is_blocked && !workload.record().removal_unblocked && workload.record().source == source
+    })
 }
 
-/// Validates `all` and returns the change that makes it the set of configured registries, or
-/// `None` if it already is.
+/// Checks that `all` is not too many registries and has no host under two names. Returns the change
+/// that makes it the set of configured registries, or `None` if it already is.
 pub(crate) fn plan_registry_change(
     registries: &Registries,
     all: Registries,
 ) -> Result<Option<PendingChange>, Rejection> {
-    validate_registries(&all)?;
-    let has_changed = all != *registries;
-    Ok(has_changed.then(|| PendingChange::Registries(Arc::new(all))))
-}
-
-/// Checks that there are not too many registries and that no host is configured under two names.
-fn validate_registries(all: &Registries) -> Result<(), Rejection> {
     if all.len() > limits::MAX_REGISTRIES {
         let text = format!("a node can have at most {} registries", limits::MAX_REGISTRIES);
         return Err(Rejection::Conflict(text));
@@ -115,5 +101,6 @@ fn validate_registries(all: &Registries) -> Result<(), Rejection> {
             )));
         }
     }
-    Ok(())
+
+    Ok((all != *registries).then(|| PendingChange::Registries(Arc::new(all))))
 }

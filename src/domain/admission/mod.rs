@@ -21,9 +21,7 @@ mod checks;
 mod validator;
 
 pub(crate) use change::{PendingChange, change_record, classify_change, summarize_changes};
-pub(crate) use checks::{
-    check_cycles, check_workload_limit, find_blocked_removal, find_cycle, plan_registry_change,
-};
+pub(crate) use checks::{check_workloads, find_blocked_removal, find_cycle, plan_registry_change};
 pub(crate) use validator::Validator;
 
 /// The validated changes that follow from an API request, and the reply once they are durable.
@@ -44,6 +42,9 @@ impl From<Response> for Proposal {
         Self::new(Vec::new(), response)
     }
 }
+
+/// The result of validating an API request.
+pub(crate) type Verdict = Result<Proposal, Rejection>;
 
 /// The reply to an API request whose changes are durable.
 #[derive(Debug)]
@@ -119,6 +120,11 @@ impl Admission {
                 self.commit(cx, ChangeSet { changes, requester: Requester::Api(request_id, reply) })
             }
         }
+    }
+
+    /// Commits changes that the agent itself has decided on. `summary` is logged on success.
+    pub fn commit_internal(&mut self, cx: &mut Cx, changes: Vec<PendingChange>, summary: String) {
+        self.commit(cx, ChangeSet { changes, requester: Requester::Internal { summary } });
     }
 
     /// Commits changes to the desired state. The affected workloads are frozen until the commit

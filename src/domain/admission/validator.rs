@@ -5,11 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::change::{PendingChange, classify_change, next_generation};
-use super::checks::{
-    check_cycles, check_workload_limit, find_blocked_removal, plan_registry_change,
-};
-use super::{Proposal, Reply};
-use crate::domain::dependencies::DependencyGraph;
+use super::checks::{check_workloads, find_blocked_removal, plan_registry_change};
+use super::{Proposal, Reply, Verdict};
 use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey};
 use crate::domain::mode::NodeMode;
 use crate::domain::protocol::request::{Apply, WorkloadAction};
@@ -28,7 +25,7 @@ pub(crate) struct Validator<'a> {
     pub cx: &'a Cx,
     pub tasks: &'a Tasks,
     pub mode: &'a NodeMode,
-    pub dependencies: &'a DependencyGraph,
+
     pub resources: &'a ResourceManager,
     pub registries: &'a Registries,
 
@@ -38,7 +35,7 @@ pub(crate) struct Validator<'a> {
 
 impl Validator<'_> {
     /// Plans an apply of workload and registry manifests. A dry run has a response but no changes.
-    pub fn apply(&self, apply: Apply) -> Result<Proposal, Rejection> {
+    pub fn apply(&self, apply: Apply) -> Verdict {
         let mut changes = Vec::new();
         let mut applied = Vec::new();
         let pruned = if apply.prune { self.records_to_prune(&apply) } else { Vec::new() };
@@ -88,10 +85,9 @@ impl Validator<'_> {
             changes.push(PendingChange::Action(uid.clone(), WorkloadAction::Remove));
             applied.push(Applied { key, uid, generation, change: Change::Removed });
         }
-        let (registries, change) = self.merge_registries(apply.registries)?;
-        changes.extend(change);
-        check_workload_limit(self.cx, &changes)?;
-        check_cycles(self.cx, &changes)?;
+        let (registries, all) = self.merge_registries(apply.registries)?;
+        changes.extend(plan_registry_change(self.registries, all)?);
+        check_workloads(self.cx, &changes)?;
         self.check_capacity(&changes, apply.overcommit)?;
         if apply.dry_run {
             changes.clear();
@@ -116,12 +112,7 @@ impl Validator<'_> {
 
     /// Creates a one-off run. The request is idempotent, because a client that missed the response
     /// retries with the same `uid`.
-    pub fn run(
-        &self,
-        manifest: Arc<WorkloadManifest>,
-        uid: Uid,
-        one_off: OneOffRun,
-    ) -> Result<Proposal, Rejection> {
+    pub fn run(&self, manifest: Arc<WorkloadManifest>, uid: Uid, one_off: OneOffRun) -> Verdict {
         let key = manifest.key.clone();
         if manifest.spec.restart.policy != RestartPolicy::Never {
             let text = format!("{key}: a one-off run requires restart.policy: never");
@@ -142,24 +133,18 @@ impl Validator<'_> {
         let record = WorkloadRecord::new(uid, Source::Local, manifest, self.cx.env.now.wall_ms);
         let record = WorkloadRecord { one_off: Some(one_off), ..record };
         let changes = vec![PendingChange::Insert(Box::new(record))];
-        check_workload_limit(self.cx, &changes)?;
-        check_cycles(self.cx, &changes)?;
+        check_workloads(self.cx, &changes)?;
         self.check_capacity(&changes, false)?;
         Ok(Proposal::new(changes, response))
     }
 
-    /// Plans a change of only the resource limits of a workload at `expected_generation`.
-    pub fn set_resources(
-        &self,
-        uid: Uid,
-        expected_generation: u64,
-        manifest: Arc<WorkloadManifest>,
-    ) -> Result<Proposal, Rejection> {
+    /// Plans a change of only the resource limits of a workload at `generation`.
+    pub fn set_resources(&self, uid: Uid, generation: u64, manifest: &WorkloadManifest) -> Verdict {
         let (workload, key) = (self.active_workload(&uid)?, manifest.key.clone());
         if !workload.record().source.is_editable() {
             return Err(self.source_conflict(workload.record()));
         }
-        if workload.record().generation != expected_generation {
+        if workload.record().generation != generation {
             let text = format!("{key} was modified concurrently; try again");
             return Err(Rejection::Conflict(text));
         }
@@ -185,22 +170,19 @@ impl Validator<'_> {
         Ok(Proposal::new(changes, response))
     }
 
-    /// Plans an action on one workload. With `cascade`, the action also applies to the dependents
-    /// that need the workload to be running.
-    pub fn action(
-        &self,
-        action: &WorkloadAction,
-        uid: &Uid,
-        cascade: bool,
-    ) -> Result<Proposal, Rejection> {
-        let mut all =
-            if cascade { self.dependencies.all_dependents(self.cx, uid) } else { Vec::new() };
+    /// Plans an action on one workload, and first on the given `dependents` of it.
+    pub fn action(&self, action: &WorkloadAction, uid: &Uid, dependents: Vec<Uid>) -> Verdict {
+        let mut all = dependents;
         let keys = self.cx.workloads.format_keys(&all);
         let done_message =
             if all.is_empty() { keys } else { format!("including dependents {keys}") };
         all.push(uid.clone());
         all.iter().try_for_each(|uid| self.check_action_allowed(action, uid))?;
-        self.tasks.check_limit_for_action(action, uid)?;
+        // An action that supersedes an open task needs no extra space in the task queue, so that a
+        // workload waiting for an unreachable engine can always be stopped or removed.
+        if matches!(action, WorkloadAction::Kill(_)) || self.tasks.of(uid).is_empty() {
+            self.tasks.check_limit()?;
+        }
         let changes =
             all.into_iter().map(|uid| PendingChange::Action(uid, action.clone())).collect();
         Ok(Proposal { changes, reply: Reply::Task { uid: uid.clone(), done_message } })
@@ -254,7 +236,7 @@ impl Validator<'_> {
     }
 
     /// Handles a user's request to remove a registry.
-    pub fn remove_registry(&self, name: &DnsLabel) -> Result<Proposal, Rejection> {
+    pub fn remove_registry(&self, name: &DnsLabel) -> Verdict {
         let mut all = self.registries.clone();
         let Some(registry) = all.remove(name) else {
             return Err(Rejection::NotFound(format!("registry {name} not found")));
@@ -269,11 +251,11 @@ impl Validator<'_> {
     }
 
     /// Merges applied registry manifests into the configured registries. Returns the outcome for
-    /// each, and the change to commit, which is `None` if nothing changes.
+    /// each, and the resulting set of registries.
     fn merge_registries(
         &self,
         manifests: Vec<Registry>,
-    ) -> Result<(Vec<AppliedRegistry>, Option<PendingChange>), Rejection> {
+    ) -> Result<(Vec<AppliedRegistry>, Registries), Rejection> {
         let mut all = self.registries.clone();
         let mut applied = Vec::new();
         for registry in manifests {
@@ -288,7 +270,7 @@ impl Validator<'_> {
             applied.push(AppliedRegistry { name: registry.name.clone(), change });
             all.insert(registry.name.clone(), registry);
         }
-        Ok((applied, plan_registry_change(self.registries, all)?))
+        Ok((applied, all))
     }
 
     /// Checks that the node has enough CPUs and memory for the desired state after `changes`.

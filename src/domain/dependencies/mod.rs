@@ -163,10 +163,8 @@ impl DependencyGraph {
     pub fn notify_dependents(&self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         let Some(status) = workload.status() else { return };
-        let key = workload.key();
-        let has_no_edges = workload.record().manifest.spec.depends_on.is_empty()
-            && !self.dependents.contains_key(key);
-        if has_no_edges {
+        let has_dependencies = !workload.record().manifest.spec.depends_on.is_empty();
+        if !has_dependencies && !self.dependents.contains_key(workload.key()) {
             return;
         }
         let readiness = Readiness::new(
@@ -181,15 +179,13 @@ impl DependencyGraph {
         let Some(workload) = cx.workloads.get(uid).filter(|_| readiness != previous) else {
             return;
         };
-        let key = workload.key();
-        let blocking_changed = readiness.blocks_differently_from(previous);
-        let updating_dependencies =
-            workload.dependencies().affected_by.iter().filter(|_| blocking_changed);
-        let mut to_mark: Vec<Uid> = updating_dependencies.cloned().collect();
-        let dependents = self.dependents_of(cx, key).map(|(other, _)| other);
-        let waiting = dependents.filter(|workload| !workload.dependencies().unmet.is_empty());
-        to_mark.extend(waiting.map(|workload| workload.uid().clone()));
-        to_mark.extend(blocked_dependencies(cx, workload));
+        let mut to_mark = blocked_dependencies(cx, workload);
+        if readiness.blocks_differently_from(previous) {
+            to_mark.extend(workload.dependencies().affected_by.iter().cloned());
+        }
+        let dependents = self.dependents_of(cx, workload.key()).map(|(other, _)| other);
+        let waiting = dependents.filter(|other| !other.dependencies().unmet.is_empty());
+        to_mark.extend(waiting.map(Workload::uid).cloned());
         to_mark.iter().for_each(|other| cx.workloads.mark(other));
     }
 }

@@ -112,7 +112,13 @@ impl DependencyGraph {
                 };
                 // A dependent with its own pending update is not stopped until that update is
                 // ready, so that it is stopped only once.
-                let (is_job, until) = is_running_job(cx, workload);
+                // Neither is a job, which would have to start over.
+                let may_be_job =
+                    workload.is_alive() && !workload.dependencies().readiness.update_pending;
+                let policy = may_be_job.then_some(workload.record().manifest.spec.restart.policy);
+                let until =
+                    job_deadline(cx, workload).filter(|_| policy == Some(RestartPolicy::OnFailure));
+                let is_job = policy == Some(RestartPolicy::Never) || until.is_some();
                 found.until = found.until.into_iter().chain(until).min();
                 let should_run = workload.record().desired == Desired::Running;
                 found.must_wait |= match restarts && should_run {
@@ -128,23 +134,11 @@ impl DependencyGraph {
     }
 }
 
-/// Returns whether the workload is a running job, which would have to start over if it were
-/// stopped for an update, and until when. A workload that restarts only on failure may also be
-/// a service, so it counts as a job only for its first 10 minutes.
-fn is_running_job(cx: &Cx, workload: &Workload) -> (bool, Option<BootInstant>) {
-    let policy = workload.record().manifest.spec.restart.policy;
-    if policy == RestartPolicy::Always
-        || workload.dependencies().readiness.update_pending
-        || !workload.is_alive()
-    {
-        return (false, None);
-    }
-    if policy == RestartPolicy::Never {
-        return (true, None);
-    }
+/// Returns until when a running workload that restarts only on failure counts as a job. It may also
+/// be a service, so it counts only for its first 10 minutes.
+fn job_deadline(cx: &Cx, workload: &Workload) -> Option<BootInstant> {
     let since = workload.running_since(cx.env.context()).unwrap_or(cx.now());
-    let until = since + Millis(limits::JOB_MS);
-    if until > cx.now() { (true, Some(until)) } else { (false, None) }
+    Some(since + Millis(limits::JOB_MS)).filter(|until| *until > cx.now())
 }
 
 /// Releases the dependents that were stopped for this workload's update, because the update has

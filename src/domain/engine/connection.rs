@@ -6,9 +6,10 @@ use std::mem;
 use super::EngineMonitor;
 use crate::domain::ids::{ListId, Uid};
 use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::event::ContainerEvent;
+use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
 use crate::domain::runtime::capabilities::EngineInfo;
 use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::probe::ProbeResult;
 use crate::domain::state::{Cx, OldManifests};
 use crate::domain::status::condition::ConditionType;
 use crate::domain::time::{BootInstant, Millis};
@@ -165,7 +166,7 @@ impl EngineMonitor {
 
 /// Handles a hint that a container has changed: flags it for inspection and marks its workload
 /// as due.
-pub(crate) fn handle_container_event(cx: &mut Cx, event: &ContainerEvent) {
+fn handle_container_event(cx: &mut Cx, event: &ContainerEvent) {
     // The container's ID is not indexed until its create call returns, so fall back to the workload
     // UID in the event.
     let uid = cx.workloads.container_owners().get(&event.id).unwrap_or(&event.uid).clone();
@@ -177,4 +178,14 @@ pub(crate) fn handle_container_event(cx: &mut Cx, event: &ContainerEvent) {
         EventOutcome::Removed => cx.workloads.forget_container(&event.id),
     }
     cx.workloads.mark(&uid);
+}
+
+/// Handles the result of a health check that the agent ran because the engine does not. Like a
+/// health event from the engine, it is only a hint and triggers an inspect.
+pub(crate) fn handle_probe_result(cx: &mut Cx, uid: Uid, result: ProbeResult) {
+    let Some(workload) = cx.workloads.get_mut(&uid) else { return };
+    let id = result.container.clone();
+    if workload.on_probe_result(result, cx.env.context()) {
+        handle_container_event(cx, &ContainerEvent { id, uid, action: ContainerAction::Changed });
+    }
 }

@@ -45,12 +45,9 @@ impl EngineMonitor {
             return None;
         }
         let workload = cx.workloads.get_mut(uid)?;
-        let has_no_container =
-            workload.record().current.is_none() && workload.record().next.is_none();
-        if !has_no_container
-            || workload.record().desired == Desired::Deleted
-            || workload.has_pending_commit()
-        {
+        let record = workload.record();
+        let has_container = record.current.is_some() || record.next.is_some();
+        if has_container || record.desired == Desired::Deleted || workload.has_pending_commit() {
             return None;
         }
         let key = workload.key();

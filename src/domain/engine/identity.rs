@@ -133,8 +133,7 @@ impl EngineMonitor {
     /// Returns true if the workload's containers may be on a different engine, so that a "not
     /// found" result proves nothing.
     pub fn may_be_on_lost_engine(&self, cx: &Cx, uid: &Uid) -> bool {
-        !self.identity.verified
-            || cx.workloads.get(uid).is_some_and(|workload| workload.is_engine_lost())
+        !self.identity.verified || cx.workloads.get(uid).is_some_and(Workload::is_engine_lost)
     }
 
     /// Verifies the engine's identity using the first container list since it could have been
@@ -150,11 +149,8 @@ impl EngineMonitor {
         // replacement engine.
         let present = items.iter().filter_map(|summary| {
             let record = owner_of(cx, summary)?.record();
-            record
-                .next
-                .as_ref()
-                .is_none_or(|next| !next.matches(summary))
-                .then(|| record.uid.clone())
+            let is_new = record.next.as_ref().is_some_and(|next| next.matches(summary));
+            (!is_new).then(|| record.uid.clone())
         });
         let present_uids: BTreeSet<Uid> = present.collect();
         if present_uids.iter().any(|uid| self.identity.waiting.contains(uid)) {
@@ -184,13 +180,8 @@ impl EngineMonitor {
     /// Returns true if the engine should be considered replaced, given that it has none of the
     /// containers of the `recorded` workloads.
     fn is_replaced(&self, cx: &Cx, recorded: &[Uid]) -> bool {
-        let identity = &self.identity;
-        if identity
-            .known_id
-            .as_ref()
-            .zip(identity.reported_id.as_ref())
-            .is_some_and(|(a, b)| a != b)
-        {
+        let EngineIdentity { known_id, reported_id, .. } = &self.identity;
+        if known_id.is_some() && reported_id.is_some() && known_id != reported_id {
             return !recorded.is_empty();
         }
         if self.up {
@@ -200,12 +191,10 @@ impl EngineMonitor {
         }
         // An engine that used to report an ID and no longer does is suspicious, so one missing
         // container is enough.
-        let id_missing = identity.known_id.is_some() && identity.reported_id.is_none();
+        let id_missing = known_id.is_some() && reported_id.is_none();
         let threshold = if id_missing { 1 } else { limits::ENGINE_REPLACED_CONTAINERS };
         // Containers of finished jobs are routinely pruned, so their absence proves nothing.
-        let is_unfinished =
-            |uid: &Uid| cx.workloads.get(uid).is_some_and(|workload| !workload.has_finished());
-        recorded.len() >= threshold && recorded.iter().any(is_unfinished)
+        recorded.len() >= threshold && !cx.workloads.select(recorded).all(Workload::has_finished)
     }
 
     /// Ends the wait for the original engine for the workloads that match `filter`, and returns
@@ -224,17 +213,15 @@ impl EngineMonitor {
         if !self.is_ready() || self.identity.wait_deadline.is_none_or(|at| at > now) {
             return;
         }
-        let is_over =
-            |workload: &Workload| workload.engine_lost_deadline().is_some_and(|at| at <= now);
+        let is_over = |lost: &Workload| lost.engine_lost_deadline().is_some_and(|at| at <= now);
         let ended = self.end_wait(cx, is_over);
         if !ended.is_empty() {
             let minutes = limits::ENGINE_REPLACED_MS / 60_000;
             let keys = cx.workloads.format_keys(&ended);
-            let text = format!(
+            cx.out.warn(format!(
                 "the original container engine did not return within {minutes} minutes; \
                  recreating: {keys}"
-            );
-            cx.out.warn(text);
+            ));
         }
     }
 

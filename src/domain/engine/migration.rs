@@ -93,30 +93,26 @@ pub enum MigrationDecision {
 
 /// Decides the next step of an engine migration. Call this only once the new engine responds.
 pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
+    use MigrationDecision::Wait;
     let (from, to) = (inputs.from.as_str(), inputs.to.as_str());
     let status = inputs.status;
     if status.quiesced.is_some() {
-        return MigrationDecision::Wait(
-            "reconciliation is paused; run `bargee resume` to continue".to_owned(),
-        );
+        return Wait("reconciliation is paused; run `bargee resume` to continue".to_owned());
     }
     // Workloads that never ran on the old engine do not block the migration. The check uses the
     // observed generation because some engines keep no container between two runs.
-    let must_migrate = |view: &&Arc<WorkloadStatus>| {
-        let should_run = view.desired == Desired::Running && view.state != State::SucceededOk;
-        should_run && view.observed_generation != 0
+    let must_migrate = |workload: &&Arc<WorkloadStatus>| {
+        let should_run =
+            workload.desired == Desired::Running && workload.state != State::SucceededOk;
+        should_run && workload.observed_generation != 0
     };
-    for view in inputs.workloads.iter().filter(must_migrate) {
-        let (key, spec) = (&view.manifest.key, &view.manifest.spec);
+    for workload in inputs.workloads.iter().filter(must_migrate) {
+        let (key, spec) = (&workload.manifest.key, &workload.manifest.spec);
         if let Some(row) = engine_support::unsupported(spec, inputs.to).next() {
-            return MigrationDecision::Wait(format!(
-                "{key}: {} {}",
-                row.field,
-                row.unsupported_message(inputs.to)
-            ));
+            return Wait(format!("{key}: {} {}", row.field, row.unsupported_message(inputs.to)));
         }
-        if view.rollout.is_verifying || view.rollout.failed_update.is_some() {
-            return MigrationDecision::Wait(format!(
+        if workload.rollout.is_verifying || workload.rollout.failed_update.is_some() {
+            return Wait(format!(
                 "{key}: its update is not stable yet, and the previous revision exists only on \
                  {from}"
             ));
@@ -124,7 +120,7 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
         match inputs.images.get(&spec.image_ref()) {
             Some(Ok(())) => {}
             Some(Err(missing)) if missing.retry_at > inputs.now => {
-                return MigrationDecision::Wait(format!("{key}: {}", missing.reason));
+                return Wait(format!("{key}: {}", missing.reason));
             }
             _ => {
                 let may_pull = spec.pull != PullPolicy::Never;
@@ -133,7 +129,7 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
         }
     }
     let volumes: BTreeSet<String> =
-        inputs.workloads.iter().filter_map(|view| describe_volumes(view)).collect();
+        inputs.workloads.iter().filter_map(|workload| describe_volumes(workload)).collect();
     if !volumes.is_subset(&status.abandoned_volumes) {
         let volume_names: Vec<String> = volumes.iter().cloned().collect();
         let text = format!(
@@ -144,25 +140,25 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
         return MigrationDecision::AwaitConfirmation(text, volumes);
     }
     if status.recovering.is_some() || status.conditions.contains(ConditionType::StoreWriteFailed) {
-        return MigrationDecision::Wait("the store is recovering or cannot be written".to_owned());
+        return Wait("the store is recovering or cannot be written".to_owned());
     }
     match status.unreachable_since {
         None if inputs.retry_at.is_some_and(|at| at > inputs.now) => {
             let minutes = backoff::update_delay(u32::MAX).0 / 60_000;
-            MigrationDecision::Wait(format!(
+            Wait(format!(
                 "failed to stop all containers on {from} (see the log); retrying within {minutes} \
                  minutes, or when the agent restarts"
             ))
         }
         None if status.engine_up && status.listed => MigrationDecision::DrainAndSwitch,
-        Some(_) if inputs.has_live_processes => MigrationDecision::Wait(format!(
+        Some(_) if inputs.has_live_processes => Wait(format!(
             "{from} is unreachable but its containers are still running; start it so that they \
              can be stopped"
         )),
         Some(since) if inputs.now.since(since) >= inputs.old_engine_wait => {
             MigrationDecision::SwitchWithoutDrain
         }
-        _ => MigrationDecision::Wait(format!(
+        _ => Wait(format!(
             "{from} is unreachable; waiting up to {} for it to come back",
             inputs.old_engine_wait
         )),

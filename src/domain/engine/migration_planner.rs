@@ -61,8 +61,9 @@ impl MigrationPlanner {
         now: BootInstant,
         is_alive: impl Fn(&ContainerId, u32) -> bool,
     ) -> MigrationDecision {
-        let published =
-            workloads.iter().filter_map(|w| Some((w.container.id.clone()?, w.container.pid)));
+        let published = workloads
+            .iter()
+            .filter_map(|status| Some((status.container.id.clone()?, status.container.pid)));
         let mut processes = published.chain(self.recorded_processes.iter().cloned());
         plan_migration(&MigrationInputs {
             from: self.switch.from,
@@ -85,11 +86,8 @@ impl MigrationPlanner {
         Some(match decision {
             MigrationDecision::Wait(reason) => MigrationProgress::Waiting(pending(reason)),
             MigrationDecision::AwaitConfirmation(reason, volumes) => {
-                MigrationProgress::AwaitingConfirmation(
-                    pending(reason),
-                    self.switch.to,
-                    volumes.clone(),
-                )
+                let (text, volumes) = (pending(reason), volumes.clone());
+                MigrationProgress::AwaitingConfirmation(text, self.switch.to, volumes)
             }
             MigrationDecision::EnsureImage { image, .. } => MigrationProgress::Waiting(pending(
                 &format!("preparing image {} on {to}", image.name),

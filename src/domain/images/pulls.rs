@@ -14,7 +14,7 @@ use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReaso
 use crate::domain::spec::image_ref::host_of;
 use crate::domain::spec::workload::Image;
 use crate::domain::state::{Cx, Outbox};
-use crate::domain::status::task::TaskState;
+use crate::domain::status::task::{TaskAction, TaskState};
 use crate::domain::status::workload::PullProgress;
 use crate::domain::tasks::Tasks;
 use crate::domain::time::{BootInstant, Millis};
@@ -163,7 +163,7 @@ impl ImageManager {
             return Err(Rejection::Conflict(text.to_owned()));
         }
         tasks.check_limit()?;
-        let task = tasks.open_for_pull(cx, &image.name);
+        let task = tasks.open(cx, TaskAction::Pull, None, &image.name);
         self.pulls.join(Waiter::Task(task), image, cx.env.timing.pull_stall);
         self.start_queued_pulls(cx, tasks);
         Ok(Response::Accepted(task))

@@ -19,32 +19,32 @@ impl Reconciler {
         } else if self.cx.out.conditions.clear(ConditionType::StoreWriteFailed) {
             self.cx.out.info("store writes have recovered");
         }
-        self.journal.on_committed(&mut self.cx, commit, result.is_ok());
+        let Self { cx, journal, .. } = self;
+        let durable = result.is_ok();
+        journal.on_committed(cx, commit, durable);
         match commit_kind {
             CommitKind::DesiredState => self.on_changes_committed(result),
-            CommitKind::BeforeOperation(uid, operation) => {
-                self.operations.on_committed(&mut self.cx, &uid, operation, result.is_ok());
+            CommitKind::BeforeOperation(uid, id) => {
+                self.operations.on_committed(cx, &uid, id, durable)
             }
-            CommitKind::ObservedState(uids) if result.is_err() => {
-                uids.iter().for_each(|uid| self.cx.rewrite_record(uid));
+            CommitKind::ObservedState(uids) if !durable => {
+                uids.iter().for_each(|uid| cx.rewrite_record(uid));
             }
-            CommitKind::DeleteRecord(uid) if result.is_ok() => self.remove(&uid),
+            CommitKind::DeleteRecord(uid) if durable => self.remove(&uid),
             CommitKind::DeleteRecord(uid) => {
-                self.cx.update_and_mark(&uid, Workload::on_record_deletion_failed)
+                cx.update_and_mark(&uid, Workload::on_record_deletion_failed)
             }
             CommitKind::ObservedState(_) | CommitKind::Bookkeeping => {}
-            CommitKind::OrphanRemoval(name, id) if result.is_ok() => {
-                self.journal.on_orphan_journaled(&self.cx, &name, id)
+            CommitKind::OrphanRemoval(name, id) if durable => {
+                journal.on_orphan_journaled(cx, &name, id)
             }
             // The journal entry was not written. The next full compare finds the orphaned container
             // again.
             CommitKind::OrphanRemoval(..) => {}
-            CommitKind::DropEntry(request_id, seq) => {
-                self.journal.on_entry_dropped(&mut self.cx, request_id, seq, result)
-            }
-            CommitKind::EngineId => self.engine.on_id_persisted(result.is_ok()),
-            CommitKind::EngineKind => self.engine.on_kind_persisted(result.is_ok()),
-            CommitKind::MarkComplete => self.cx.store.set_complete(result.is_ok()),
+            CommitKind::DropEntry(id, seq) => journal.on_entry_dropped(cx, id, seq, result),
+            CommitKind::EngineId => self.engine.on_id_persisted(durable),
+            CommitKind::EngineKind => self.engine.on_kind_persisted(durable),
+            CommitKind::MarkComplete => cx.store.set_complete(durable),
             CommitKind::Quiesce(request_id, quiesce) => {
                 self.with_possible_resume(|Self { cx, mode, tasks, .. }| {
                     mode.on_quiesce_written(cx, tasks, request_id, quiesce, result)

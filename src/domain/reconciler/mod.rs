@@ -16,6 +16,7 @@ use std::sync::Arc;
 use crate::domain::admission::Admission;
 use crate::domain::dependencies::{DependencyGraph, release_affected_dependents};
 use crate::domain::engine::EngineMonitor;
+use crate::domain::engine::connection::handle_probe_result;
 use crate::domain::engine::identity::EngineIdentity;
 use crate::domain::gc::GarbageCollector;
 use crate::domain::ids::{BootId, EngineId, EngineKind, StoreId, Uid, WorkloadKey};
@@ -53,7 +54,6 @@ mod commits;
 mod execute;
 mod mode;
 mod pass;
-mod probes;
 mod publish;
 mod requests;
 mod results;
@@ -176,7 +176,13 @@ impl Reconciler {
             let text = format!("found two records for {key} in the store; removing one of them");
             reconciler.cx.out.warn(text);
         }
-        reconciler.restore_workloads(records);
+        for record in records {
+            let mut workload = Workload::new(record);
+            workload.restore(reconciler.cx.env.context());
+            workload.reschedule_update_after_boot(reconciler.cx.env.context());
+            reconciler.engine.restore_wait(&reconciler.cx, &mut workload);
+            reconciler.insert(workload);
+        }
         let Self { cx, journal, mode, resources, .. } = &mut reconciler;
         resources.assign_cpus(cx);
         mode.restore_quiesce(cx, initial.quiesce);
@@ -186,18 +192,6 @@ impl Reconciler {
         reconciler.publish_status();
         let effects = reconciler.cx.out.take_effects();
         (reconciler, effects)
-    }
-
-    /// Restores the workloads from their stored records.
-    fn restore_workloads(&mut self, records: Vec<WorkloadRecord>) {
-        for record in records {
-            let mut workload = Workload::new(record);
-            let context = self.cx.env.context();
-            workload.restore(context);
-            workload.reschedule_update_after_boot(context);
-            self.engine.restore_wait(&self.cx, &mut workload);
-            self.insert(workload);
-        }
     }
 
     /// Handles one event and returns the effects for the caller to execute.
@@ -219,7 +213,7 @@ impl Reconciler {
             Event::Identity(id) => engine.set_reported_id(id),
             Event::Container(event) => engine.on_container_event(cx, &event),
             Event::ProcessGone(id, pid) => engine.on_process_gone(cx, &id, pid),
-            Event::ProbeResult(uid, result) => self.on_probe_result(uid, result),
+            Event::ProbeResult(uid, result) => handle_probe_result(cx, uid, result),
             Event::PeerAgents(stores) => engine.set_peer_agents(stores),
             Event::ListDone(list, result) => {
                 if let Some(orphans) = engine.on_container_list(cx, &self.journal, list, result) {

@@ -146,7 +146,12 @@ impl Reconciler {
         self.schedule_requeue(uid);
         self.journal.resolve_finished_entries(&mut self.cx, uid);
         self.cx.queue_flush_if_dirty(uid);
-        self.sync_probe_target(uid);
+        // Tell the prober which container to health check, on engines that do not run the checks.
+        if let Some(workload) = self.cx.workloads.get_mut(uid)
+            && workload.update_probe_target(self.cx.env.context())
+        {
+            self.cx.out.emit(Effect::Probe(uid.clone(), workload.probe_target().cloned()));
+        }
         self.publish(uid);
         self.dependencies.notify_dependents(&mut self.cx, uid);
         self.tasks.end_completed(&mut self.cx, uid);

@@ -3,8 +3,7 @@
 
 use super::Reconciler;
 use crate::domain::admission::{
-    ChangeSet, PendingChange, Proposal, Reply, Requester, Validator, change_record,
-    summarize_changes,
+    PendingChange, Proposal, Reply, Requester, Validator, Verdict, change_record, summarize_changes,
 };
 use crate::domain::ids::{RequestId, Uid};
 use crate::domain::mode::draining_rejection;
@@ -35,30 +34,30 @@ impl Reconciler {
     }
 
     fn dispatch_request(&mut self, request_id: RequestId, request: Request) {
-        let Self { cx, tasks, images, journal, .. } = self;
+        let Self { cx, images, journal, mode, tasks, .. } = self;
         let result = match request {
             Request::Apply(apply) => self.validator().apply(apply),
             Request::SetResources(uid, generation, manifest) => {
-                self.validator().set_resources(uid, generation, manifest)
+                self.validator().set_resources(uid, generation, &manifest)
             }
             Request::Run(manifest, uid, one_off) => self.validator().run(manifest, uid, one_off),
             Request::RemoveRegistry(name) => self.validator().remove_registry(&name),
-            Request::Action(action, uid) => self.handle_action(&action, &uid, false),
-            Request::Cascade(action, uid) => self.handle_action(&action, &uid, true),
+            Request::Action(action, uid) => self.handle_action(&action, &uid),
+            Request::Cascade(action, uid) => self.handle_cascade(&action, &uid),
             Request::Confirm(kind) => self.handle_confirm(kind),
             Request::ReapplyResources(uids) => Ok(reapply_resources(cx, &uids).into()),
-            Request::Replay(seq) => journal.handle_replay(cx, seq).map(Proposal::from),
-            Request::Adopt(uid) => self.engine.handle_adopt(cx, uid).map(Proposal::from),
-            Request::Pull(image) => images.handle_pull(cx, tasks, &image).map(Proposal::from),
-            Request::CancelPull(image) => {
-                images.handle_cancel_pull(cx, tasks, &image).map(Proposal::from)
+            Request::Replay(seq) => journal.handle_replay(cx, seq).map(Into::into),
+            Request::Adopt(uid) => self.engine.handle_adopt(cx, uid).map(Into::into),
+            Request::Pull(image) => images.handle_pull(cx, tasks, &image).map(Into::into),
+            Request::CancelPull(name) => {
+                images.handle_cancel_pull(cx, tasks, &name).map(Into::into)
             }
             // These requests have commits of their own, and are answered when those have finished.
             Request::DropEntry(seq) => return journal.handle_drop_entry(cx, request_id, seq),
             Request::Quiesce(duration) => {
-                return self.mode.handle_quiesce(cx, request_id, duration);
+                return mode.handle_quiesce(cx, request_id, duration);
             }
-            Request::Resume => return self.mode.handle_resume(cx, request_id),
+            Request::Resume => return mode.handle_resume(cx, request_id),
         };
         match result {
             Ok(proposal) => self.admission.submit(&mut self.cx, request_id, proposal),
@@ -71,45 +70,48 @@ impl Reconciler {
             cx: &self.cx,
             tasks: &self.tasks,
             mode: &self.mode,
-            dependencies: &self.dependencies,
             resources: &self.resources,
             registries: self.images.registries(),
             manifests_dir: self.sources.directory.path(),
         }
     }
 
-    fn handle_action(
-        &mut self,
-        action: &WorkloadAction,
-        uid: &Uid,
-        cascade: bool,
-    ) -> Result<Proposal, Rejection> {
-        let proposal = self.validator().action(action, uid, cascade)?;
+    fn handle_action(&mut self, action: &WorkloadAction, uid: &Uid) -> Verdict {
+        let proposal = self.validator().action(action, uid, Vec::new())?;
+        let Self { cx, tasks, .. } = self;
         if let WorkloadAction::Kill(signal) = action {
             // A signal is not desired state, so there is nothing to commit.
-            let task = self.tasks.open_for_action(&mut self.cx, action, uid, "");
-            self.cx.update_and_mark(uid, |workload, _| {
-                workload.on_signal_requested(task, signal.clone())
-            });
+            let task = tasks.open_for_action(cx, action.task_action(), uid, "");
+            cx.update_and_mark(uid, |target, _| target.on_signal_requested(task, signal.clone()));
             return Ok(Response::Accepted(task).into());
         }
-        // In a cascading stop, each workload waits for its dependents. A later request for one
-        // workload alone ends that wait.
-        if !cascade || *action == WorkloadAction::Stop {
-            for uid in proposal.changes.iter().filter_map(PendingChange::uid) {
-                self.cx.update(uid, |workload, _| workload.on_action_requested(cascade));
-            }
+        // A request for this workload alone does not wait for its dependents, even if an earlier
+        // cascading stop did.
+        cx.update(uid, |workload, _| workload.on_action_requested(false));
+        Ok(proposal)
+    }
+
+    /// Stops or removes a workload together with its running dependents. The dependents go first.
+    fn handle_cascade(&mut self, action: &WorkloadAction, uid: &Uid) -> Verdict {
+        let dependents = self.dependencies.all_dependents(&self.cx, uid);
+        let proposal = self.validator().action(action, uid, dependents)?;
+        let uids = proposal.changes.iter().filter_map(PendingChange::uid);
+        for uid in uids.filter(|_| *action == WorkloadAction::Stop) {
+            self.cx.update(uid, |workload, _| workload.on_action_requested(true));
         }
         Ok(proposal)
     }
 
     /// Handles `bargee confirm`, which acknowledges a condition that blocks reconciliation. If
     /// several conditions are waiting, the request must name one of them.
-    fn handle_confirm(&mut self, kind: Option<ConditionType>) -> Result<Proposal, Rejection> {
-        let conditions = self.cx.out.conditions.iter().map(|condition| condition.kind);
-        let waiting = conditions.filter(|&other| self.awaits_confirmation(other));
-        let waiting: Vec<_> =
-            waiting.filter(|&other| kind.is_none_or(|kind| kind == other)).collect();
+    fn handle_confirm(&mut self, kind: Option<ConditionType>) -> Verdict {
+        let mut waiting = ConditionType::CONFIRMABLE.to_vec();
+        waiting.retain(|&other| {
+            self.cx.out.conditions.contains(other)
+                && kind.is_none_or(|kind| kind == other)
+                && (other != ConditionType::EngineMigrationPending
+                    || self.engine.awaits_migration_confirmation())
+        });
         if let [first, _, ..] = waiting[..] {
             let names: Vec<String> = waiting.iter().map(ToString::to_string).collect();
             return Err(Rejection::Conflict(format!(
@@ -127,21 +129,12 @@ impl Reconciler {
         }
     }
 
-    /// Returns true if a node condition of this type, while it holds, can be confirmed.
-    fn awaits_confirmation(&self, kind: ConditionType) -> bool {
-        use ConditionType::*;
-        matches!(kind, ManifestSyncSuspended | EngineReplaced | OldEngineCleanupPending)
-            || kind == EngineMigrationPending && self.engine.awaits_migration_confirmation()
-    }
-
     /// Returns the changes that follow from confirming a condition, or `None` if it no longer
     /// holds.
     fn confirm(&mut self, kind: ConditionType) -> Option<Proposal> {
-        let Self { cx, engine, images, sources, .. } = self;
+        let (cx, engine, registries) = (&mut self.cx, &mut self.engine, self.images.registries());
         match kind {
-            ConditionType::ManifestSyncSuspended => {
-                sources.directory.confirm(cx, images.registries())
-            }
+            ConditionType::ManifestSyncSuspended => self.sources.directory.confirm(cx, registries),
             ConditionType::EngineReplaced => {
                 let lost = engine.lost_workloads(cx);
                 let keys = cx.workloads.format_keys(lost.iter().copied());
@@ -190,10 +183,8 @@ impl Reconciler {
             self.resources.take_rejected_resizes().into_iter().filter_map(undo).collect();
         if !changes.is_empty() {
             let summary = summarize_changes(&self.cx, &changes);
-            self.commit_internal(
-                changes,
-                format!("the engine rejected new resource limits: {summary}"),
-            );
+            let summary = format!("the engine rejected new resource limits: {summary}");
+            self.admission.commit_internal(&mut self.cx, changes, summary);
         }
     }
 
@@ -201,19 +192,18 @@ impl Reconciler {
     /// time.
     pub(super) fn auto_remove_one_off(&mut self, uid: &Uid) {
         let now = self.cx.now();
-        let (soon, later) =
-            (self.cx.deadline_in(limits::ONE_OFF_REMOVAL_POLL_INTERVAL_MS), self.cx.retry_at());
         let can_commit = self.can_commit_changes();
+        let poll_at = self.cx.deadline_in(limits::ONE_OFF_REMOVAL_POLL_INTERVAL_MS);
+        let retry_at = if can_commit { self.cx.retry_at() } else { poll_at };
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some(at) = workload.auto_remove_at() else { return };
         if at <= now && !workload.must_wait(now) {
             // Set a retry time first, so that a failed commit is not retried immediately.
-            workload.postpone_until(if can_commit { later } else { soon });
+            workload.postpone_until(retry_at);
             if can_commit {
-                let text =
-                    format!("removing finished one-off run {}", workload.record().manifest.key);
+                let text = format!("removing finished one-off run {}", workload.key());
                 let removal = PendingChange::Action(uid.clone(), WorkloadAction::Remove);
-                self.commit_internal(vec![removal], text);
+                self.admission.commit_internal(&mut self.cx, vec![removal], text);
             }
         }
         // The removal time depends on the workload's status, which was just published, so update
@@ -221,113 +211,82 @@ impl Reconciler {
         self.schedule_requeue(uid);
     }
 
-    fn commit_internal(&mut self, changes: Vec<PendingChange>, summary: String) {
-        let requester = Requester::Internal { summary };
-        self.admission.commit(&mut self.cx, ChangeSet { changes, requester });
-    }
-
     /// Handles the result of committing changes to the desired state, which succeed or fail as a
-    /// whole. Then processes the queued requests.
+    /// whole. Then notifies the requester and processes the queued requests.
     pub(super) fn on_changes_committed(&mut self, result: Result<(), CommitError>) {
-        let Some(ChangeSet { changes, requester }) = self.admission.on_committed(&mut self.cx)
-        else {
-            return;
-        };
-        match (result, requester) {
-            (Ok(()), requester) => self.apply_committed(changes, requester),
-            (Err(error), Requester::Api(request_id, _)) => {
-                let text = format!(
-                    "failed to write the change to the store, so it was not applied: {error}"
-                );
-                self.cx.out.reject(request_id, Rejection::Store(text));
+        let Some(set) = self.admission.on_committed(&mut self.cx) else { return };
+        if result.is_ok() {
+            set.changes.iter().for_each(|change| self.apply_change(change, &set.requester));
+            self.resources.assign_cpus(&mut self.cx);
+            // A change that was already in flight when a drain began may alter the stop order.
+            self.mode.reorder_drain(&mut self.cx);
+        }
+        let Self { cx, sources, .. } = self;
+        match (set.requester, result) {
+            (Requester::Api(id, Reply::Response(response)), Ok(())) => cx.out.respond(id, response),
+            // The response was sent when the task was opened.
+            (Requester::Api(_, Reply::Task { .. }), Ok(())) => {}
+            (Requester::Api(id, _), Err(error)) => {
+                let text = "failed to write the change to the store, so it was not applied";
+                cx.out.reject(id, Rejection::Store(format!("{text}: {error}")));
             }
-            (Err(_), Requester::Source { source, .. }) => {
-                self.sources.on_commit_failed(&self.cx, source)
+            (Requester::Source { summary, .. } | Requester::Internal { summary }, Ok(())) => {
+                cx.out.info(summary)
             }
-            (Err(_), Requester::Internal { .. }) => {}
+            (Requester::Source { source, .. }, Err(_)) => sources.on_commit_failed(cx, source),
+            (Requester::Internal { .. }, Err(_)) => {}
         }
         while let Some((request_id, request)) = self.admission.next_request() {
             self.dispatch_request(request_id, request);
         }
     }
 
-    /// Applies committed changes to the in-memory state and notifies the requester.
-    fn apply_committed(&mut self, changes: Vec<PendingChange>, requester: Requester) {
-        for change in changes {
-            self.apply_change(&change, &requester);
-        }
-        self.resources.assign_cpus(&mut self.cx);
-        // A change that was already in flight when a drain began may alter the stop order.
-        self.mode.reorder_drain(&mut self.cx);
-        match requester {
-            Requester::Api(request_id, Reply::Response(response)) => {
-                self.cx.out.respond(request_id, response)
-            }
-            // The response was sent when the task was opened.
-            Requester::Api(_, Reply::Task { .. }) => {}
-            Requester::Source { summary, .. } | Requester::Internal { summary } => {
-                self.cx.out.info(summary)
-            }
-        }
-    }
-
+    /// Applies a committed change to the in-memory state.
     fn apply_change(&mut self, change: &PendingChange, requester: &Requester) {
-        match change {
-            PendingChange::Insert(record) => self.insert(Workload::new((**record).clone())),
-            PendingChange::SetResources(uid, _) | PendingChange::UndoResize(uid, _) => {
-                self.apply_change_to_workload(uid, change)
-            }
-            PendingChange::UpdateSpec(uid, ..) => {
-                self.apply_change_to_workload(uid, change);
-                self.sources.reconsider_rejected();
-            }
-            PendingChange::SetOrigin(uid, _) => self
-                .cx
-                .update(uid, |workload, _| change_record(workload.committed_record_mut(), change)),
-            PendingChange::CancelRemoval(uid) => {
-                self.tasks.supersede(&mut self.cx, uid, "apply");
-                self.apply_change_to_workload(uid, change);
-            }
-            PendingChange::AcceptEngine(uid) => self.engine.accept_replacement(&mut self.cx, uid),
-            PendingChange::SkipCleanup(_) => self.engine.on_cleanup_skipped(&mut self.cx),
-            PendingChange::Registries(all) => {
-                self.images.set_registries(&mut self.cx, all.clone());
-                self.sources.reconsider_rejected();
-            }
-            PendingChange::Action(uid, action) => {
-                self.apply_change_to_workload(uid, change);
-                if action.is_removal() {
-                    self.sources.reconsider_rejected();
-                }
-                let Self { cx, tasks, .. } = self;
-                match requester {
-                    Requester::Api(request_id, Reply::Task { uid: target, done_message })
-                        if target == uid =>
-                    {
-                        let task = tasks.open_for_action(cx, action, uid, done_message);
-                        cx.out.respond(*request_id, Response::Accepted(task));
-                    }
-                    Requester::Api(_, Reply::Task { .. }) => {
-                        tasks.supersede(cx, uid, action.task_action())
-                    }
-                    _ => tasks.supersede(cx, uid, "apply"),
-                }
-            }
+        let Self { cx, dependencies, engine, tasks, .. } = self;
+        if change.may_resolve_conflicts() {
+            self.sources.reconsider_rejected();
         }
-    }
-
-    /// Applies a committed change to a workload. The new desired state takes priority, so pending
-    /// waits and retries are cleared and the workload is planned again.
-    fn apply_change_to_workload(&mut self, uid: &Uid, change: &PendingChange) {
-        self.dependencies.unindex(&mut self.cx, uid);
-        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
-        change_record(workload.committed_record_mut(), change);
-        let action =
-            if let PendingChange::Action(_, action) = change { Some(action) } else { None };
-        workload.reset_for_new_spec(action);
-        self.engine.on_spec_changed(uid);
-        self.dependencies.index(&mut self.cx, uid);
-        self.cx.workloads.index_key(uid);
-        self.cx.workloads.mark(uid);
+        let (uid, action) = match change {
+            PendingChange::Insert(record) => return self.insert(Workload::new((**record).clone())),
+            PendingChange::AcceptEngine(uid) => return engine.accept_replacement(cx, uid),
+            PendingChange::SkipCleanup(_) => return engine.on_cleanup_skipped(cx),
+            PendingChange::Registries(all) => return self.images.set_registries(cx, all.clone()),
+            PendingChange::Action(uid, action) => (uid, Some(action)),
+            PendingChange::UpdateSpec(uid, ..)
+            | PendingChange::SetResources(uid, _)
+            | PendingChange::UndoResize(uid, _)
+            | PendingChange::CancelRemoval(uid) => (uid, None),
+            PendingChange::SetOrigin(uid, _) => {
+                return cx
+                    .update(uid, |moved, _| change_record(moved.committed_record_mut(), change));
+            }
+        };
+        // The new desired state takes priority, so pending waits and retries are cleared and the
+        // workload is planned again.
+        dependencies.unindex(cx, uid);
+        cx.update_and_mark(uid, |workload, _| {
+            change_record(workload.committed_record_mut(), change);
+            workload.reset_for_new_spec(action);
+        });
+        engine.on_spec_changed(uid);
+        dependencies.index(cx, uid);
+        cx.workloads.index_key(uid);
+        match (change, requester) {
+            (
+                PendingChange::Action(_, action),
+                Requester::Api(id, Reply::Task { uid: target, done_message }),
+            ) => {
+                if target != uid {
+                    return tasks.supersede(cx, uid, action.task_action());
+                }
+                let task = tasks.open_for_action(cx, action.task_action(), uid, done_message);
+                cx.out.respond(*id, Response::Accepted(task));
+            }
+            (PendingChange::Action(..) | PendingChange::CancelRemoval(_), _) => {
+                tasks.supersede(cx, uid, "apply")
+            }
+            _ => {}
+        }
     }
 }

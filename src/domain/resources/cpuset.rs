@@ -39,16 +39,17 @@ pub fn assign<K: Ord + Clone>(
 ) -> Option<CpuAssignment<K>> {
     let mut free: BTreeMap<u32, u32> = cpus.iter().map(|cpu| (*cpu, WHOLE_CPU)).collect();
     let mut users: BTreeMap<u32, u32> = BTreeMap::new();
-    for cpu in requests.iter().filter_map(|one| one.current_cpuset).flat_map(parse) {
+    for cpu in requests.iter().filter_map(|request| request.current_cpuset).flat_map(parse) {
         *users.entry(cpu).or_default() += 1;
     }
     let mut assigned = BTreeMap::new();
     // Serve workloads that already have CPUs first, so that a new request never displaces them.
     let (mut first, last): (Vec<_>, Vec<_>) =
-        requests.iter().partition(|one| one.current_cpuset.is_some());
+        requests.iter().partition(|request| request.current_cpuset.is_some());
     first.sort_by(|a, b| a.key.cmp(&b.key));
-    for one in first.into_iter().chain(last) {
-        assigned.insert(one.key.clone(), format_cpuset(&allocate(&mut free, &users, named, one)?));
+    for request in first.into_iter().chain(last) {
+        let cpus = allocate(&mut free, &users, named, request)?;
+        assigned.insert(request.key.clone(), format_cpuset(&cpus));
     }
     let pool: Vec<u32> =
         free.iter().filter(|(_, left)| **left == WHOLE_CPU).map(|(c, _)| *c).collect();

@@ -32,6 +32,16 @@ pub enum ConditionType {
     Draining,
 }
 
+impl ConditionType {
+    /// The conditions that block reconciliation until the user acknowledges them with `bargee confirm`.
+    pub(crate) const CONFIRMABLE: [Self; 4] = [
+        Self::ManifestSyncSuspended,
+        Self::EngineReplaced,
+        Self::EngineMigrationPending,
+        Self::OldEngineCleanupPending,
+    ];
+}
+
 impl fmt::Display for ConditionType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)

@@ -128,8 +128,9 @@ pub fn plan_sync(
             changes.push(DirectoryChange::Apply { existing: owner, new_uid, manifest, origin });
         }
     }
-    let rest =
-        existing.iter().filter(|(_, h)| h.source == Source::Directory && !kept.contains(h.uid));
+    let rest = existing
+        .iter()
+        .filter(|(_, owner)| owner.source == Source::Directory && !kept.contains(owner.uid));
     for (key, owner) in rest {
         let origin = owner.origin.cloned().unwrap_or_default();
         if planner.is_gone(UniqueName::Workload(key), &origin) {
@@ -152,7 +153,7 @@ pub fn reject_cycle_files(
 ) -> Vec<(Arc<str>, FileState)> {
     let invalid = listing.files.iter().filter_map(|(file, content)| {
         let FileState::Valid(contents) = content else { return None };
-        let is_in_cycle = contents.workloads.iter().any(|one| keys.contains(&&one.key));
+        let is_in_cycle = contents.workloads.iter().any(|manifest| keys.contains(&&manifest.key));
         let error = || ValidationError {
             file: format!("{path}/{file}"),
             line: 0,
@@ -190,24 +191,27 @@ fn registries_after_sync(planner: &SyncPlanner<'_>) -> Registries {
     let mount = &planner.listing.mount;
     let mut all = Registries::new();
     for (file, contents) in planner.valid_files().filter(|(file, _)| planner.is_accepted(file)) {
-        for one in contents.registries.iter() {
+        for registry in contents.registries.iter() {
             let origin = Some(Origin { file: file.clone(), mount: mount.clone() });
-            let one = Registry { source: Source::Directory, origin, ..one.clone() };
-            all.insert(one.name.clone(), one);
+            let registry = Registry { source: Source::Directory, origin, ..registry.clone() };
+            all.insert(registry.name.clone(), registry);
         }
     }
-    for one in planner.registries.values() {
-        let mut one = one.clone();
-        if let Some(origin) = one.origin.as_mut().filter(|_| one.source == Source::Directory) {
-            let is_taken = all.values().any(|new| new.name == one.name || new.host == one.host);
-            if is_taken || planner.is_gone(UniqueName::Registry(&one.name), origin) {
+    for registry in planner.registries.values() {
+        let mut registry = registry.clone();
+        if let Some(origin) =
+            registry.origin.as_mut().filter(|_| registry.source == Source::Directory)
+        {
+            let is_taken =
+                all.values().any(|new| new.name == registry.name || new.host == registry.host);
+            if is_taken || planner.is_gone(UniqueName::Registry(&registry.name), origin) {
                 continue;
             }
             if !mount.is_empty() {
                 origin.mount = mount.clone();
             }
         }
-        all.insert(one.name.clone(), one);
+        all.insert(registry.name.clone(), registry);
     }
     all
 }
@@ -224,7 +228,6 @@ struct SyncPlanner<'a> {
     rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
     /// Files that cannot be applied until another file has stopped changing.
     waiting: BTreeSet<&'a Arc<str>>,
-    any_file_changing: bool,
 }
 
 /// Why a parsable manifest file is not applied.
@@ -243,24 +246,12 @@ impl<'a> SyncPlanner<'a> {
         existing: &'a BTreeMap<&'a WorkloadKey, ExistingWorkload<'a>>,
         registries: &'a Registries,
     ) -> Self {
-        let (claims, waiting) = (BTreeMap::new(), BTreeSet::new());
-        let any_file_changing =
-            listing.files.values().any(|content| *content == FileState::Changing);
         let rejected = listing.files.iter().filter_map(|(file, content)| match content {
             FileState::Invalid(errors) => Some((file.clone(), errors.to_vec())),
             _ => None,
         });
-        let rejected = rejected.collect();
-        let mut planner = Self {
-            path,
-            listing,
-            existing,
-            registries,
-            claims,
-            rejected,
-            waiting,
-            any_file_changing,
-        };
+        let (claims, rejected, waiting) = (BTreeMap::new(), rejected.collect(), BTreeSet::new());
+        let mut planner = Self { path, listing, existing, registries, claims, rejected, waiting };
         for (file, contents) in planner.valid_files() {
             for name in contents.names() {
                 planner.claims.entry(name).or_default().push(file);
@@ -320,7 +311,9 @@ impl<'a> SyncPlanner<'a> {
                 return Some((source, origin, format!("bargee rm {key}")));
             }
             UniqueName::Registry(name) => self.registries.get(name)?,
-            UniqueName::Host(host) => self.registries.values().find(|one| one.host == host)?,
+            UniqueName::Host(host) => {
+                self.registries.values().find(|registry| registry.host == host)?
+            }
         };
         let removal = format!("bargee registry rm {}", registry.name);
         Some((registry.source, registry.origin.as_ref(), removal))
@@ -375,7 +368,8 @@ impl<'a> SyncPlanner<'a> {
             Some(FileState::Valid(_)) => self.is_accepted(&origin.file),
             Some(_) => false,
         };
-        is_released && !self.any_file_changing && !self.claims.contains_key(&name)
+        let is_changing = || self.listing.files.values().any(|file| *file == FileState::Changing);
+        is_released && !self.claims.contains_key(&name) && !is_changing()
     }
 }
 
@@ -385,12 +379,10 @@ impl fmt::Display for SuspendReason {
         match self {
             Self::Missing => f.write_str("is missing"),
             Self::Unreadable(reason) => write!(f, "cannot be read: {reason}"),
-            Self::Moved { before, now } => {
-                write!(
-                    f,
-                    "is on a different file system than before (now {now}, previously {before})"
-                )
-            }
+            Self::Moved { before, now } => write!(
+                f,
+                "is on a different file system than before (now {now}, previously {before})"
+            ),
             Self::Emptied => f.write_str("is empty, but contained files at the last scan"),
         }
     }
@@ -405,11 +397,10 @@ pub fn summarize_rejected(rejected: &BTreeMap<Arc<str>, Vec<ValidationError>>) -
         };
         errors.first().map(|error| format!("{error}{more}"))
     };
-    let mut lines: Vec<String> =
-        rejected.values().take(limits::MAX_MANIFEST_FILES_LISTED).filter_map(first).collect();
-    if rejected.len() > limits::MAX_MANIFEST_FILES_LISTED {
-        lines
-            .push(format!("and {} more files", rejected.len() - limits::MAX_MANIFEST_FILES_LISTED));
+    let max = limits::MAX_MANIFEST_FILES_LISTED;
+    let mut lines: Vec<String> = rejected.values().take(max).filter_map(first).collect();
+    if rejected.len() > max {
+        lines.push(format!("and {} more files", rejected.len() - max));
     }
     lines.join("; ")
 }

@@ -7,8 +7,8 @@ use std::mem;
 use std::sync::Arc;
 
 use crate::domain::admission::{
-    ChangeSet, PendingChange, Proposal, Requester, check_cycles, check_workload_limit,
-    classify_change, find_blocked_removal, find_cycle, plan_registry_change, summarize_changes,
+    ChangeSet, PendingChange, Proposal, Requester, check_workloads, classify_change,
+    find_blocked_removal, find_cycle, plan_registry_change, summarize_changes,
 };
 use crate::domain::dependencies::cycle;
 use crate::domain::ids::{Source, Uid, WorkloadKey, format_names};
@@ -121,8 +121,28 @@ impl DirectorySource {
         (self.due, self.retry_at) = (false, None);
         let scan = self.scan.clone()?;
         let suspend_reason = self.evaluate_suspend_reason(cx, registries, &scan);
-        self.update_suspended_condition(cx, registries, &scan, suspend_reason.as_ref());
+        let keys = object_names(cx, registries);
+        let path = &self.location.path;
+        let reported =
+            suspend_reason.as_ref().filter(|found| self.should_report(found, keys.len()));
+        let until = match &scan.result {
+            ScanResult::Present(_) => "it is restored",
+            _ => "it is available again",
+        };
+        let text = match reported {
+            None => String::new(),
+            Some(found) if keys.is_empty() => {
+                format!("{path} {found}; syncing is suspended until {until}")
+            }
+            Some(found) => format!(
+                "{path} {found}; keeping everything applied from it ({}) unchanged until \
+                 {until}, or until you accept the change with `bargee confirm`",
+                format_names(&keys)
+            ),
+        };
+        update_condition(cx, ConditionType::ManifestSyncSuspended, text);
         let (None, ScanResult::Present(listing)) = (suspend_reason, &scan.result) else {
+            cx.out.conditions.clear(ConditionType::ManifestsRejected);
             return None;
         };
         let changes = self.plan_changes(cx, registries, listing, &scan.new_uids);
@@ -151,6 +171,7 @@ impl DirectorySource {
         Some(Proposal::new(changes, Response::Done(text)))
     }
 
+    /// Returns the reason if a scan should not be trusted, and remembers whether it had files.
     fn evaluate_suspend_reason(
         &mut self,
         cx: &Cx,
@@ -210,8 +231,7 @@ impl DirectorySource {
         let mut message = diff::summarize_rejected(&plan.rejected);
         let validation = plan_registry_change(registries, plan.registries).and_then(|change| {
             changes.extend(change);
-            check_workload_limit(cx, &changes)?;
-            check_cycles(cx, &changes)
+            check_workloads(cx, &changes)
         });
         if let Err(Rejection::Conflict(text) | Rejection::Manifest(text)) = validation {
             changes.clear();
@@ -222,37 +242,6 @@ impl DirectorySource {
         }
         update_condition(cx, ConditionType::ManifestsRejected, message);
         changes
-    }
-
-    fn update_suspended_condition(
-        &self,
-        cx: &mut Cx,
-        registries: &Registries,
-        scan: &Scan,
-        suspend_reason: Option<&SuspendReason>,
-    ) {
-        let keys = object_names(cx, registries);
-        let path = &self.location.path;
-        let reported = suspend_reason.filter(|found| self.should_report(found, keys.len()));
-        let until = match &scan.result {
-            ScanResult::Present(_) => "it is restored",
-            _ => "it is available again",
-        };
-        let text = match reported {
-            None => String::new(),
-            Some(found) if keys.is_empty() => {
-                format!("{path} {found}; syncing is suspended until {until}")
-            }
-            Some(found) => format!(
-                "{path} {found}; keeping everything applied from it ({}) unchanged until \
-                 {until}, or until you accept the change with `bargee confirm`",
-                format_names(&keys)
-            ),
-        };
-        update_condition(cx, ConditionType::ManifestSyncSuspended, text);
-        if suspend_reason.is_some() {
-            cx.out.conditions.clear(ConditionType::ManifestsRejected);
-        }
     }
 }
 
