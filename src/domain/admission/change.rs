@@ -137,7 +137,6 @@ pub(super) fn next_generation(record: &WorkloadRecord) -> u64 {
 pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange) {
     match change {
         PendingChange::Insert(_) | PendingChange::Registries(_) | PendingChange::SkipCleanup(_) => {
-            ()
         }
         PendingChange::SetOrigin(_, origin) => record.origin = Some(origin.clone()),
         PendingChange::AcceptEngine(_) => record.engine_lost_since = None,
