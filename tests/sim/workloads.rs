@@ -107,7 +107,7 @@ const IMAGE_NAMES: [(Image, &str); 13] = [
     (Image::IgnoresSigterm, "stubborn"),
     (Image::CreateRejected, "refused"),
     (Image::Unstartable, "inert"),
-    (Image::Unpullable, "ghost"),
+    (Image::Unpullable, "unpullable"),
 ];
 
 fn image_reference(image: Image, version: u8) -> String {
