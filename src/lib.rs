@@ -1,8 +1,8 @@
 //! bargee keeps the containers on a small Linux device in their desired state.
 //!
-//! The modules are listed in reading order. `domain` is pure and makes the decisions. The modules
-//! after it each handle one kind of input or output, and `agent` and `cli` put them together. See
-//! `docs/architecture.md`.
+//! Start reading at `domain`, which is pure and makes the decisions. Modules such as `api`,
+//! `engine` and `store` each handle one kind of input or output, and `agent` and `cli` put them
+//! together. See `docs/architecture.md`.
 
 pub mod agent;
 pub mod api;

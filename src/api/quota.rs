@@ -18,9 +18,9 @@ use crate::limits::{
 struct Quota {
     in_use: Arc<AtomicUsize>,
     limit: usize,
-    /// What the quota counts, for the error message.
+    /// The kind of request that the quota counts, for the error message.
     description: &'static str,
-    /// What a client can do when the quota is exhausted.
+    /// Advice for the client when the quota is exhausted.
     hint: &'static str,
 }
 

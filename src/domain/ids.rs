@@ -32,6 +32,7 @@ impl DnsLabel {
         Self("".into())
     }
 
+    /// Returns the text as it is stored and displayed.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -70,6 +71,7 @@ macro_rules! string_ids {
                 Self(text.into())
             }
 
+            /// Returns the text as it is stored and displayed.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -171,7 +173,9 @@ impl Source {
 /// The container engines that bargee supports.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum EngineKind {
+    /// Docker Engine, accessed through its HTTP API.
     Docker,
+    /// Podman, accessed through its Docker-compatible API.
     Podman,
     /// containerd, accessed through its CRI API.
     Containerd,

@@ -7,7 +7,8 @@ use std::ops::Range;
 
 use crate::util::text::truncate;
 
-/// Introduces probe output. Part of the stored format: see [`Message::from_stored`].
+/// The label that precedes probe output in a message. Part of the stored format: see
+/// [`Message::from_stored`].
 const OUTPUT_LABEL: &str = " output=";
 
 /// One line of text, in which any probe output is marked as sensitive.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 /// The envelope of every list response.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct List<T> {
+    /// All results. Lists are not paginated.
     pub items: Vec<T>,
 }
 

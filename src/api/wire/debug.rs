@@ -9,6 +9,7 @@ use super::common::is_zero;
 pub struct ThreadSamples {
     /// Number of times that the threads were sampled.
     pub rounds: u64,
+    /// The stacks that were seen while sampling.
     pub items: Vec<StackSample>,
 }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Serialize, Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyBody {
+    /// The manifest files, which are validated and applied together.
     pub files: Vec<ApplyFile>,
 }
 
@@ -16,6 +17,7 @@ pub struct ApplyBody {
 pub struct ApplyFile {
     /// File name to use in error messages.
     pub name: String,
+    /// The file's contents, not yet parsed.
     pub text: String,
 }
 
@@ -38,6 +40,7 @@ pub struct Applied {
 /// The change that applying manifests made, or would make, to one registry.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct AppliedRegistry {
+    /// The name in the registry's manifest, which may differ from its host.
     pub name: String,
     /// The kind of change: `created`, `updated` or `unchanged`.
     pub change: Change,
@@ -48,6 +51,7 @@ pub struct AppliedRegistry {
 pub struct AppliedWorkload {
     /// The workload's `application/name`.
     pub key: String,
+    /// The workload's unique ID, which stays the same across updates.
     pub uid: String,
     /// The workload's generation after the change.
     pub generation: u64,

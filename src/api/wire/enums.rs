@@ -18,7 +18,10 @@ macro_rules! api_enum {
         #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
         $(#[$meta])*
         pub enum $name {
-            $($(#[$attribute])* $variant,)*
+            $(
+                /// A value that is part of the API. See `docs/openapi.yaml`.
+                $(#[$attribute])* $variant,
+            )*
             /// A value that this version of bargee does not know.
             #[default]
             #[serde(other)]
@@ -87,7 +90,7 @@ api_enum! {
 }
 
 api_enum! {
-    /// What a task does.
+    /// The operation that a task carries out.
     #[serde(rename_all = "camelCase")]
     Action from task::TaskAction {
         Start, Stop, Restart, Rebuild, Kill, #[serde(rename = "rm")] Remove, Pull,
@@ -101,7 +104,7 @@ api_enum! {
 }
 
 api_enum! {
-    /// What applying a manifest did to a workload or registry.
+    /// The effect of applying a manifest on a workload or registry.
     #[serde(rename_all = "camelCase")]
     Change from response::Change {
         Created, Replaced, #[serde(rename = "updated")] UpdatedInPlace, Unchanged, Started, Removed,
@@ -109,7 +112,7 @@ api_enum! {
 }
 
 api_enum! {
-    /// What caused a state transition.
+    /// The kind of event that caused a state transition.
     #[serde(rename_all = "camelCase")]
     TransitionReason from transition::TransitionReason {
         AgentStart, AgentStop, SpecChanged, Request, Dependency, Exit, Health, Timer, Engine,

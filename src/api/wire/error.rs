@@ -23,6 +23,7 @@ pub struct ManifestError {
 /// The body of every error response.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct ErrorBody {
+    /// The reason that the request failed.
     pub error: ErrorDetail,
 }
 
@@ -49,6 +50,7 @@ impl ErrorDetail {
 /// A workload that matches an ambiguous name.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct NameMatch {
+    /// The workload's unique ID, which a client can use instead of the ambiguous name.
     pub uid: String,
     /// The workload's `application/name`.
     pub key: String,

@@ -17,8 +17,9 @@ pub struct Transition {
     pub uptime_ms: u64,
     /// ID of the device boot during which the transition happened.
     pub boot_id: String,
-    /// What caused the transition.
+    /// The kind of event that caused the transition.
     pub reason: TransitionReason,
+    /// The unique ID of the workload that changed state.
     pub uid: String,
     /// The workload's `application/name`.
     pub key: String,

@@ -11,6 +11,7 @@ use super::common::is_zero;
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Registry {
+    /// The name in the registry's manifest, which may differ from its host.
     pub name: String,
     /// The registry host, as it appears at the start of image references.
     pub host: String,
@@ -40,6 +41,7 @@ pub struct Status {
     pub ready: bool,
     /// Number of changes to the desired state published so far.
     pub revision: u64,
+    /// The container engine that the agent uses, and whether it is reachable.
     pub engine: Engine,
     /// State of the engine's event stream: `up` or `down`.
     pub event_stream: String,
@@ -48,7 +50,9 @@ pub struct Status {
     /// Number of rollouts in progress and unfinished one-off runs, per application.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deploying: BTreeMap<String, usize>,
+    /// How full the queue of unfinished background tasks is.
     pub queue: TaskQueue,
+    /// The number of unresolved entries in the write-ahead journal of engine operations.
     pub journal: JournalCounts,
     /// Present while reconciliation is paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -83,6 +87,7 @@ pub struct Engine {
     /// The engine's name, such as `docker`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
+    /// The engine's release version. Empty if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
     /// The API version negotiated with the engine.
@@ -102,6 +107,7 @@ pub struct Engine {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestsDirectory {
+    /// The directory's path on the agent's host.
     pub directory: String,
     /// Number of manifest files in the directory.
     pub files: usize,
@@ -165,12 +171,14 @@ pub struct Condition {
 /// A newly generated API token. The API returns it only once.
 #[derive(Serialize, Deserialize)]
 pub struct Token {
+    /// The secret that a client sends as its bearer token.
     pub token: String,
 }
 
 /// The response that reports bargee's version.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Version {
+    /// The release version of the bargee binary.
     pub version: String,
 }
 

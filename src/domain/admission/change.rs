@@ -32,8 +32,8 @@ pub(crate) enum PendingChange {
     Action(Uid, WorkloadAction),
     /// Cancels the workload's removal, which is still waiting for its dependents.
     CancelRemoval(Uid),
-    /// Accepts the current engine: the workload stops waiting for the engine that held its
-    /// containers.
+    /// Accepts that the container engine was replaced: the workload stops waiting for the original
+    /// engine to return.
     AcceptEngine(Uid),
     /// Replaces the full set of configured registries.
     Registries(Arc<Registries>),
@@ -57,7 +57,7 @@ impl PendingChange {
         }
     }
 
-    /// Returns the write of a change that affects no existing workload.
+    /// Returns the store write for a change that adds a workload or concerns the whole node.
     pub(super) fn own_write(&self) -> Option<Write> {
         match self {
             Self::Insert(record) => Some(Write::Insert(Arc::new((**record).clone()))),

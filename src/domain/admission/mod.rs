@@ -58,15 +58,15 @@ pub(crate) enum Reply {
     },
 }
 
-/// Who asked for a change to the desired state, and so has to learn the outcome of its commit.
+/// The requester of a change to the desired state, which is notified of the commit's outcome.
 #[derive(Debug)]
 pub(crate) enum Requester {
     /// An API client, which gets the reply on success and a rejection on failure.
     Api(RequestId, Reply),
     /// A workload source, which is told to retry on failure. The summary is logged on success.
     Source { source: Source, summary: String },
-    /// The agent itself, which finds the same work again if the commit fails. The summary is logged
-    /// on success.
+    /// The agent itself, which detects the need for the change again if the commit fails. The
+    /// summary is logged on success.
     Internal { summary: String },
 }
 

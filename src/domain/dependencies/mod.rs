@@ -101,7 +101,7 @@ impl DependencyGraph {
     }
 
     /// Returns true if the workload's dependents allow it to execute `decision` now. Also records
-    /// that the workload was admitted to start, so that its later restarts do not wait for
+    /// that the workload was allowed to start, so that its later restarts do not wait for
     /// dependencies again.
     pub fn allows(&self, cx: &mut Cx, uid: &Uid, decision: &Decision) -> bool {
         if !self.stop_dependents_for_update(cx, uid, decision) {

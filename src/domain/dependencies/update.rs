@@ -1,5 +1,5 @@
 //! Coordinates the update of a workload that others depend on. Dependents that request it are
-//! stopped before the update, outermost first, and are started again afterward.
+//! stopped before the update, each after its own dependents, and are started again afterward.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +23,8 @@ fn replaces_running_revision(workload: &Workload, decision: &Decision) -> bool {
         Decision::Stop(Slot::Current) | Decision::Start(Slot::Next) | Decision::RetireForUpdate
     );
     // Do not wait for dependents in urgent cases. A container that has exited is of no use to them.
-    // A container that goes down regardless (restart, rebuild or failed health check) is back
-    // soonest without waiting. A rollback must not be delayed either.
+    // If the container stops anyway (restart, rebuild or failed health check), waiting only
+    // prolongs the downtime. A rollback must not be delayed either.
     let has_exited = !workload.may_be_running(Slot::Current);
     let is_requested =
         workload.rebuild_pending() || workload.record().requests.restart.is_pending();

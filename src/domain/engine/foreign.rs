@@ -1,5 +1,6 @@
-//! Handles foreign containers: those of this node that another store created. While the store is
-//! new, a workload may adopt such a container instead of creating a second one.
+//! Handles foreign containers: those that have this node's name but were created by an agent with
+//! another store (state database), for example before the store was lost. While the store is new, a
+//! workload may adopt such a container instead of creating a second one.
 
 use std::collections::BTreeSet;
 
@@ -27,8 +28,8 @@ impl EngineMonitor {
         Some(found.labels.container_name.as_str())
     }
 
-    /// Marks a new store as complete once this node has no more containers that its records do not
-    /// know.
+    /// Marks a new store as complete, meaning that it has a record of every container of this node,
+    /// once no unrecorded containers remain.
     pub(super) fn mark_store_complete_if_possible(&self, cx: &mut Cx) {
         if cx.store.is_complete() || !self.unclaimed.is_empty() {
             return;

@@ -1,4 +1,5 @@
-//! The full compare: checks every workload against one list of the engine's containers.
+//! Implements the full compare, a periodic resync that checks every workload against a list of the
+//! engine's containers to catch changes whose events were missed.
 
 use std::collections::BTreeMap;
 use std::mem;

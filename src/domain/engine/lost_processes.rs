@@ -17,7 +17,7 @@ impl EngineMonitor {
         workload: &Workload,
         details: ContainerDetails,
     ) -> ContainerDetails {
-        // The recorded exit covers a lost process that an earlier agent process detected.
+        // If the loss was detected before the agent restarted, only the recorded exit shows it.
         let is_lost = self.lost_processes.get(&details.id) == Some(&details.started_at_ns)
             || workload
                 .exit_of(&details)

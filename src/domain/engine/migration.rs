@@ -83,7 +83,12 @@ pub enum MigrationDecision {
     /// old engine.
     AwaitConfirmation(String, BTreeSet<String>),
     /// Make sure that the new engine has this image.
-    EnsureImage { image: Image, may_pull: bool },
+    EnsureImage {
+        /// The image that a workload needs on the new engine.
+        image: Image,
+        /// False if the workload's pull policy is `never`, so the image must already be there.
+        may_pull: bool,
+    },
     /// Stop all running containers, then switch to the new engine.
     DrainAndSwitch,
     /// Switch to the new engine without a drain, because the old engine is unreachable and none of

@@ -103,7 +103,8 @@ impl EngineMonitor {
     pub fn on_cleanup_skipped(&mut self, cx: &mut Cx) {
         self.migration.persisted.old_engines.clear();
         cx.out.conditions.clear(ConditionType::OldEngineCleanupPending);
-        // Progress that was reported during that commit has written the previous engines again.
+        // A progress report during the confirmation's commit has stored the list of previous
+        // engines again.
         self.persist_migration(cx);
     }
 

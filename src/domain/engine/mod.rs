@@ -43,13 +43,14 @@ pub(crate) struct EngineMonitor {
     missed_events: bool,
     /// True once a container list has succeeded since the agent started.
     listed: bool,
-    /// The container list call in flight, and the value of `activity_seq` when it was sent.
+    /// The container list call in flight, and the activity counter when it was sent. Workloads with
+    /// later activity cannot rely on that list.
     list_in_flight: Option<(ListId, u64)>,
     next_list_at: Option<BootInstant>,
     last_list_id: u64,
     /// The stores of other agents that are running on this host.
     peer_agents: BTreeSet<StoreId>,
-    /// This node's containers that no record of this store knows, by workload key.
+    /// This node's containers that appear in no record of this store, by workload key.
     unclaimed: BTreeMap<WorkloadKey, ContainerSummary>,
 
     /// Containers that the engine reports as running although their process is gone, each with the

@@ -19,8 +19,8 @@ use crate::domain::workload::{Slot, Workload};
 pub(crate) struct GarbageCollector {
     /// The workloads that have an exited container to remove at the end of the pass.
     workloads: BTreeSet<QueueKey>,
-    /// The containers of this store that no record knows, if a container list was received during
-    /// this pass.
+    /// The containers that have this store's labels but appear in no workload record, if a
+    /// container list was received during this pass.
     orphans: Option<Vec<ContainerSummary>>,
     /// True while the deferred removals are being executed.
     is_sweeping: bool,
@@ -45,7 +45,8 @@ impl GarbageCollector {
         // The removal of a container that may still be running is not deferred, because it blocks
         // its replacement.
         let removes = matches!(decision, Decision::ReadOutput | Decision::Remove);
-        // On containerd a restart begins with this removal, so it keeps its place in the order.
+        // On containerd a restart begins with this removal, so deferring it would change the order
+        // in which workloads start.
         let begins_restart = engine.recreate_on_restart
             && workload.has_no_container()
             && workload.record().desired == Desired::Running;

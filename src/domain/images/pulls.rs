@@ -31,7 +31,7 @@ pub(super) struct Pulls {
     by_waiter: BTreeMap<Waiter, PullId>,
 }
 
-/// Something that waits for an image. Each waits for at most one image at a time.
+/// A workload or a user's task that waits for an image. Each waits for at most one image at a time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Waiter {
     /// The task of a user who requested the pull directly.
@@ -190,8 +190,8 @@ impl ImageManager {
         self.abort(cx, tasks, waiters, "the agent is shutting down");
     }
 
-    /// Ends these waits, failing tasks with `reason`, and cancels each pull that has no other
-    /// waiter.
+    /// Removes the given waiters from their pulls, fails their tasks with `reason`, and cancels
+    /// each pull that has no other waiter.
     fn abort(&mut self, cx: &mut Cx, tasks: &mut Tasks, waiters: Vec<Waiter>, reason: &str) {
         for waiter in waiters {
             match &waiter {

@@ -50,11 +50,13 @@ pub(crate) struct Journal {
     /// Journal entries that are being dropped at the user's request. No further writes are made for
     /// them.
     dropping: BTreeSet<Seq>,
-    /// When to retry failed claims, and failed resolutions that no workload record will carry.
+    /// When to retry failed journal writes: taking over entries from an earlier agent process, and
+    /// deleting finished entries whose workload no longer exists.
     retry_at: Option<BootInstant>,
     replay: Replay,
     orphan_cleanup: OrphanCleanup,
-    /// Containers of this store that no record knows, each with the time it was first listed.
+    /// Containers that have this store's labels but appear in no workload record, each with the
+    /// time it was first listed.
     orphan_candidates: BTreeMap<ContainerId, BootInstant>,
 }
 
@@ -108,8 +110,8 @@ impl Journal {
         [self.replay.next_deadline(), cleanup, self.retry_at].into_iter().flatten().min()
     }
 
-    /// Adds the writes that resolve a journal entry. The entry is claimed first if necessary,
-    /// because only the process whose token it carries may resolve it.
+    /// Adds the writes that resolve a journal entry, that is, delete it as finished. Only the agent
+    /// process that owns an entry may do so, so an earlier process's entry is claimed first.
     fn resolve(&self, transaction: &mut Transaction, seq: Seq) {
         let entry = self.entries.get(&seq).filter(|_| self.unclaimed.contains(&seq));
         transaction.writes.extend(entry.map(|entry| Write::JournalClaim((**entry).clone())));

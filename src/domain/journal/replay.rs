@@ -37,15 +37,15 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    /// Stops a journal entry from blocking changes, because it was resolved, has failed, or only
-    /// awaits a recheck for a late create.
+    /// Stops a replayed journal entry from delaying changes to the desired state. Called when the
+    /// entry is resolved, has failed, or only waits to see if the engine still completes a create.
     pub(super) fn unblock(&mut self, seq: Seq) {
         self.blocking.remove(&seq);
         self.deadlines.remove(&seq);
     }
 
-    /// Stops all entries from blocking changes. Returns their number for a message, if there were
-    /// any.
+    /// Stops all replayed journal entries from delaying changes to the desired state. Returns their
+    /// number for a message, if there were any.
     fn unblock_all(&mut self) -> Option<String> {
         let count = mem::take(&mut self.blocking).len();
         (count > 0).then(|| count_of(count, "entry", "entries"))

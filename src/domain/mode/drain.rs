@@ -1,8 +1,9 @@
 //! Implements the drain, which stops all workloads before the agent exits.
 //!
-//! Workloads of one rank stop in parallel, and the next rank follows once they have exited. Each
-//! stop is persisted before the signal is sent, so that it does not count as a failure and the
-//! workloads start again when the agent does.
+//! Workloads stop in groups called ranks, in reverse start order and with dependents first. Those
+//! of one rank stop in parallel, and the next rank follows once they have exited. Each stop is
+//! persisted before the signal is sent, so that it does not count as a failure and the workloads
+//! start again when the agent does.
 
 use std::mem;
 

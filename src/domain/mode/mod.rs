@@ -12,7 +12,7 @@ mod quiesce;
 
 pub(crate) use drain::draining_rejection;
 
-/// The quiesce and the drain that are in effect, if any.
+/// Whether reconciliation is paused (quiesce) or all workloads are being stopped (drain).
 #[derive(Debug, Default)]
 pub(crate) struct NodeMode {
     quiesced: Option<Quiesce>,

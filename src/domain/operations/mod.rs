@@ -23,7 +23,8 @@ pub(crate) use new_container::new_container;
 #[derive(Debug)]
 pub(crate) struct Operations {
     owners: FxHashMap<OperationId, Uid>,
-    /// The operation that occupies the slot for workloads whose engine calls have been timing out.
+    /// The one operation that may be in flight among all workloads whose engine calls have been
+    /// timing out.
     slow_operation: Option<OperationId>,
     start_limiter: StartLimiter,
     name_generator: NameGenerator,

@@ -2,8 +2,8 @@
 //! wait in the order given by the manifests. Stops, removals and inspects never wait here.
 //!
 //! The creates and inspects that precede starts run in parallel and finish in any order. To keep
-//! the order of `schedule`, a start also waits, for a bounded time, while such a call is in flight
-//! for a workload of a lower rank.
+//! the start order that the manifests set with `schedule`, a start also waits, for a bounded time,
+//! while such a call is in flight for a workload of a lower rank, which should start earlier.
 
 use std::collections::BTreeSet;
 
@@ -98,7 +98,8 @@ impl Operations {
             limiter.order_deadline = Some(deadline);
             return None;
         }
-        // The overdue calls may hang, so later starts do not wait for them either.
+        // The creates and inspects that exceeded the wait may hang, so later starts do not wait for
+        // them either.
         while limiter.preparations.pop_if(|lowest| *lowest < rank).is_some() {}
         limiter.waiting.pop_first().map(|key| key.uid)
     }

@@ -13,10 +13,12 @@ use crate::domain::spec::registry::Registries;
 /// One store transaction.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Commit {
+    /// ID that matches the store's result, and any waiting engine operation, to this commit.
     pub id: CommitId,
     /// True if the commit changes desired state. The `workloads.json` snapshot is then rewritten
     /// before the request is acknowledged.
     pub changes_desired_state: bool,
+    /// The changes to store. Either all of them take effect or none does.
     pub writes: Vec<Write>,
 }
 

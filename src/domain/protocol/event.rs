@@ -112,9 +112,11 @@ pub enum MigrationProgress {
 /// an inspect or a container list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ContainerEvent {
+    /// The engine's ID of the container that the event is about.
     pub id: ContainerId,
     /// The workload named in the container's labels.
     pub uid: Uid,
+    /// The change that the engine reported for the container.
     pub action: ContainerAction,
 }
 

@@ -16,6 +16,7 @@ pub struct Operation {
     pub id: OperationId,
     /// The store commit that must be durable before the operation runs, if any.
     pub after: Option<CommitId>,
+    /// The engine call to make, with its arguments.
     pub kind: OperationKind,
 }
 
@@ -119,6 +120,7 @@ impl Signal {
 pub struct NewContainer {
     /// The container name that was reserved for this create.
     pub name: ContainerName,
+    /// The manifest of the revision that the container will run.
     pub manifest: Arc<WorkloadManifest>,
     /// ID of the image that an earlier container of this revision used. It takes precedence while
     /// the image exists. With `None`, the manifest's image reference is used.
@@ -189,7 +191,7 @@ pub(crate) enum StartLimits {
 }
 
 impl StartLimits {
-    /// Decides whether a start proceeds after the attempt to apply new limits.
+    /// Decides whether a container is started after the attempt to change its resource limits.
     ///
     /// A rejection must not cause downtime, so the container starts anyway. The rejection is
     /// reported when the limits are retried on the running container. The start fails only if it is

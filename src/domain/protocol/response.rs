@@ -21,17 +21,22 @@ pub(crate) type Outcome = Result<Response, Rejection>;
 /// The effect of an apply, or of a dry run, on one workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Applied {
+    /// The workload's `application/name`.
     pub key: WorkloadKey,
+    /// The workload's unique ID, which stays the same across updates.
     pub uid: Uid,
     /// The workload's generation after the apply.
     pub generation: u64,
+    /// Whether the workload was created, changed, removed or left as it was.
     pub change: Change,
 }
 
 /// The effect of an apply, or of a dry run, on one registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AppliedRegistry {
+    /// The name in the registry's manifest, which may differ from its host.
     pub name: DnsLabel,
+    /// Whether the registry was created, updated or left as it was.
     pub change: Change,
 }
 

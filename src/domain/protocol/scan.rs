@@ -11,6 +11,7 @@ use crate::domain::spec::workload::{ValidationError, WorkloadManifest};
 /// The location of the manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ManifestDirPath {
+    /// The directory's path on the agent's host.
     pub path: Arc<str>,
     /// True if the user did not configure this path, so a missing directory is not an error.
     pub is_default: bool,
@@ -19,6 +20,7 @@ pub struct ManifestDirPath {
 /// One scan of the manifests directory.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Scan {
+    /// The files that were found, or why the directory could not be read.
     pub result: ScanResult,
     /// Newly generated UIDs, one for each workload in the valid files, in file order. A UID is only
     /// used if its workload is new.
@@ -63,6 +65,7 @@ pub enum FileState {
 /// The workloads and registries that a valid manifest file defines.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FileContents {
+    /// The file's workload manifests, validated and with defaults filled in.
     pub workloads: Arc<[Arc<WorkloadManifest>]>,
     /// The registries in the file. Their `source` and `origin` fields are ignored.
     pub registries: Arc<[Registry]>,

@@ -171,8 +171,8 @@ fn rollout_phase(workload: &Workload) -> RolloutPhase {
     }
 }
 
-/// Returns when the engine reported the last change of the container in `status`. The time stays
-/// the same while the container does, so that confirming a state publishes nothing.
+/// Returns when the engine reported the last change of the container in `status`. An inspect that
+/// finds no change keeps the old time, so that it does not cause a status update.
 fn observed_at(workload: &Workload, status: &WorkloadStatus, now: Now) -> Option<BootInstant> {
     if status.reason == StatusReason::NotInspected || workload.is_engine_lost() {
         return None;

@@ -27,7 +27,8 @@ impl Call {
         Self { kind, op, write_ahead }
     }
 
-    /// Returns a call that needs no write, because its effect can be observed again after a crash.
+    /// Returns an engine call that needs no store write beforehand, because its effect can be
+    /// observed again after a crash.
     fn unrecorded(kind: InFlightKind, op: OperationKind) -> Self {
         Self::new(kind, op, WriteAhead::Nothing)
     }

@@ -125,7 +125,7 @@ pub struct Reconciler {
     /// The node status that was last published.
     status: Arc<NodeStatus>,
     pass_stats: PassStats,
-    /// How often a reconcile loop was aborted at its bound.
+    /// How often a reconcile loop was aborted at its iteration limit. Nonzero means a bug.
     loop_overruns: u64,
     /// The reason attached to state transitions caused by the event being handled.
     transition_reason: TransitionReason,

@@ -41,7 +41,8 @@ impl Reconciler {
         self.mode.begin_drain(&mut self.cx, per_container);
         self.admission.reject_queued(&mut self.cx);
         self.tasks.drop_signals(&mut self.cx, "the agent is shutting down");
-        // This must follow the start of the drain, or each canceled pull would start a queued one.
+        // Cancel pulls only after the drain has begun. Otherwise each canceled pull would free a
+        // slot and start a queued one.
         self.images.cancel_all_pulls(&mut self.cx, &mut self.tasks);
     }
 

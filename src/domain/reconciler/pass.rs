@@ -58,8 +58,8 @@ impl Reconciler {
         }
     }
 
-    /// Reports that a loop reached its bound, which only a bug can cause. Debug builds panic;
-    /// release builds log a warning, count it in a metric and carry on.
+    /// Reports that a reconcile loop reached its iteration limit, which only a bug can cause. Debug
+    /// builds panic; release builds log a warning, count it in a metric and carry on.
     fn report_endless_loop(&mut self, description: &str) {
         debug_assert!(false, "{description}");
         self.loop_overruns += 1;

@@ -105,11 +105,13 @@ pub struct Run {
     pub since: BootScopedInstant,
     /// When the agent first observed this run, in Unix milliseconds, or 0 if unknown.
     pub since_ms: u64,
+    /// Host PID of the container's main process, or 0 if it is unknown or no longer valid.
     pub pid: u32,
     /// The container's IP address, if it has one.
     pub ip: Option<String>,
     /// The published ports, in the form `0.0.0.0:8080->80/tcp`.
     pub ports: Vec<String>,
+    /// The engine's ID of the image that the container runs, as opposed to its tag.
     pub image_id: String,
     /// The stop signal that the image defines, if any.
     pub stop_signal: Option<String>,
@@ -121,6 +123,7 @@ pub struct Run {
 /// the exit is not mistaken for a crash.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StopRequest {
+    /// The container that the stop signal is sent to.
     pub container: ContainerId,
     /// Start time of the container run being stopped, in Unix nanoseconds.
     pub started_at_ns: u64,
@@ -147,6 +150,7 @@ pub struct Exit {
     pub container: Option<ContainerId>,
     /// Start time of the run that exited, in Unix nanoseconds. `None` if the container never ran.
     pub started_at_ns: Option<NonZeroU64>,
+    /// Whether the process exited with a code, or the container or its process disappeared.
     pub reason: ExitReason,
     /// True if the kernel's OOM killer killed the container. Engines may report this without an
     /// exit code.
@@ -168,6 +172,7 @@ pub struct Exit {
 pub enum ExitReason {
     /// The run has an exit code. A one-off run that timed out or failed to start gets one too.
     Exited {
+        /// The exit code, where 0 means success.
         code: i32,
         /// The error message of the engine or the agent. Empty if there is none.
         error: String,

@@ -14,6 +14,7 @@ pub struct Seq(pub u64);
 /// One journal entry, stored under the key `/wal/{address}/{seq}`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
+    /// The entry's position in the journal. Later entries have higher numbers.
     pub seq: Seq,
     /// The engine operation that the agent was about to perform.
     pub intent: Intent,
@@ -34,6 +35,7 @@ pub enum Intent {
     /// A container is about to be created. Stored as type `create-workload` with direction
     /// `create`.
     Create {
+        /// The workload that the container is created for.
         uid: Uid,
         /// The name reserved for the new container.
         container_name: ContainerName,
@@ -41,7 +43,9 @@ pub enum Intent {
     /// A container is about to be removed. Stored as type `create-workload` with direction
     /// `remove`.
     Remove {
+        /// The workload that the container was created for, which may no longer exist.
         uid: Uid,
+        /// The name by which the container is found again after a crash.
         container_name: ContainerName,
         /// The container's ID, if it was ever known.
         container: Option<ContainerId>,
@@ -49,6 +53,7 @@ pub enum Intent {
     /// An update's new container is running, and the old one is about to be removed. Stored as type
     /// `replace-workload`.
     Replace {
+        /// The workload that is being updated.
         uid: Uid,
         /// Name of the old container, which is removed.
         old: ContainerName,

@@ -67,6 +67,7 @@ pub struct WorkloadRecord {
     pub generation: u64,
     /// The generation that the running container matches, or 0 if there is none yet.
     pub observed_generation: u64,
+    /// Whether the user wants the workload running, stopped or deleted.
     pub desired: Desired,
     /// True if the workload's removal no longer waits for its dependents, because it has already
     /// begun or was forced.
@@ -88,9 +89,13 @@ pub struct WorkloadRecord {
     /// Containers awaiting removal: replaced containers, containers of failed updates, and
     /// duplicates.
     pub retired: Vec<ContainerRecord>,
+    /// The requested stops, restarts and rebuilds, stored so that they survive an agent restart.
     pub requests: Requests,
+    /// How earlier runs ended, and how often the workload was restarted.
     pub runs: RunHistory,
+    /// The consecutive failures, and the delay that they impose on the next start.
     pub backoff: Backoff,
+    /// The errors that the workload's status reports.
     pub errors: Errors,
     /// Since when the workload's containers have been missing because a different engine is
     /// responding.
@@ -149,7 +154,9 @@ impl WorkloadRecord {
 pub struct Requests {
     /// A stop initiated by the agent, persisted before the signal is sent.
     pub stop: Option<StopRequest>,
+    /// Counts the requests to stop the container and start it again.
     pub restart: RequestCount,
+    /// Counts the requests to replace the container with a new one of the same spec.
     pub rebuild: RequestCount,
 }
 
@@ -229,7 +236,9 @@ pub struct Errors {
 /// boot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BootScopedInstant {
+    /// The boot of the device during which the clock was read.
     pub boot: BootId,
+    /// The time since that boot began.
     pub instant: BootInstant,
 }
 
@@ -251,6 +260,7 @@ pub struct FailedUpdate {
     pub at_ms: u64,
     /// Number of failed attempts to roll out this generation.
     pub attempts: u32,
+    /// Whether and when the update is attempted again.
     pub retry: Retry,
     /// The last lines of output from the failed container.
     pub output: FailureOutput,

@@ -21,8 +21,10 @@ pub struct Capabilities {
 pub struct EngineInfo {
     /// The engine's name, such as `docker`.
     pub name: String,
+    /// The engine's release version, as opposed to its API version.
     pub version: String,
     /// The API version negotiated with the engine.
     pub api_version: String,
+    /// How the engine's behavior differs from Docker's.
     pub capabilities: Capabilities,
 }

@@ -34,6 +34,7 @@ impl Observation {
 pub enum ContainerState {
     /// The container was created but never started, or its start failed.
     Created,
+    /// The container was started, and the engine has not seen its main process exit.
     Running,
     /// The engine is restarting the container on its own. The agent never configures that.
     Restarting,
@@ -43,6 +44,7 @@ pub enum ContainerState {
     Stopping,
     /// The container is being removed.
     Removing,
+    /// The container's main process has ended, and the container still exists.
     Exited,
     /// The container is only partly removed, or only partly created.
     Dead,
@@ -149,8 +151,11 @@ impl OwnerLabels {
 /// One container in the engine's container list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ContainerSummary {
+    /// The ID that the engine assigned to the container.
     pub id: ContainerId,
+    /// The container's lifecycle state when the list was made.
     pub state: ContainerState,
+    /// The labels that bargee set at creation to identify the container's owner.
     pub labels: OwnerLabels,
     /// True if the container's name differs from the name in its labels. It was either renamed, or
     /// created from an image that was committed from one of our containers and inherited the
@@ -164,7 +169,9 @@ pub struct ContainerSummary {
 /// The result of inspecting a container: everything that the reconciler and the status need.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ContainerDetails {
+    /// The ID that the engine assigned to the container.
     pub id: ContainerId,
+    /// The container's lifecycle state at the time of the inspect.
     pub state: ContainerState,
     /// The agent's labels, or `None` if the container does not belong to bargee.
     pub labels: Option<OwnerLabels>,
@@ -191,6 +198,7 @@ pub struct ContainerDetails {
     pub ip: Option<String>,
     /// The published ports, in the form `0.0.0.0:8080->80/tcp`.
     pub ports: Vec<String>,
+    /// The engine's ID of the image that the container was created from, as opposed to its tag.
     pub image_id: String,
     /// The stop signal that the image defines, if any.
     pub stop_signal: Option<String>,

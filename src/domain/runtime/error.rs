@@ -28,9 +28,11 @@ pub enum EngineErrorKind {
     Timeout,
     /// The engine's response could not be parsed. The call's effect is unknown.
     InvalidResponse,
+    /// The engine has no container with the given ID or name.
     ContainerNotFound,
     /// The image is not on the device.
     ImageNotFound,
+    /// The network that the call or its container refers to does not exist.
     NetworkNotFound,
     /// Another container already has the requested name.
     NameConflict,

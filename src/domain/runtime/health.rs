@@ -63,6 +63,7 @@ pub fn redact_secrets(message: &Message, secrets: &[&str]) -> Message {
 /// The result of a container's health check, from an inspect or from the agent's own probes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HealthResult {
+    /// Whether the container is still starting, healthy or unhealthy.
     pub health: Health,
     /// Exit code and output of the last failed probe, as one line of bounded length. Empty while no
     /// failure counts.

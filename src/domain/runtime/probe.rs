@@ -11,6 +11,7 @@ use crate::domain::time::{BootInstant, Millis};
 /// A container run that the agent sends health probes to.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ProbeTarget {
+    /// The container in which the probe command runs.
     pub container: ContainerId,
     /// When the container started, in Unix nanoseconds on the engine's clock.
     pub started_at_ns: u64,
@@ -34,9 +35,11 @@ impl ProbeTarget {
 /// The health of one container run, as determined by the agent's own probes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProbeResult {
+    /// The container in which the probes ran.
     pub container: ContainerId,
     /// Start time of the probed run, as in [`ProbeTarget`].
     pub started_at_ns: u64,
+    /// The health that follows from the probes so far, with the last failure.
     pub health: HealthResult,
 }
 
@@ -45,7 +48,9 @@ pub struct ProbeResult {
 pub struct Probe {
     /// Sequential ID of the probe.
     pub number: u64,
+    /// The workload whose health check this probe belongs to.
     pub uid: Uid,
+    /// The container in which the command runs.
     pub container: ContainerId,
     /// The program and its arguments.
     pub command: Vec<String>,

@@ -15,7 +15,9 @@ pub enum Output {
 /// The size of a terminal in characters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Size {
+    /// The width, in characters per line.
     pub columns: u16,
+    /// The height, in lines.
     pub rows: u16,
 }
 

@@ -86,6 +86,7 @@ impl Condition {
 pub struct UnmetDependency {
     /// The workload that is depended on. It may not exist.
     pub key: WorkloadKey,
+    /// The state that the dependency has to reach before the dependent may start.
     pub condition: Condition,
     /// True if the condition is met, but only by a revision that is about to be replaced.
     pub is_being_replaced: bool,

@@ -25,6 +25,7 @@ pub struct Check {
     pub start_period: Millis,
     /// Number of consecutive failed probes after which the container is unhealthy.
     pub retries: u32,
+    /// The agent's response when the container becomes unhealthy.
     pub on_unhealthy: OnUnhealthy,
 }
 

@@ -33,6 +33,7 @@ pub struct Registry {
 /// Credentials for a registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Login {
+    /// The account name that is sent to the registry when an image is pulled.
     pub username: String,
     /// The password, or a token that is used as the password.
     pub password: Password,
@@ -52,6 +53,7 @@ pub enum Password {
 pub struct Secret(Arc<str>);
 
 impl Secret {
+    /// Wraps a plaintext credential, so that it is not logged by accident.
     pub fn new(text: impl Into<Arc<str>>) -> Self {
         Self(text.into())
     }

@@ -19,6 +19,7 @@ pub struct SecurityContext {
     pub cap_add: Vec<String>,
     /// Linux capabilities to drop, without the `CAP_` prefix. `ALL` drops every capability.
     pub cap_drop: Vec<String>,
+    /// Security options, as in `docker run --security-opt`.
     pub security_opts: Vec<SecurityOpt>,
     /// Kernel parameters to set in the container's own namespaces.
     pub sysctls: BTreeMap<String, String>,

@@ -15,9 +15,11 @@ use crate::limits;
 /// A validated workload manifest, with defaults filled in.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WorkloadManifest {
+    /// The workload's `application/name`, by which users and dependencies refer to it.
     pub key: WorkloadKey,
     /// User-defined labels, copied to the container when it is created.
     pub labels: BTreeMap<String, String>,
+    /// The container to run, and the rules for starting, restarting and updating it.
     pub spec: Spec,
     /// The whole manifest as JSON, with defaults filled in. This text is stored and returned by the
     /// API.
@@ -67,6 +69,7 @@ pub struct Spec {
     pub ports: Vec<Port>,
     /// Bind mounts and named volumes.
     pub mounts: Vec<Mount>,
+    /// The network that the container joins.
     pub network: Network,
     /// Whether and when the container is restarted after it exits.
     pub restart: RestartSpec,
@@ -128,14 +131,18 @@ pub struct Port {
     pub host_ip: Option<IpAddr>,
     /// Host port. `None` lets the engine pick one.
     pub host_port: Option<u16>,
+    /// The port inside the container that traffic is forwarded to.
     pub container_port: u16,
+    /// Whether TCP or UDP traffic is forwarded.
     pub protocol: Protocol,
 }
 
 /// The transport protocol of a published port.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Protocol {
+    /// Forwards TCP connections, as in `8080:80/tcp`.
     Tcp,
+    /// Forwards UDP datagrams, as in `53:53/udp`.
     Udp,
 }
 
@@ -152,9 +159,11 @@ impl Protocol {
 /// A named volume or host path mounted into the container.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Mount {
+    /// The named volume or host path that holds the data.
     pub source: MountSource,
     /// Absolute path of the mount point in the container.
     pub target: String,
+    /// True if the container may not write to the mount.
     pub read_only: bool,
 }
 
@@ -166,6 +175,7 @@ pub enum MountSource {
     Volume(String),
     /// An absolute host path, which must exist before the container starts.
     Host {
+        /// The file or directory on the host to bind-mount.
         path: String,
         /// If true, the host path must also be on a different file system than `/`.
         mounted: bool,
@@ -190,6 +200,7 @@ pub enum Network {
 /// Whether and when a container is restarted after it exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RestartSpec {
+    /// Which exits are followed by a restart.
     pub policy: RestartPolicy,
     /// Initial delay of the restart backoff.
     pub delay: Millis,

@@ -30,8 +30,9 @@ pub(crate) struct Env {
     pub timing: Timing,
     /// How the connected engine differs from Docker. Only `EngineMonitor` changes this.
     pub capabilities: Capabilities,
-    /// Old manifests are kept if the engine recreates containers to restart them, if the agent runs
-    /// the health checks, or if no engine has responded yet. Only `EngineMonitor` changes this.
+    /// Whether containers keep the manifest that they were created from. They do if the engine
+    /// recreates containers to restart them, if the agent runs the health checks, or if no engine
+    /// has responded yet. Only `EngineMonitor` changes this.
     pub old_manifests: OldManifests,
     /// True while the agent is quiesced or draining. No new engine work starts then, except
     /// inspects and the drain's stops. Only `NodeMode` changes this.

@@ -114,7 +114,7 @@ impl WorkloadTable {
         self.select(self.removals.get(key).into_iter().flatten())
     }
 
-    /// Returns the workloads of an application, followed by those of it that are being removed.
+    /// Returns all workloads of an application, with those that are being removed last.
     pub fn of_application<'a>(
         &'a self,
         application: &'a DnsLabel,

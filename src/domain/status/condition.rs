@@ -51,8 +51,9 @@ impl fmt::Display for ConditionType {
 /// A node condition that currently holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Condition {
+    /// Identifies the condition. A node has at most one condition of each type.
     pub kind: ConditionType,
-    /// What is wrong and what the user can do about it.
+    /// A description of the problem, with advice for the user.
     pub message: String,
     /// When the condition began. A change of the message does not reset this time.
     pub since: BootInstant,

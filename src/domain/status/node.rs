@@ -96,6 +96,7 @@ pub struct LastPull {
 /// The state of the manifests directory at its last scan.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManifestDirStatus {
+    /// The directory's path on the agent's host.
     pub path: Arc<str>,
     /// Number of manifest files in the directory.
     pub files: usize,

@@ -31,50 +31,100 @@ pub enum StatusReason {
     /// The named container belongs to this workload, but was created with another store.
     ForeignContainer(String),
     /// The container and its named `volumes` are on an engine that no longer responds.
-    EngineLost { volumes: Vec<String> },
+    EngineLost {
+        /// The named volumes whose data is on that engine.
+        volumes: Vec<String>,
+    },
     /// The image is being pulled.
     Pulling(Pull),
     /// The limit of concurrent starts is reached.
     StartQueued,
-    /// The container is started next, for the first time or after an interruption.
-    AboutToStart { interrupted: bool },
+    /// The container is about to be started, for the first time or after an interruption.
+    AboutToStart {
+        /// True if an earlier run was ended by something like a reboot or a requested stop.
+        interrupted: bool,
+    },
     /// The engine is creating the container.
     Creating,
     /// The engine is starting the container.
     Starting,
-    /// A pull, create or start failed. `next_attempt` counts from 1.
-    StartBackOff { error: Message, next_attempt: u32 },
+    /// A pull, create or start failed, and is retried after a delay.
+    StartBackOff {
+        /// Why the last attempt failed.
+        error: Message,
+        /// The number of the upcoming attempt, counting from 1.
+        next_attempt: u32,
+    },
     /// The engine rejected the spec so often that the agent gave up.
-    Rejected { error: Message, rejections: u32 },
-    /// The container runs. `crash_looping` stays set until it has run for long enough.
-    Running { unhealthy: Option<Message>, crash_looping: bool },
+    Rejected {
+        /// The engine's error for the last attempt.
+        error: Message,
+        /// The number of consecutive rejections.
+        rejections: u32,
+    },
+    /// The container is running.
+    Running {
+        /// The health check failure, if the container is unhealthy.
+        unhealthy: Option<Message>,
+        /// True from a crash loop until the container has run for long enough.
+        crash_looping: bool,
+    },
     /// A new container is being prepared.
     Updating(Replacement, UpdateStep),
     /// The new container must run, or be healthy, for `period` to complete the rollout.
-    Verifying { replacement: Replacement, needs_health: bool, period: Millis },
+    Verifying {
+        /// Whether the container comes from an update or a rebuild.
+        replacement: Replacement,
+        /// True if the container must be healthy, not just running.
+        needs_health: bool,
+        /// How long the container must stay in that state.
+        period: Millis,
+    },
     /// The update to `generation` failed, and the previous revision is running.
     RolledBack {
+        /// The generation of the manifest that could not be rolled out.
         generation: u64,
+        /// Why the update failed.
         error: Message,
         /// `None` if the update is not retried.
         next_attempt: Option<u32>,
         /// The health check failure of the previous revision.
         unhealthy: Option<Message>,
     },
-    /// The container exited, and restart number `restart` follows.
-    Restarting { exit: Exit, restart: u64 },
-    /// The container keeps exiting. `restart` is `None` if the agent gave up.
-    CrashLoop { exit: Exit, restart: Option<u64> },
+    /// The container exited and will be restarted.
+    Restarting {
+        /// How the last run ended.
+        exit: Exit,
+        /// The number of the upcoming restart.
+        restart: u64,
+    },
+    /// The container keeps exiting.
+    CrashLoop {
+        /// How the last run ended.
+        exit: Exit,
+        /// The number of the upcoming restart, or `None` if the agent gave up.
+        restart: Option<u64>,
+    },
     /// The container exited with code 0 and is not restarted.
     Completed,
     /// The container failed or vanished and is not restarted.
     Failed(Exit),
     /// The workload's stop or removal waits for these dependents.
-    WaitingForDependents { removal: bool, dependents: Vec<WorkloadKey> },
+    WaitingForDependents {
+        /// True if the workload is being removed, false if it is only being stopped.
+        removal: bool,
+        /// The workloads that still need this one.
+        dependents: Vec<WorkloadKey>,
+    },
     /// A stop was requested, and the signal has not been sent yet.
     StopRequested,
-    /// The stop signal was sent. `killed` is true once SIGKILL was sent too.
-    Stopping { cause: StopCause, killed: bool },
+    /// The stop signal was sent, and the container has not exited yet.
+    Stopping {
+        /// Why the agent is stopping the container.
+        cause: StopCause,
+        /// True once SIGKILL was sent too.
+        killed: bool,
+    },
     /// The workload was stopped on request.
     Stopped,
     /// The workload's containers are being removed.
@@ -99,7 +149,12 @@ pub enum StopCause {
     /// The user removed the workload.
     Removal,
     /// The health check failed. The container is restarted or, with `rollback`, rolled back.
-    Unhealthy { error: Message, rollback: bool },
+    Unhealthy {
+        /// The health check failure, which may include probe output.
+        error: Message,
+        /// True if the update is rolled back, false if the container is restarted.
+        rollback: bool,
+    },
     /// A one-off run exceeded its timeout.
     Timeout,
     /// The agent is shutting down.
@@ -120,14 +175,24 @@ pub enum Replacement {
 /// The step that an update or rebuild is at.
 #[derive(Clone, PartialEq, Debug)]
 pub enum UpdateStep {
+    /// The new container's image is being pulled.
     Pulling(Pull),
+    /// The new container cannot start until these dependencies are met.
     WaitingForDependencies(Vec<UnmetDependency>),
+    /// The old container keeps running until these dependents have stopped or finished.
     WaitingForDependents(Vec<WorkloadKey>),
+    /// The update waits for its turn, because the number of concurrent starts is limited.
     StartQueued,
+    /// The update waits because the user has paused reconciliation.
     Quiesced,
+    /// The update's preconditions, such as free host ports, are being checked before the old
+    /// container is stopped.
     Preflight,
+    /// The engine is creating the new container.
     Creating,
+    /// The old container is being stopped, so that the new one can start.
     StoppingOld,
+    /// The engine is starting the new container.
     Starting,
     /// No engine operation is in flight.
     BetweenSteps,
@@ -147,8 +212,13 @@ pub struct Pull {
 pub enum PullStage {
     /// The limit of concurrent pulls is reached.
     Queued,
-    /// The engine is downloading the image. `attempt` counts from 1.
-    Downloading { attempt: u32, last_failure: Option<PullErrorReason> },
+    /// The engine is downloading the image.
+    Downloading {
+        /// The number of this attempt, counting from 1.
+        attempt: u32,
+        /// Why the previous attempt failed, if there was one and the reason is known.
+        last_failure: Option<PullErrorReason>,
+    },
     /// The image is being flushed to disk.
     Syncing,
 }

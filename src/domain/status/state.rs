@@ -41,6 +41,7 @@ pub enum State {
 }
 
 impl State {
+    /// Every state, for code that has to iterate over them.
     pub const ALL: [Self; 15] = [
         Self::PendingInitial,
         Self::PendingWaitingToStart,

@@ -11,12 +11,15 @@ use crate::util::text::display_as_serialized;
 /// A workload action or image pull that was accepted and runs in the background.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Task {
+    /// The ID with which a client follows the task's progress.
     pub id: TaskId,
+    /// The operation that the user requested.
     pub action: TaskAction,
     /// The workload that the task acts on, or `None` for an image pull.
     pub uid: Option<Uid>,
     /// The workload's `application/name`, or the image reference.
     pub key: String,
+    /// Whether the task is waiting or running, or how it ended.
     pub state: TaskState,
     /// Why the task failed, what superseded it, or a note about its result.
     pub message: Message,
@@ -43,15 +46,21 @@ impl Task {
     }
 }
 
-/// What a task does.
+/// The operation that a task carries out.
 #[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub enum TaskAction {
+    /// Sets the workload's desired state to running.
     Start,
+    /// Stops the workload's container and keeps it stopped.
     Stop,
+    /// Stops the workload's container and starts it again.
     Restart,
+    /// Replaces the workload's container with a new one of the same spec.
     Rebuild,
+    /// Sends a signal to the workload's container without changing the desired state.
     Kill,
+    /// Deletes the workload and its containers.
     #[serde(rename = "rm")]
     Remove,
     /// Pulls an image, independently of any workload.

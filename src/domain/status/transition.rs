@@ -72,7 +72,9 @@ pub struct Transition {
     pub at: BootInstant,
     /// The boot that `at` belongs to.
     pub boot: BootId,
+    /// The kind of event that caused the state change.
     pub reason: TransitionReason,
+    /// The unique ID of the workload that changed state.
     pub uid: Uid,
     /// The workload's `application/name`.
     pub key: String,

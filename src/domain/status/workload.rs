@@ -16,6 +16,7 @@ use crate::domain::time::{BootInstant, Now};
 /// The published status of one workload. Readers share it through an `Arc` instead of copying it.
 #[derive(Clone, PartialEq, Debug)]
 pub struct WorkloadStatus {
+    /// The workload's unique ID, which stays the same across updates.
     pub uid: Uid,
     /// The desired manifest.
     pub manifest: Arc<WorkloadManifest>,
@@ -23,11 +24,13 @@ pub struct WorkloadStatus {
     pub source: Source,
     /// True if the workload was started by `bargee run` and has not been deployed since.
     pub is_one_off: bool,
+    /// Whether the user wants the workload running, stopped or deleted.
     pub desired: Desired,
     /// The generation of the desired manifest.
     pub generation: u64,
     /// The generation that the running container matches, or 0 if there is none.
     pub observed_generation: u64,
+    /// The `State(Substate)` that is shown to users and used to evaluate dependencies.
     pub state: State,
     /// Why the workload is in that state.
     pub reason: StatusReason,
@@ -35,16 +38,22 @@ pub struct WorkloadStatus {
     pub next_attempt: Option<BootInstant>,
     /// When this agent process first saw the workload in its current state.
     pub state_since: BootInstant,
+    /// The state as a single word for the API, such as `STUCK_IN_RESTART`. See `docs/states.md`.
     pub runtime_state: RuntimeState,
     /// The running container's health, whether its check comes from the manifest or the image.
     /// `None` if it has no check.
     pub health: Option<Health>,
     /// When the workload was first accepted, in Unix milliseconds.
     pub created_at_ms: u64,
+    /// The last observed state of the workload's current container.
     pub container: ContainerStatus,
+    /// The image pull that the workload is waiting for, and why the last one failed.
     pub pull: PullStatus,
+    /// The dependencies, dependents or pause of reconciliation that hold up the workload.
     pub waits: WaitStatus,
+    /// The workload's errors, restarts and failed start attempts.
     pub failures: FailureStatus,
+    /// The progress of the latest update, and the data that is kept to roll it back.
     pub rollout: RolloutStatus,
 }
 
@@ -75,6 +84,7 @@ pub struct ContainerStatus {
     pub ports: Vec<String>,
     /// The container's image reference, if it differs from the one in the desired manifest.
     pub image: Option<String>,
+    /// The engine's ID of the image that the container runs. Empty if unknown.
     pub image_id: String,
     /// Exit code of the container's last run.
     pub exit_code: Option<i32>,
@@ -93,7 +103,7 @@ pub struct PullStatus {
     pub error_reason: Option<PullErrorReason>,
 }
 
-/// What a workload is waiting for, apart from the engine.
+/// The dependencies, dependents or pause of reconciliation that hold up a workload.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct WaitStatus {
     /// True if the workload has pending work that is deferred because reconciliation is paused.

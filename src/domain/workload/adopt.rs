@@ -24,8 +24,8 @@ impl Workload {
     pub fn resolve_untracked(&mut self, context: Context) -> Vec<String> {
         let mut untracked = std::mem::take(&mut self.observed.untracked);
         untracked.sort_by_key(|summary| (self.preference_for(summary), summary.labels.generation));
-        // A next container that is only a reserved name does not count, so a running container is
-        // not given up for it.
+        // Ignore a planned container that has a reserved name but does not exist yet, so that a
+        // running container is not given up for it.
         let may_adopt =
             self.container_id(Slot::Next).is_none() && self.record.desired != Desired::Deleted;
         if let Some(best) = untracked.pop_if(|best| may_adopt && self.is_better(best)) {
@@ -114,7 +114,7 @@ impl Workload {
         self.record.runs.last_exit = None;
     }
 
-    /// Makes a container that was created with another store the workload's first one.
+    /// Adopts a container that was created with another store, for a workload that has none yet.
     pub fn adopt_foreign(&mut self, container: ContainerRecord) {
         self.record_mut().current = Some(container);
         self.set_observation(Slot::Current, Observation::Unknown);
@@ -122,7 +122,7 @@ impl Workload {
     }
 }
 
-/// Orders the containers that could serve a workload. The greater one is kept.
+/// Ranks the candidates for a workload's current container. The highest-ranked one is kept.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Preference {
     has_desired_spec: bool,

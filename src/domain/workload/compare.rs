@@ -91,8 +91,8 @@ impl Workload {
         let seen = self.details(slot).map(|details| &details.state);
         match (seen, summary) {
             (_, None) if self.is_absent(slot) => return false,
-            // The engine still reports the lost process as running, which is nothing new. A real
-            // restart would show on the event stream.
+            // The process is known to be gone, so ignore that the engine still lists it as running.
+            // A real restart would show on the event stream.
             (Some(ContainerState::ProcessLost), Some(listed)) if listed.state.claims_process() => {
                 return false;
             }

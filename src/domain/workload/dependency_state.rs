@@ -114,8 +114,8 @@ impl Readiness {
         }
     }
 
-    /// Returns true if the change from `before` may affect whether the workload blocks the update
-    /// of a dependency.
+    /// Returns true if the difference between this state and `before` may affect whether the
+    /// workload blocks the update of a dependency.
     pub fn blocks_differently_from(self, before: Self) -> bool {
         Self { conditions_met: before.conditions_met, ..self } != before
     }
@@ -219,7 +219,8 @@ impl Workload {
     }
 
     /// Records that the container in `slot` may start, so that its restarts do not wait for
-    /// dependencies again. A workload that was stopped for a dependency's update is not admitted.
+    /// dependencies again. This does not apply to a workload that was stopped for a dependency's
+    /// update.
     pub fn admit_start(&mut self, slot: Slot) {
         if !self.dependencies.stopped_for.is_empty() {
             return;
@@ -230,7 +231,8 @@ impl Workload {
         self.dependencies.wait_expires_at = None;
     }
 
-    /// Stores what the dependents see of the workload, and admits a revision that is running.
+    /// Stores the workload's readiness as its dependents see it. A revision that is running is
+    /// marked as allowed to start, so that its restarts do not wait for dependencies.
     pub fn publish_readiness(&mut self, readiness: Readiness) {
         self.dependencies.readiness = readiness;
         if self.status().is_some_and(|status| status.state == State::RunningOk) {
@@ -243,8 +245,8 @@ impl Workload {
         }
     }
 
-    /// Records a request for the workload. Its stop waits for its dependents only if the latest
-    /// request cascades to them.
+    /// Records whether the user's latest request for the workload also applies to its dependents.
+    /// Only then does its stop wait for them.
     pub fn on_action_requested(&mut self, cascade: bool) {
         self.dependencies.stops_after_dependents = cascade;
     }

@@ -7,14 +7,15 @@ use crate::domain::time::BootInstant;
 use crate::domain::workload::observe::ExpectedStart;
 use crate::domain::workload::{InFlightKind, Slot, Workload};
 
-/// What the reconciler has to do after a container event.
+/// The reconciler's next step after a container event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EventOutcome {
     /// The event says nothing new about the workload.
     Ignored,
     /// The workload must be planned again.
     Changed,
-    /// A retired container is gone for good, and the workload must be planned again.
+    /// A container that was queued for removal no longer exists, and the workload must be planned
+    /// again.
     Removed,
 }
 
@@ -86,15 +87,16 @@ impl Workload {
         self.observed.start_expected.take_if(|expected| expected.container == *id).is_some()
     }
 
-    /// Expects the event for the agent's own start of a container, unless it has already arrived.
-    /// There is no `deadline` while the event stream is down.
+    /// Records that the engine should report the agent's start of a container on the event stream,
+    /// unless it already has. A missing event shows that the stream is unreliable. There is no
+    /// `deadline` while the event stream is down.
     pub fn expect_start_event(&mut self, id: &ContainerId, deadline: Option<BootInstant>) {
         let is_received = std::mem::take(&mut self.observed.start_event_received);
         let expected = deadline.map(|deadline| ExpectedStart { container: id.clone(), deadline });
         self.observed.start_expected = expected.filter(|_| !is_received);
     }
 
-    /// Returns the deadline of an expected start event once, if it has passed.
+    /// Returns and clears the deadline for a container's start event if the event is overdue.
     pub fn take_missed_start_event(&mut self, now: BootInstant) -> Option<BootInstant> {
         Some(self.observed.start_expected.take_if(|expected| expected.deadline <= now)?.deadline)
     }

@@ -127,10 +127,12 @@ impl Workload {
         }
     }
 
+    /// Returns the workload's unique ID, which stays the same across updates.
     pub fn uid(&self) -> &Uid {
         &self.record.uid
     }
 
+    /// Returns the workload's `application/name`. A new workload may reuse it during a removal.
     pub fn key(&self) -> &WorkloadKey {
         &self.record.manifest.key
     }

@@ -105,7 +105,8 @@ impl Workload {
         self.names.resolved.retain(|resolved| resolved != name);
     }
 
-    /// Forgets the resolved names that have no journal entry, and returns true if any are left.
+    /// Drops the container names without a journal entry from those waiting to be resolved. Returns
+    /// true if any journal entries remain to be resolved.
     pub fn retain_resolved_names(&mut self, has_entry: impl Fn(&ContainerName) -> bool) -> bool {
         self.names.resolved.retain(has_entry);
         !self.names.resolved.is_empty()
@@ -116,7 +117,8 @@ impl Workload {
         std::mem::take(&mut self.names.resolved)
     }
 
-    /// Takes the names that the journal must check once more for a late create.
+    /// Takes the container names that the journal must inspect once more, because the engine may
+    /// still complete an interrupted create under them.
     pub fn take_names_to_recheck(&mut self) -> Vec<ContainerName> {
         std::mem::take(&mut self.names.recheck)
     }
@@ -166,6 +168,7 @@ impl Workload {
         }
     }
 
+    /// Returns the names under which the engine may still complete an earlier create.
     #[cfg(test)]
     pub fn unconfirmed_creates(&self) -> &[ContainerName] {
         &self.names.unconfirmed_creates

@@ -1,4 +1,4 @@
-//! Keeps what the engine last reported about a workload's containers, and updates the workload
+//! Stores what the engine last reported about a workload's containers, and updates the workload
 //! with the results of inspects.
 
 use crate::domain::ids::ContainerId;
@@ -12,10 +12,10 @@ use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
-/// What the engine last reported about the workload's containers, and how current that is.
+/// The last observed state of the workload's containers, and whether it may be outdated.
 #[derive(Debug, Default)]
 pub(super) struct ObservedState {
-    /// Indexed by `Slot`.
+    /// The last observed state of each of the workload's containers, indexed by `Slot`.
     slots: [SlotState; 4],
     /// Containers in the last container list that have this workload's labels but are not in its
     /// record.

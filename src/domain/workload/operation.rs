@@ -33,7 +33,9 @@ impl OperationState {
 /// The engine operation that is in progress for a workload.
 #[derive(Clone, PartialEq, Debug)]
 pub struct InFlight {
+    /// ID that matches the engine's result to this operation.
     pub id: OperationId,
+    /// The call that is being made, which determines how its result is handled.
     pub kind: InFlightKind,
     /// Whether the operation was sent or is still waiting for its store commit.
     pub dispatch: Dispatch,
@@ -57,12 +59,17 @@ pub enum Dispatch {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 
 pub enum InFlightKind {
+    /// Reads the state of the container in this slot.
     Inspect(Slot),
+    /// Checks that the host paths which the container mounts exist.
     CheckPaths,
     /// Checks the preconditions of an update to this generation.
     Preflight(u64),
+    /// Creates the workload's next container under its reserved name.
     Create,
+    /// Starts the container in this slot.
     Start(Slot),
+    /// Sends the stop signal or SIGKILL to the container in this slot.
     Signal(Slot),
     /// Changes the resource limits of the current container.
     Resize,
@@ -70,7 +77,9 @@ pub enum InFlightKind {
     Kill(TaskId),
     /// Reads a failed container's output, giving up at this time.
     ReadOutput(BootInstant),
+    /// Removes the first of the containers that are queued for removal.
     Remove,
+    /// Removes the application's network, because its last workload is being removed.
     RemoveNetwork,
     /// Deletes the workload's record in this commit. This is a store write and not an engine call.
     DeleteRecord(CommitId),
@@ -191,7 +200,8 @@ impl Workload {
         true
     }
 
-    /// Returns the start that has waited too long for its commit, and must be sent without it.
+    /// Returns the container start that has waited too long for its store commit, and must be sent
+    /// without it.
     pub fn take_overdue_start(&mut self, now: BootInstant) -> Option<OperationId> {
         let is_overdue =
             |op: &&mut InFlight| matches!(op.dispatch, Dispatch::AfterCommitOr(at) if at <= now);

@@ -24,13 +24,14 @@ impl Workload {
         &self.record
     }
 
-    /// Returns the record for a change that still has to be written to the store.
+    /// Returns the record for modification, and marks it as having unsaved changes.
     pub fn record_mut(&mut self) -> &mut WorkloadRecord {
         self.persist.dirty = true;
         &mut self.record
     }
 
-    /// Returns the record for a change that the caller commits to the store, or has committed.
+    /// Returns the record for modification without marking it as unsaved. The caller must commit
+    /// the change to the store, or have done so already.
     pub fn committed_record_mut(&mut self) -> &mut WorkloadRecord {
         &mut self.record
     }
@@ -45,7 +46,8 @@ impl Workload {
         self.persist.dirty = true;
     }
 
-    /// Returns true once if the record must be written without waiting for the next flush.
+    /// Returns true if the record must be written without waiting for the next periodic flush, and
+    /// clears that flag.
     pub fn take_flush_request(&mut self) -> bool {
         std::mem::take(&mut self.persist.flush_now)
     }

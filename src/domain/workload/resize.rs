@@ -190,7 +190,8 @@ impl Workload {
             return self.record_error(error.to_string(), context);
         }
         self.record_error(error.to_string(), context);
-        // Name the generation, because the agent undoes the resize by creating another one.
+        // Include the generation in the error, because undoing the resize creates a newer
+        // generation.
         let generation = self.record.generation;
         self.record.errors.last = format!("generation {generation} was rejected: {error}").into();
         self.rollout.rejected_resize =

@@ -10,7 +10,8 @@ use crate::domain::workload::{Dispatch, InFlightKind, Workload};
 #[derive(Debug, Default)]
 pub(super) struct ScheduleState {
     deferral: Option<Deferral>,
-    /// The workload's rank in the current drain, if its dependents have moved it back.
+    /// The workload's position in the drain's stop order, if it has to stop later than usual
+    /// because of its dependents.
     drain_rank: Option<DrainRank>,
 }
 
@@ -48,7 +49,7 @@ impl Workload {
         self.schedule.deferral = Some(reason);
     }
 
-    /// Returns true if the last pass put off the workload's pending work for `reason`.
+    /// Returns true if the last reconcile pass put off the workload's pending work for `reason`.
     pub fn is_deferred(&self, reason: Deferral) -> bool {
         self.schedule.deferral == Some(reason)
     }

@@ -26,7 +26,7 @@ pub enum BlockedOn {
     ForeignContainer(String),
 }
 
-/// What the reconciler has to do for a workload after a failed create.
+/// The reconciler's next step after the engine failed to create a workload's container.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FollowUp {
     /// The image is missing and must be pulled.

@@ -34,6 +34,7 @@ pub struct StopState {
 pub struct UserSignal {
     /// The task that reports whether the signal was sent.
     pub task: TaskId,
+    /// The signal to send to the container's main process, such as `SIGHUP`.
     pub signal: String,
 }
 

@@ -41,6 +41,7 @@ pub enum SuspendReason {
 /// The existing workload that owns a workload key.
 #[derive(Clone, Copy, Debug)]
 pub struct ExistingWorkload<'a> {
+    /// The workload's unique ID, which it keeps if a manifest file updates it.
     pub uid: &'a Uid,
     /// Whether the workload came from the API or from the manifests directory.
     pub source: Source,
@@ -57,6 +58,7 @@ pub enum DirectoryChange {
         existing: Option<Uid>,
         /// The UID to assign if the workload is new.
         new_uid: Uid,
+        /// The desired manifest, as read from the file.
         manifest: Arc<WorkloadManifest>,
         /// The manifest file that defines the workload.
         origin: Origin,

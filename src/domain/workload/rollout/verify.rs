@@ -1,4 +1,5 @@
-//! Promotes the new container of an update and verifies it.
+//! Promotes the new container of an update, which makes it the workload's current container, and
+//! verifies that it stays up.
 //!
 //! An update keeps the old container, stopped, until the new one is stable: running for 30 s, and
 //! healthy if the manifest has a health check. A job is also stable once it exits with code 0. If

@@ -145,7 +145,7 @@ fn probe_output_is_marked_as_sensitive_in_every_situation() {
     let mut quoted = 0;
     for (policies, description, situation) in RUNNING.iter().chain(STOPPED).chain(DELETED) {
         let mut world = situation(policies[0]);
-        // The second round sees what follows the situation, such as a rollback.
+        // The second round captures the states that follow the initial one, such as a rollback.
         for _ in 0..2 {
             let statuses = world.workload_statuses.values().flat_map(|status| {
                 let failed_update = status.rollout.failed_update.clone().unwrap_or_default().1;
