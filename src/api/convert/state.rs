@@ -48,9 +48,7 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         Detail::Pulling(pull) | Detail::Updating(_, UpdateStep::Pulling(pull)) => pull_reason(pull),
         Detail::Creating => Reason::ContainerCreating,
         Detail::Starting => Reason::ContainerStarting,
-        Detail::StartBackOff { .. } if status.pull.error_reason.is_some() => {
-            Reason::ImagePullBackOff
-        }
+        Detail::StartBackOff { .. } if status.pull.failed => Reason::ImagePullBackOff,
         Detail::StartBackOff { .. } => Reason::StartBackOff,
         Detail::Rejected { .. } => Reason::SpecRejected,
         Detail::Running { unhealthy: None, .. } => Reason::Running,
@@ -98,7 +96,6 @@ fn exit_reason(exit: &Exit) -> Option<Reason> {
 mod tests {
     use super::*;
     use crate::domain::dependencies::unsatisfiable::tests::new_status;
-    use crate::domain::runtime::error::PullErrorReason;
     use crate::domain::time::BootInstant;
 
     #[test]
@@ -117,18 +114,18 @@ mod tests {
         };
         let restarting = |exit| StatusReason::Restarting { exit, restart: 1 };
         let start_failed = || StatusReason::StartBackOff { error: "".into(), next_attempt: 2 };
-        for (detail, pull_error_reason, expected) in [
-            (restarting(exit(false)), None, "CrashLoopBackOff"),
-            (restarting(exit(true)), None, "OOMKilled"),
-            (restarting(Exit { unhealthy: true, ..exit(false) }), None, "Unhealthy"),
-            (StatusReason::Failed(exit(false)), None, "Error"),
-            (StatusReason::Failed(exit(true)), None, "OOMKilled"),
-            (start_failed(), Some(PullErrorReason::Auth), "ImagePullBackOff"),
-            (start_failed(), None, "StartBackOff"),
+        for (detail, pull_failed, expected) in [
+            (restarting(exit(false)), false, "CrashLoopBackOff"),
+            (restarting(exit(true)), false, "OOMKilled"),
+            (restarting(Exit { unhealthy: true, ..exit(false) }), false, "Unhealthy"),
+            (StatusReason::Failed(exit(false)), false, "Error"),
+            (StatusReason::Failed(exit(true)), false, "OOMKilled"),
+            (start_failed(), true, "ImagePullBackOff"),
+            (start_failed(), false, "StartBackOff"),
         ] {
             let next_attempt = Some(BootInstant(1));
             let mut status = WorkloadStatus { reason: detail, next_attempt, ..new_status() };
-            status.pull.error_reason = pull_error_reason;
+            status.pull.failed = pull_failed;
             assert_eq!(reason(&status).to_string(), expected);
         }
     }

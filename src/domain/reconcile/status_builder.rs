@@ -81,6 +81,7 @@ pub fn build_status(
         pull: PullStatus {
             progress: pull.filter(|_| is_downloading(workload)).map(|pull| pull.0),
             progress_at: pull.and_then(|(_, moved_at)| moved_at).filter(|_| workload.is_pulling()),
+            failed: workload.pull().failed && is_failing(workload),
             error_reason: workload.pull().error_reason.filter(|_| is_failing(workload)),
         },
         waits: WaitStatus {

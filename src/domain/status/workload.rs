@@ -99,6 +99,8 @@ pub struct PullStatus {
     pub progress: Option<PullProgress>,
     /// When the image pull last made progress. `None` if the engine is not pulling at the moment.
     pub progress_at: Option<BootInstant>,
+    /// True while the workload's current error is a failed image pull.
+    pub failed: bool,
     /// Why the last image pull failed, for as long as that is the workload's current error.
     pub error_reason: Option<PullErrorReason>,
 }

@@ -17,6 +17,8 @@ pub struct PullState {
     pub(super) pulled_rebuild: u64,
     /// A failed pull, which is handled once no operation is in flight.
     failure: Option<FailedPull>,
+    /// True if the last image pull failed and no container has been created since.
+    pub failed: bool,
     /// Why the workload's last image pull failed, if the reason is known.
     pub error_reason: Option<PullErrorReason>,
     /// Number of image pulls that stalled since the last successful one.
@@ -114,6 +116,7 @@ impl Workload {
             return;
         }
         let pull = &mut self.pull;
+        pull.failed = result.is_err();
         pull.error_reason = result.as_ref().err().and_then(|error| error.kind.pull_error_reason());
         match pull.error_reason {
             Some(PullErrorReason::Stalled) => pull.stalls = pull.stalls.saturating_add(1),

@@ -98,6 +98,7 @@ impl Workload {
         let name = next.name.clone();
         self.confirm_create(Slot::Next, name);
         self.names.conflict = false;
+        self.pull.failed = false;
         self.blocked_on = None;
         self.persist.dirty = true;
         let details = assumed_details(id, ContainerState::Created);

@@ -258,3 +258,19 @@ fn slow_disk_sync_is_not_a_stall() {
     world.release_responses();
     assert_eq!(world.state("a"), State::RunningOk);
 }
+
+#[test]
+fn unclassified_pull_failure_is_reported_until_a_container_is_created() {
+    let mut world = World::new();
+    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient]);
+    apply_with_missing_image(&mut world, "a", "r1:5000/a");
+    let pull = world.status_of("a").pull.clone();
+    assert_eq!((pull.failed, pull.error_reason), (true, None));
+
+    // The user loads the image by hand, and the next attempt fails at the start instead.
+    world.engine.missing_images.clear();
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
+    world.advance(10_000);
+    let status = world.status_of("a");
+    assert_eq!((status.failures.attempts, status.pull.failed), (2, false));
+}
