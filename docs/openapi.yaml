@@ -1247,7 +1247,7 @@ components:
             - `WaitingForRemoval`: A previous workload with this name is still being removed.
             - `HostPathUnavailable`: A mount source, device or secret file is missing on the host.
             - `ForeignContainer`: The workload's container was created with another store.
-            - `EngineReplaced`: The container is on an engine that no longer responds.
+            - `EngineReplaced`: The engine was replaced and does not have the workload's container.
             - `ImagePullQueued`: The pull waits for other pulls to finish.
             - `PullingImage`: The image is being pulled.
             - `ImagePullBackOff`: The pull failed and will be retried; see `pullError`.

@@ -7,7 +7,8 @@ use crate::cli::context::Context;
 use crate::cli::error::Result;
 
 const HELP: &str = "\
-Use this when the agent's store was lost and 'bargee status' shows the condition ForeignContainers. A \
+Use this when the agent's store was lost and 'bargee status' shows the condition \
+ForeignContainers. A \
 container is adopted even if it differs from its manifest, and is then updated to match.";
 
 /// Take over containers that were created from another store

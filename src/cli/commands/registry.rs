@@ -6,9 +6,8 @@ use crate::cli::context::Context;
 use crate::cli::error::Result;
 
 const LS_HELP: &str = "\
-Credentials are never shown. LAST PULL is 'ok' or the reason for the failure: name (DNS lookup \
-failed), connect, tls, clock (this device's clock is behind), auth, notFound, rate (rate limited), \
-space (disk full) or stalled.";
+Credentials are never shown. LAST PULL is 'ok' or the reason for the failure: dns, connect, tls, \
+clockSkew (this device's clock is behind), auth, notFound, rateLimited, diskFull or stalled.";
 
 /// Manage image registries
 #[derive(clap::Subcommand)]

@@ -182,7 +182,11 @@ mod tests {
             let cpus: Vec<u32> = (0..cpus).collect();
             let all: Vec<_> = (0_u32..)
                 .zip(&wanted)
-                .map(|(key, milli)| ExclusiveCpuRequest { key, cpus_milli: *milli, current_cpuset: None })
+                .map(|(key, milli)| ExclusiveCpuRequest {
+                    key,
+                    cpus_milli: *milli,
+                    current_cpuset: None,
+                })
                 .collect();
             let Some(shares) = assign(&cpus, &[], &all) else { return Ok(()) };
             let mut used = BTreeMap::<u32, u32>::new();
@@ -202,7 +206,11 @@ mod tests {
             prop_assert!(total <= (cpus.len() - pool.len()) as u32 * 100);
             let again: Vec<_> = (0_u32..)
                 .zip(&wanted)
-                .map(|(key, milli)| ExclusiveCpuRequest { key, cpus_milli: *milli, current_cpuset: Some(&*shares.exclusive[&key]) })
+                .map(|(key, milli)| ExclusiveCpuRequest {
+                    key,
+                    cpus_milli: *milli,
+                    current_cpuset: Some(&*shares.exclusive[&key]),
+                })
                 .collect();
             prop_assert_eq!(assign(&cpus, &[], &again), Some(shares.clone()));
         }

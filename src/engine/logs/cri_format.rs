@@ -125,19 +125,20 @@ mod tests {
         ) {
             let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
             let text = text + &rest;
-            let (mut left, mut came, mut taken) = (text.as_bytes(), Vec::new(), LineSplitter::default());
+            let (mut left, mut received) = (text.as_bytes(), Vec::new());
+            let mut splitter = LineSplitter::default();
             let mut cuts = cuts.iter().cycle();
             while !left.is_empty() {
                 let (piece, after) = left.split_at((*cuts.next().unwrap()).min(left.len()));
-                taken.push(piece);
-                while let Some(line) = taken.next_line(100) {
-                    came.push(String::from_utf8(line.to_vec()).unwrap());
+                splitter.push(piece);
+                while let Some(line) = splitter.next_line(100) {
+                    received.push(String::from_utf8(line.to_vec()).unwrap());
                 }
                 left = after;
             }
-            prop_assert_eq!(came, lines);
-            prop_assert_eq!(taken.take_remainder().unwrap_or_default(), rest.as_bytes());
-            prop_assert_eq!(taken.take_remainder(), None);
+            prop_assert_eq!(received, lines);
+            prop_assert_eq!(splitter.take_remainder().unwrap_or_default(), rest.as_bytes());
+            prop_assert_eq!(splitter.take_remainder(), None);
         }
 
         #[test]

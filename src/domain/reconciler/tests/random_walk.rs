@@ -67,11 +67,11 @@ const POLICIES: [RestartPolicy; 3] =
 
 /// The moments at which a deferred or slow engine call may complete.
 const COMPLETIONS: [Completion; 5] = [
-    Completion::AfterList,
-    Completion::AfterNotFound,
-    Completion::AfterMs(1_000),
-    Completion::AfterMs(15_000),
-    Completion::AfterMs(100_000),
+    Completion::NextList,
+    Completion::NextNotFound,
+    Completion::DelayMs(1_000),
+    Completion::DelayMs(15_000),
+    Completion::DelayMs(100_000),
 ];
 const INTERLEAVINGS: [Interleaving; 3] =
     [Interleaving::InOrder, Interleaving::SlowStore, Interleaving::SlowEngine];
@@ -187,7 +187,7 @@ fn inject_random_fault(world: &mut World, random: &mut Random) {
         0 => FaultMode::FailWithoutEffect(kind),
         1 => FaultMode::FailAfterEffect(unknown),
         2 => FaultMode::FailThenExecute(unknown, completion),
-        3 => FaultMode::Slow(Completion::AfterMs(random.below(100_000))),
+        3 => FaultMode::Slow(Completion::DelayMs(random.below(100_000))),
         4 => FaultMode::CommitFails,
         _ => FaultMode::CommitStalls(20_000),
     };
@@ -460,7 +460,7 @@ fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
     world.release_responses();
     // Drop deferred operations that wait for an inspect call to find nothing, because such a call
     // may never come.
-    world.engine.deferred.retain(|late| late.completion != Completion::AfterNotFound.schedule(0));
+    world.engine.deferred.retain(|late| late.completion != Completion::NextNotFound.schedule(0));
     let paused =
         world.engine.all_mut().filter(|container| container.state == ContainerState::Paused);
     paused.for_each(|container| container.state = ContainerState::Running);

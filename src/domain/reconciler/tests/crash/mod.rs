@@ -20,13 +20,13 @@ const INTERLEAVINGS: [Interleaving; 3] =
     [Interleaving::InOrder, Interleaving::SlowStore, Interleaving::SlowEngine];
 /// The moments at which the engine may execute a call that it accepted before the agent crashed.
 const ALL_COMPLETIONS: [Completion; 4] = [
-    Completion::AfterList,
-    Completion::AfterNotFound,
-    Completion::AfterMs(1_000),
-    Completion::AfterMs(10_000),
+    Completion::NextList,
+    Completion::NextNotFound,
+    Completion::DelayMs(1_000),
+    Completion::DelayMs(10_000),
 ];
 /// A single completion delay, for tests in which trying every combination would take too long.
-const ONE_COMPLETION: [Completion; 1] = [Completion::AfterMs(10_000)];
+const ONE_COMPLETION: [Completion; 1] = [Completion::DelayMs(10_000)];
 
 /// Returns the crash timings worth testing for the commit or call described by `crash`, starting
 /// with `Before`. The flag says whether a deferred create reserves its container name.
@@ -159,7 +159,7 @@ fn converges_after_call_with_unknown_result() {
         // Skip completion after the next container list, which may come after the agent's last
         // check for a late create.
         let soon =
-            ALL_COMPLETIONS.into_iter().filter(|completion| *completion != Completion::AfterList);
+            ALL_COMPLETIONS.into_iter().filter(|completion| *completion != Completion::NextList);
         modes.extend(soon.map(|completion| FaultMode::FailThenExecute(kind, completion)));
     }
     for scenario in SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS) {
@@ -172,8 +172,8 @@ fn converges_after_call_with_unknown_result() {
 #[ignore = "test.sh crash"]
 fn converges_after_crash_during_slow_call() {
     let modes = [
-        FaultMode::Slow(Completion::AfterMs(15_000)),
-        FaultMode::FailThenExecute(EngineErrorKind::Timeout, Completion::AfterMs(15_000)),
+        FaultMode::Slow(Completion::DelayMs(15_000)),
+        FaultMode::FailThenExecute(EngineErrorKind::Timeout, Completion::DelayMs(15_000)),
     ];
     for scenario in OVERLAPPING_SCENARIOS {
         for_each_fault(&Trial::new(scenario), &modes, |trial| {
@@ -215,7 +215,7 @@ fn violations_with_damaged_journal(
     scenarios: &[&str],
     damage_journal: fn(&mut World),
 ) -> Vec<String> {
-    let slow = [FaultMode::Slow(Completion::AfterMs(15_000))];
+    let slow = [FaultMode::Slow(Completion::DelayMs(15_000))];
     let mut violations = Vec::new();
     let mut each = |trial: &Trial| {
         let with_damage = Trial { after_crash: damage_journal, ..trial.clone() }.run().violations;

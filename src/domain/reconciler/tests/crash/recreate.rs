@@ -53,7 +53,7 @@ fn converges_after_call_with_unknown_result() {
     let mut modes = Vec::new();
     for kind in [EngineErrorKind::Timeout, EngineErrorKind::InvalidResponse] {
         modes.extend([FaultMode::FailWithoutEffect(kind), FaultMode::FailAfterEffect(kind)]);
-        modes.push(FaultMode::FailThenExecute(kind, Completion::AfterMs(10_000)));
+        modes.push(FaultMode::FailThenExecute(kind, Completion::DelayMs(10_000)));
     }
     for trial in all_trials() {
         for_each_fault(&trial, &modes, |trial| drop(trial.check()));

@@ -167,7 +167,7 @@ impl Engine {
         if self.quirks.list_without_health {
             result.iter_mut().flatten().for_each(|listed| listed.health = None);
         }
-        self.run_deferred(ScheduledCompletion::AfterList, now);
+        self.run_deferred(ScheduledCompletion::NextList, now);
         result
     }
 
@@ -254,7 +254,7 @@ impl Engine {
             }
             return Ok(OperationResult::Found(Box::new(details)));
         }
-        self.run_deferred(ScheduledCompletion::AfterNotFound, now);
+        self.run_deferred(ScheduledCompletion::NextNotFound, now);
         Ok(OperationResult::NotFound)
     }
 
@@ -481,7 +481,7 @@ impl Engine {
     pub fn next_deadline(&self) -> Option<u64> {
         let times = self.deferred.iter().filter_map(|deferred| match deferred.completion {
             ScheduledCompletion::At(at) => Some(at),
-            ScheduledCompletion::AfterList | ScheduledCompletion::AfterNotFound => None,
+            ScheduledCompletion::NextList | ScheduledCompletion::NextNotFound => None,
         });
         times.chain(self.scheduled_exits.iter().map(|(at, ..)| *at)).min()
     }

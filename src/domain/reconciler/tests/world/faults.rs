@@ -108,11 +108,11 @@ pub struct ConcurrentEvent {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Completion {
     /// The operation executes this many milliseconds after the engine accepted it.
-    AfterMs(u64),
+    DelayMs(u64),
     /// The operation executes right after the engine has served the next container list.
-    AfterList,
+    NextList,
     /// The operation executes right after the next inspect call that finds no container.
-    AfterNotFound,
+    NextNotFound,
 }
 
 /// An operation that the fake engine has accepted but not executed yet.
@@ -131,16 +131,16 @@ pub struct DeferredOperation {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ScheduledCompletion {
     At(u64),
-    AfterList,
-    AfterNotFound,
+    NextList,
+    NextNotFound,
 }
 
 impl Completion {
     pub fn schedule(self, now: u64) -> ScheduledCompletion {
         match self {
-            Self::AfterMs(ms) => ScheduledCompletion::At(now + ms),
-            Self::AfterList => ScheduledCompletion::AfterList,
-            Self::AfterNotFound => ScheduledCompletion::AfterNotFound,
+            Self::DelayMs(ms) => ScheduledCompletion::At(now + ms),
+            Self::NextList => ScheduledCompletion::NextList,
+            Self::NextNotFound => ScheduledCompletion::NextNotFound,
         }
     }
 }

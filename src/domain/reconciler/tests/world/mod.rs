@@ -366,7 +366,7 @@ impl World {
                 .min()
                 .filter(|at| *at <= end);
             self.now = self.now.max(next.unwrap_or(end));
-            self.engine.run_deferred(Completion::AfterMs(0).schedule(self.now), self.now);
+            self.engine.run_deferred(Completion::DelayMs(0).schedule(self.now), self.now);
             self.engine.run_scheduled_exits(self.now);
             self.feed(Event::Deadline);
             if next.is_none() {
