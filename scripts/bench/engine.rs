@@ -62,7 +62,7 @@ pub fn measure(
     agent.wait_for("Running", WORKLOADS as u64)?;
     // Once a container has run long enough to count as stable, the agent writes that to the store
     // after a short delay. Wait for these writes so that they do not fall into the idle minute.
-    let stable_written_ms = limits::MIN_STABLE_MS + limits::ROW_WRITE_MS + 2_000;
+    let stable_written_ms = limits::MIN_STABLE_MS + limits::ROW_WRITE_INTERVAL_MS + 2_000;
     pause(Duration::from_millis(if quick { 2_000 } else { stable_written_ms }));
     if quick {
         report.note("--quick: skipped the idle minute");

@@ -127,7 +127,7 @@ pub fn run(config: &Config, load_config: ConfigLoader) -> Result<ExitReason, Age
 
 /// Stops the API server and then all other threads. Returns true if all state was written.
 fn stop(agent: Agent) -> bool {
-    let deadline_ms = clock::boot_ms() + limits::STOP_MS;
+    let deadline_ms = clock::boot_ms() + limits::SHUTDOWN_TIMEOUT_MS;
     let context = &agent.backend.context;
     context.status_cache.begin_shutdown();
     agent.server.stop();

@@ -333,7 +333,7 @@ fn run(query: &mut Query) -> ApiResult<Route> {
 }
 
 fn quiesce(query: &mut Query) -> ApiResult<Request> {
-    let duration = query.duration("for")?.unwrap_or(Millis(limits::QUIESCE_MS));
+    let duration = query.duration("for")?.unwrap_or(Millis(limits::DEFAULT_QUIESCE_MS));
     let max = Millis(limits::QUIESCE_MAX_MS);
     if duration > max {
         let [duration, max] = [duration, max].map(|time| time.to_compact_string());
@@ -348,7 +348,7 @@ fn events(query: &mut Query) -> ApiResult<Route> {
 }
 
 fn profile(query: &mut Query) -> ApiResult<Route> {
-    let seconds = query.number("seconds")?.unwrap_or(limits::PROFILE_S);
+    let seconds = query.number("seconds")?.unwrap_or(limits::DEFAULT_PROFILE_S);
     let max = limits::PROFILE_MAX_S;
     if !(1..=max).contains(&seconds) {
         return Err(ApiError::invalid(format!("seconds={seconds}: must be from 1 to {max}")));

@@ -8,7 +8,7 @@ use log::{Level, LevelFilter};
 
 use super::{EngineSetting, ShutdownPolicy};
 use crate::limits::{
-    AGENT_LOG_MAX_BYTES, AGENT_LOG_MIN_BYTES, DRAIN_MS, SOCKET_PATH_BYTES, WORKERS_MAX,
+    AGENT_LOG_MAX_BYTES, AGENT_LOG_MIN_BYTES, DRAIN_TIMEOUT_MS, SOCKET_PATH_BYTES, WORKERS_MAX,
 };
 use crate::util::duration;
 use crate::util::size::{format_size, size};
@@ -151,9 +151,11 @@ pub fn per_container(text: &str) -> Result<Option<Duration>, String> {
     if text == MANIFEST_GRACE {
         return Ok(None);
     }
-    let ms = duration::parse_ms(text).filter(|ms| (1..=DRAIN_MS).contains(ms));
-    let expected =
-        format!("a duration such as 20s (at most {}s) or {MANIFEST_GRACE}", DRAIN_MS / 1_000);
+    let ms = duration::parse_ms(text).filter(|ms| (1..=DRAIN_TIMEOUT_MS).contains(ms));
+    let expected = format!(
+        "a duration such as 20s (at most {}s) or {MANIFEST_GRACE}",
+        DRAIN_TIMEOUT_MS / 1_000
+    );
     ms.map(|ms| Some(Duration::from_millis(ms))).ok_or_else(|| must_be(&expected, text))
 }
 

@@ -28,16 +28,16 @@ pub const MAX_MESSAGES_PER_BATCH: usize = 256;
 /// A warning is logged if the monitor thread takes this long to handle one batch of messages.
 pub const SLOW_BATCH_WARN_MS: u64 = 100;
 /// How long engine operations in flight may take to finish when the agent shuts down.
-pub const FINISH_MS: u64 = 2_000;
+pub const SHUTDOWN_OPERATIONS_TIMEOUT_MS: u64 = 2_000;
 /// How long running health probes may take to be terminated when the agent shuts down.
 pub const PROBES_STOP_MS: u64 = 1_000;
 /// Total time allowed for an agent shutdown that leaves the workloads running.
-pub const STOP_MS: u64 = 4_000;
+pub const SHUTDOWN_TIMEOUT_MS: u64 = 4_000;
 /// Interval between samples of the workloads' CPU and memory usage.
-pub const STATS_MS: u64 = 10_000;
+pub const STATS_INTERVAL_MS: u64 = 10_000;
 /// Number of usage samples between checks that the processes of all running workloads still exist.
 /// A process that is not found is checked again at the next sample.
-pub const SAMPLES_PER_PID_CHECK: u64 = FULL_COMPARE_MS / STATS_MS;
+pub const SAMPLES_PER_PID_CHECK: u64 = FULL_COMPARE_MS / STATS_INTERVAL_MS;
 /// Number of workloads whose two cgroup files stay open between usage samples. The files of the
 /// others are opened each time, so that a thousand workloads do not exhaust the file descriptors.
 pub const STATS_KEPT_OPEN: usize = 256;

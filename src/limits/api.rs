@@ -24,13 +24,13 @@ pub const HEAD_BYTES: usize = 8 << 10;
 pub const MAX_HEADERS: usize = 64;
 /// Timeout for receiving a request's headers. A rejected client gets the same time to read the
 /// error response.
-pub const HEAD_MS: u64 = 10_000;
+pub const HEADER_TIMEOUT_MS: u64 = 10_000;
 /// How long an idle connection is kept open between requests.
 pub const KEEP_ALIVE_MS: u64 = 60_000;
 /// Maximum size of a request body.
 pub const BODY_BYTES: usize = 1 << 20;
 /// Base timeout for receiving a request body. Each byte received adds one millisecond.
-pub const BODY_MS: u64 = 10_000;
+pub const BODY_TIMEOUT_MS: u64 = 10_000;
 /// How much of a rejected request's body is read and discarded, so that the client receives the
 /// error response.
 pub const BODY_DRAIN_BYTES: usize = 16 << 20;
@@ -38,7 +38,7 @@ pub const BODY_DRAIN_BYTES: usize = 16 << 20;
 pub const CHUNK_LINE_BYTES: usize = 128;
 /// A client that reads nothing of a response for this long is disconnected. Streams on the Unix
 /// socket are exempt, because the reader may be a pager.
-pub const WRITE_MS: u64 = 60_000;
+pub const WRITE_TIMEOUT_MS: u64 = 60_000;
 /// Interval at which a thread that is blocked on a client checks whether it should give up.
 pub const CLIENT_POLL_INTERVAL_MS: u64 = 200;
 /// Idle time in seconds before the first TCP keepalive probe, and the interval between the three

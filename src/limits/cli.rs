@@ -1,6 +1,6 @@
 //! Timeouts and polling intervals of the command line client.
 
-use super::{ENGINE_WRITE_MS, FAILED_OUTPUT_MS, QUIET_PULL_MS, RETRY_AFTER_S};
+use super::{ENGINE_WRITE_MS, FAILED_OUTPUT_MS, RETRY_AFTER_S, SILENT_PULL_TIMEOUT_MS};
 
 /// The CLI's timeout for connecting to the agent's socket.
 pub const CLI_CONNECT_TIMEOUT_MS: u64 = 5_000;
@@ -10,7 +10,7 @@ pub const CLI_RESPONSE_TIMEOUT_MS: u64 = 60_000;
 pub const CLI_ENGINE_TIMEOUT_MS: u64 = 2 * ENGINE_WRITE_MS + CLI_RESPONSE_TIMEOUT_MS;
 /// The CLI's timeout for slow image operations: loading an image archive, including stalls during
 /// the upload, and removing many images.
-pub const CLI_IMAGE_TIMEOUT_MS: u64 = QUIET_PULL_MS + CLI_ENGINE_TIMEOUT_MS;
+pub const CLI_IMAGE_TIMEOUT_MS: u64 = SILENT_PULL_TIMEOUT_MS + CLI_ENGINE_TIMEOUT_MS;
 /// How long the CLI waits for an agent that is replaying its journal. This matches the longest time
 /// that a replay blocks changes.
 pub const CLI_RECOVERING_MS: u64 = 60_000;
@@ -35,7 +35,7 @@ pub const DEPLOY_OUTPUT_MS: u64 = 2 * FAILED_OUTPUT_MS;
 /// check of an update, which is then verified for 30 s.
 pub const DEPLOY_WAIT_MS: u64 = 120_000;
 /// How long a workload must run before `deploy --wait` reports success.
-pub const DEPLOY_SETTLED_MS: u64 = 5_000;
+pub const DEPLOY_MIN_RUNNING_MS: u64 = 5_000;
 /// Default percentage of the device's memory that all workloads together may reserve.
 pub const MEMORY_PERCENT: u64 = 80;
 /// Interval at which `bargee set` checks whether the container has its new limits.
@@ -52,5 +52,6 @@ pub const PROGRESS_LINE_INTERVAL_MS: u64 = 5_000;
 /// How long a CLI command such as `stop` waits for its task to finish.
 pub const TASK_WAIT_MS: u64 = 120_000;
 
-const _: () = assert!(DEPLOY_SETTLED_MS < DEPLOY_WAIT_MS && DEPLOY_POLL_MS < DEPLOY_SETTLED_MS);
+const _: () =
+    assert!(DEPLOY_MIN_RUNNING_MS < DEPLOY_WAIT_MS && DEPLOY_POLL_MS < DEPLOY_MIN_RUNNING_MS);
 const _: () = assert!(TASK_POLL_FIRST_MS < TASK_POLL_MS && TASK_POLL_MS < TASK_WAIT_MS);

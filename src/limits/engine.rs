@@ -15,14 +15,14 @@ pub const PULL_STALL_MS: u64 = 60_000;
 /// reports progress every 512 KiB and containerd every 1 MiB, so a slow connection can look dead.
 pub const PULL_STALL_MAX_MS: u64 = 4 * PULL_STALL_MS;
 /// An image pull that makes no progress for this long is shown as stalled.
-pub const PULL_QUIET_MS: u64 = 20_000;
+pub const PULL_STALL_NOTICE_MS: u64 = 20_000;
 /// Read timeout of the engine's pull call, as a fallback if the stall timeout did not cancel the
 /// pull.
 pub const ENGINE_PULL_MS: u64 = 2 * PULL_STALL_MAX_MS;
 /// How long a pull may be silent in phases that report no progress: while Podman or containerd
 /// unpacks the downloaded layers, and while Podman downloads from a source without progress
 /// information. It also covers containerd unpacking a loaded image for its first container.
-pub const QUIET_PULL_MS: u64 = 15 * 60_000;
+pub const SILENT_PULL_TIMEOUT_MS: u64 = 15 * 60_000;
 /// Minimum interval between progress updates of an image pull.
 pub const PULL_PROGRESS_MS: u64 = 500;
 /// Maximum size of a non-streaming engine response. A list of 1,000 containers is about 1.5 MB.
@@ -61,10 +61,11 @@ pub const UNIX_HTTP_IDLE: usize = WORKERS + MAX_CONCURRENT_STARTS;
 /// Maximum length of a Unix socket path: the kernel's limit minus the terminating NUL.
 pub const SOCKET_PATH_BYTES: usize = 107;
 
-const _: () = assert!(PULL_PROGRESS_MS < PULL_STALL_MS && PULL_QUIET_MS < PULL_STALL_MS);
+const _: () = assert!(PULL_PROGRESS_MS < PULL_STALL_MS && PULL_STALL_NOTICE_MS < PULL_STALL_MS);
 // Expected silence during a pull is reported as progress once per `ENGINE_READ_MS`, which must be
 // often enough that the pull is not shown as stalled.
-const _: () = assert!(ENGINE_READ_MS < PULL_QUIET_MS && PULL_STALL_MAX_MS < QUIET_PULL_MS);
+const _: () =
+    assert!(ENGINE_READ_MS < PULL_STALL_NOTICE_MS && PULL_STALL_MAX_MS < SILENT_PULL_TIMEOUT_MS);
 const _: () = assert!(ENGINE_CONNECT_MS < ENGINE_READ_MS && ENGINE_READ_MS < ENGINE_WRITE_MS);
 const _: () = assert!(
     LOG_ORPHAN_MS > 2 * (2 * ENGINE_WRITE_MS + ENGINE_READ_MS),

@@ -36,7 +36,8 @@ const _: () = assert!(STORED_MANIFEST_BYTES > 7 * BODY_BYTES);
 const _: () = assert!(
     INBOX_CAPACITY > TASK_QUEUE + REQUEST_QUEUE + API_THREADS + MAX_STREAMS + MAX_WAITING_CLIENTS
 );
-const _: () = assert!(API_STOP_MS + FINISH_MS + PROBES_STOP_MS <= STOP_MS);
+const _: () =
+    assert!(API_STOP_MS + SHUTDOWN_OPERATIONS_TIMEOUT_MS + PROBES_STOP_MS <= SHUTDOWN_TIMEOUT_MS);
 const _: () = assert!(
     SINGLE_PROBE_WAIT_MS < PROBES_STOP_MS && CONCURRENT_PROBE_WAIT_MS < SINGLE_PROBE_WAIT_MS
 );
@@ -44,4 +45,7 @@ const _: () = assert!(
     CLI_RESPONSE_TIMEOUT_MS > REQUEST_TIMEOUT_MS,
     "the agent's 504 must arrive before the client times out"
 );
-const _: () = assert!(STOP_MS + AGENT_LOG_STOP_MS < 5_000, "the agent promises to stop within 5 s");
+const _: () = assert!(
+    SHUTDOWN_TIMEOUT_MS + AGENT_LOG_STOP_MS < 5_000,
+    "the agent promises to stop within 5 s"
+);

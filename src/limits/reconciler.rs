@@ -66,11 +66,11 @@ pub const EXTERNAL_REMOVAL_TIMEOUT_MS: u64 = 60_000;
 /// Interval for resending SIGKILL to a container that is still running.
 pub const KILL_RETRY_MS: u64 = 10_000;
 /// Default duration of `bargee quiesce`, which pauses reconciliation.
-pub const QUIESCE_MS: u64 = 900_000;
+pub const DEFAULT_QUIESCE_MS: u64 = 900_000;
 /// Maximum duration of `bargee quiesce`, so that a forgotten pause ends eventually.
 pub const QUIESCE_MAX_MS: u64 = 24 * 3_600_000;
 /// Total time that a drain may take before the remaining containers are killed.
-pub const DRAIN_MS: u64 = 180_000;
+pub const DRAIN_TIMEOUT_MS: u64 = 180_000;
 /// How long a drain that timed out waits for the killed containers to exit.
 pub const DRAIN_KILL_MS: u64 = 5_000;
 /// A drain gives up after being unable to record or send a stop for this long.
@@ -130,14 +130,14 @@ pub const STOP_GRACE_MS: u64 = 10_000;
 pub const REPLAY_ENTRY_MS: u64 = 32_000;
 /// Maximum time that the journal replay at startup may block changes. After that, changes are
 /// accepted anyway.
-pub const REPLAY_MS: u64 = 60_000;
+pub const REPLAY_TIMEOUT_MS: u64 = 60_000;
 /// Delay before the agent checks once more whether an interrupted create has produced a container.
 pub const LATE_CREATE_MS: u64 = 20_000;
 /// Maximum number of concurrent engine operations on containers that belong to no workload.
 pub const MAX_ORPHAN_OPERATIONS: usize = 2;
 /// Grace period before a container that was created with this store, but is in no workload's
 /// record, is removed.
-pub const ORPHAN_MS: u64 = 2 * FULL_COMPARE_MS;
+pub const ORPHAN_GRACE_MS: u64 = 2 * FULL_COMPARE_MS;
 
 /// Maximum time that a workload stopped for a dependency's update waits before it starts again,
 /// whatever the result of the update.
@@ -145,7 +145,7 @@ pub const DEPENDENTS_WAIT_MS: u64 = 60_000;
 /// A dependency's update waits for a dependent with `restart.policy: on-failure` only while that
 /// has run for less than this time. After that, the dependent is treated as a service and not as a
 /// job.
-pub const JOB_MS: u64 = 10 * 60_000;
+pub const MAX_JOB_RUNTIME_MS: u64 = 10 * 60_000;
 /// Average number of times each workload may be reconciled in one pass before the pass is assumed
 /// to be in an infinite loop.
 pub const MAX_PASS_ITERATIONS_PER_WORKLOAD: usize = 1_000;
@@ -156,8 +156,9 @@ pub const MAX_DECISIONS_PER_RECONCILE: usize = 8;
 pub const MAX_WORKLOADS: usize = 10_000;
 
 const _: () = assert!(RESTART_DELAY_MS <= RESTART_MAX_DELAY_MS);
-const _: () = assert!(QUIESCE_MS <= QUIESCE_MAX_MS);
-const _: () = assert!(DRAIN_BLOCKED_MS > ENGINE_POLL_INTERVAL_MS && DRAIN_BLOCKED_MS < DRAIN_MS);
+const _: () = assert!(DEFAULT_QUIESCE_MS <= QUIESCE_MAX_MS);
+const _: () =
+    assert!(DRAIN_BLOCKED_MS > ENGINE_POLL_INTERVAL_MS && DRAIN_BLOCKED_MS < DRAIN_TIMEOUT_MS);
 // With the default backoff (10, 20, 40, 80, 160, 300 s), a process that exits immediately never
 // restarts often enough to count as a crash loop.
 const _: () = assert!(RESTART_DELAY_MS * 31 + RESTART_MAX_DELAY_MS > CRASH_LOOP_WINDOW_MS);

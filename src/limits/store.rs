@@ -4,7 +4,7 @@ use super::{MAX_REGISTRIES, MAX_WORKLOADS};
 
 /// Minimum interval between writes of counters and observed state. Desired state is written
 /// immediately.
-pub const ROW_WRITE_MS: u64 = 5_000;
+pub const ROW_WRITE_INTERVAL_MS: u64 = 5_000;
 /// Size of SQLite's page cache in KiB. A larger cache uses more memory and is no faster for a
 /// database this small.
 pub const STORE_CACHE_KIB: i64 = 256;

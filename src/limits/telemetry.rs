@@ -10,7 +10,7 @@ pub const STATSD_BYTES: usize = 1_200;
 /// Maximum duration of a CPU profile, in seconds.
 pub const PROFILE_MAX_S: u64 = 300;
 /// Default duration of a CPU profile, in seconds.
-pub const PROFILE_S: u64 = 30;
+pub const DEFAULT_PROFILE_S: u64 = 30;
 /// Interval between profiler samples. It divides none of the agent's other periods, so the samples
 /// do not synchronize with periodic work.
 pub const PROFILE_STEP_MS: u64 = 11;

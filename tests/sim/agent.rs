@@ -182,7 +182,7 @@ impl World {
         self.step_reconciler(Event::Stopping);
         let Some(agent) = &mut self.agent else { return };
         agent.stopping = true;
-        let (agent_id, deadline) = (agent.id, self.now + limits::FINISH_MS);
+        let (agent_id, deadline) = (agent.id, self.now + limits::SHUTDOWN_OPERATIONS_TIMEOUT_MS);
         self.dispatch();
         while self.is_busy(agent_id) && self.now < deadline && self.violation.is_none() {
             self.advance(20);
@@ -205,7 +205,7 @@ impl World {
         agent.draining = true;
         let agent_id = agent.id;
         // The reconciler must finish the drain within this time; taking longer is a violation.
-        let max_ms = limits::DRAIN_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
+        let max_ms = limits::DRAIN_TIMEOUT_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
         let deadline = self.now + max_ms;
         self.step_reconciler(Event::Drain(None));
         if let Some(agent) = self.agent.as_mut().filter(|agent| agent.drained) {

@@ -17,7 +17,7 @@ use crate::script::{
 const ENGINES: [EngineProfile; 3] =
     [EngineProfile::Docker, EngineProfile::Podman, EngineProfile::Cri];
 /// Long enough to start all workloads in sequence, including pulls, updates and waiting for jobs.
-const CONVERGENCE_MS: u64 = 2 * limits::JOB_MS;
+const CONVERGENCE_MS: u64 = 2 * limits::MAX_JOB_RUNTIME_MS;
 
 /// Generates one version of all workloads, each of which may depend on earlier ones. Only lasting
 /// conditions are used, because whether a dependent starts while a job is still running would

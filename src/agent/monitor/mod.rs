@@ -154,7 +154,8 @@ impl Monitor {
                 self.step(Event::Request(request_id, request));
             }
             Message::Stop => {
-                self.shutdown_deadline_ms = Some(clock::boot_ms() + limits::FINISH_MS);
+                self.shutdown_deadline_ms =
+                    Some(clock::boot_ms() + limits::SHUTDOWN_OPERATIONS_TIMEOUT_MS);
                 self.step(Event::Stopping);
                 self.work.drop_queues();
                 self.work.pulls_in_flight.values().for_each(|cancel| cancel.cancel());

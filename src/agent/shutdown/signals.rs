@@ -96,7 +96,8 @@ impl ShutdownSignals<'_> {
         }
         // The reconciler enforces the drain deadline itself. This timeout only covers a reconciler
         // that hangs.
-        let timeout_ms = limits::DRAIN_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
+        let timeout_ms =
+            limits::DRAIN_TIMEOUT_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
         select! {
             recv(self.drained) -> outcome => outcome.map(Some).or(Err(AgentError::MonitorExited)),
             recv(self.stops) -> signal => {

@@ -140,7 +140,7 @@ fn failed_update(status: &WorkloadStatus, role: Role) -> Option<wire::FailedUpda
 /// unusually long.
 fn stalled_ms(status: &WorkloadStatus, now: Now) -> u64 {
     let stalled = status.pull.progress_at.map_or(0, |at| now.instant.0.saturating_sub(at.0));
-    if stalled < limits::PULL_QUIET_MS { 0 } else { stalled }
+    if stalled < limits::PULL_STALL_NOTICE_MS { 0 } else { stalled }
 }
 
 /// Returns the container's start time, corrected for later changes to the wall clock. A device may

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Read};
 use super::connection::Connection;
 use super::head::{BodyLength, RequestHead};
 use crate::api::route::Route;
-use crate::limits::{BODY_MS, CHUNK_LINE_BYTES, LOG_CHUNK_BYTES, QUIET_PULL_MS};
+use crate::limits::{BODY_TIMEOUT_MS, CHUNK_LINE_BYTES, LOG_CHUNK_BYTES, SILENT_PULL_TIMEOUT_MS};
 use crate::os::clock;
 
 /// Reads the bytes that follow a request's headers, and times out if the client sends them too
@@ -33,7 +33,7 @@ impl<'a> TimedReader<'a> {
         route: Option<&Route>,
     ) -> Self {
         let may_pause = route.is_some_and(Route::has_unlimited_body);
-        let deadline_ms = clock::boot_ms() + BODY_MS;
+        let deadline_ms = clock::boot_ms() + BODY_TIMEOUT_MS;
         Self { connection, unread, needs_continue: head.expects_continue, may_pause, deadline_ms }
     }
 
@@ -52,14 +52,17 @@ impl Read for TimedReader<'_> {
             if std::mem::take(&mut self.needs_continue) {
                 self.connection.send(b"HTTP/1.1 100 Continue\r\n\r\n")?;
             }
-            let deadline_ms =
-                if self.may_pause { clock::boot_ms() + QUIET_PULL_MS } else { self.deadline_ms };
+            let deadline_ms = if self.may_pause {
+                clock::boot_ms() + SILENT_PULL_TIMEOUT_MS
+            } else {
+                self.deadline_ms
+            };
             let mut chunk = [0; LOG_CHUNK_BYTES];
             let count = self.connection.receive(&mut chunk, deadline_ms)?;
             // Each received byte extends the deadline by 1 ms. The extension is capped, so a client
             // cannot send a fast burst and then stall for long.
             self.deadline_ms =
-                (self.deadline_ms + count as u64).min(clock::boot_ms() + 3 * BODY_MS);
+                (self.deadline_ms + count as u64).min(clock::boot_ms() + 3 * BODY_TIMEOUT_MS);
             self.unread.extend_from_slice(&chunk[..count]);
         }
         let count = self.unread.as_slice().read(buffer)?;

@@ -8,7 +8,7 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{self, MsgFlags};
 
-use crate::limits::{CLIENT_POLL_INTERVAL_MS, WRITE_MS};
+use crate::limits::{CLIENT_POLL_INTERVAL_MS, WRITE_TIMEOUT_MS};
 use crate::os::cancel::Cancel;
 use crate::os::clock;
 
@@ -54,7 +54,7 @@ impl Connection {
     /// Sends all of `bytes` with the default write timeout. Fails if the client stops reading, or
     /// if the connection is broken or canceled.
     pub fn send(&self, bytes: &[u8]) -> io::Result<()> {
-        self.send_with_timeout(bytes, WRITE_MS)
+        self.send_with_timeout(bytes, WRITE_TIMEOUT_MS)
     }
 
     /// Sends all of `bytes`. Fails if the client reads nothing for `timeout_ms`, or if the

@@ -110,7 +110,7 @@ impl Acceptor {
         let now_ms = clock::boot_ms();
         let expired = self.connections.iter().filter(|(_, pending)| pending.deadline_ms <= now_ms);
         for number in expired.map(|(number, _)| *number).collect::<Vec<_>>() {
-            let seconds = limits::HEAD_MS / 1_000;
+            let seconds = limits::HEADER_TIMEOUT_MS / 1_000;
             let text = format!("timed out after {seconds}s waiting for the request head");
             self.close(number, ApiError::new(Code::RequestTimeout, text));
         }
@@ -171,7 +171,8 @@ impl Acceptor {
         if self.handle().epoll.add(pending.connection.as_fd(), event).is_err() {
             return;
         }
-        let timeout_ms = if phase == Phase::Idle { limits::KEEP_ALIVE_MS } else { limits::HEAD_MS };
+        let timeout_ms =
+            if phase == Phase::Idle { limits::KEEP_ALIVE_MS } else { limits::HEADER_TIMEOUT_MS };
         pending.deadline_ms = clock::boot_ms() + timeout_ms;
         self.connections.insert(number, pending);
         match phase {
@@ -237,7 +238,7 @@ impl Acceptor {
         let Some(pending) = self.connections.get_mut(&number) else { return };
         if pending.phase == Phase::Idle {
             pending.phase = Phase::ReadingHead;
-            pending.deadline_ms = clock::boot_ms() + limits::HEAD_MS;
+            pending.deadline_ms = clock::boot_ms() + limits::HEADER_TIMEOUT_MS;
         }
         let Some(parsed) = head::parse(&pending.unread).transpose() else { return };
         let Some(mut pending) = self.remove(number) else { return };

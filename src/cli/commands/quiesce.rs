@@ -6,7 +6,7 @@ use crate::cli::global::parse_duration;
 use crate::domain::time::Millis;
 use crate::limits;
 
-const DEFAULT_DURATION: Millis = Millis(limits::QUIESCE_MS);
+const DEFAULT_DURATION: Millis = Millis(limits::DEFAULT_QUIESCE_MS);
 const MAX_DURATION: Millis = Millis(limits::QUIESCE_MAX_MS);
 
 const HELP: &str = "\

@@ -118,7 +118,7 @@ impl RolloutWatch {
         let WaitState::Waiting { stage, detail } = &self.state else { return };
         let suffix = match &self.run {
             Some(run) if run.awaiting_uptime => {
-                format!(", but for less than {}", Millis(limits::DEPLOY_SETTLED_MS))
+                format!(", but for less than {}", Millis(limits::DEPLOY_MIN_RUNNING_MS))
             }
             _ if self.pull.is_some() => format!(", {detail}; the pull continues in the background"),
             _ => String::new(),
@@ -200,7 +200,7 @@ impl RolloutWatch {
         } else if awaiting_rollout {
             let stage = format!("{}, verifying the rollout", workload.state_and_health());
             WaitState::Waiting { stage, detail }
-        } else if uptime_ms < limits::DEPLOY_SETTLED_MS {
+        } else if uptime_ms < limits::DEPLOY_MIN_RUNNING_MS {
             WaitState::Waiting { stage: workload.state_and_health(), detail }
         } else {
             WaitState::Ready(if has_check { "ready and healthy" } else { "ready" })

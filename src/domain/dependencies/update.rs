@@ -138,7 +138,7 @@ impl DependencyGraph {
 /// be a service, so it counts only for its first 10 minutes.
 fn job_deadline(cx: &Cx, workload: &Workload) -> Option<BootInstant> {
     let since = workload.running_since(cx.env.context()).unwrap_or(cx.now());
-    Some(since + Millis(limits::JOB_MS)).filter(|until| *until > cx.now())
+    Some(since + Millis(limits::MAX_JOB_RUNTIME_MS)).filter(|until| *until > cx.now())
 }
 
 /// Releases the dependents that were stopped for this workload's update, because the update has

@@ -75,7 +75,7 @@ impl Journal {
     /// once at startup, before any event is handled.
     pub fn start_replay(&mut self, cx: &mut Cx, entries: Vec<Entry>) {
         self.replay.engine_deadline = Some(cx.deadline_in(limits::REPLAY_ENTRY_MS));
-        self.replay.overall_deadline = cx.deadline_in(limits::REPLAY_MS);
+        self.replay.overall_deadline = cx.deadline_in(limits::REPLAY_TIMEOUT_MS);
         let mut seqs = Vec::new();
         for mut entry in entries {
             let seq = entry.seq;

@@ -42,7 +42,7 @@ pub(super) struct Drain {
 impl Drain {
     fn deadline(&self) -> BootInstant {
         let wait = if self.timed_out { limits::DRAIN_KILL_MS } else { 0 };
-        self.started_at + Millis(limits::DRAIN_MS + wait)
+        self.started_at + Millis(limits::DRAIN_TIMEOUT_MS + wait)
     }
 
     /// Returns true if it is the workload's turn to stop.
@@ -83,7 +83,7 @@ impl NodeMode {
         let text = format!(
             "draining: stopping {} within {}; a second signal leaves the rest running",
             count_of(total, "workload", "workloads"),
-            Millis(limits::DRAIN_MS).to_compact_string()
+            Millis(limits::DRAIN_TIMEOUT_MS).to_compact_string()
         );
         cx.out.info(text);
         cx.env.suspended = true;

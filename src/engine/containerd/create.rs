@@ -19,7 +19,7 @@ use crate::domain::runtime::error::EngineErrorKind::{
 };
 use crate::domain::runtime::error::EngineResult;
 use crate::engine::host::paths;
-use crate::limits::QUIET_PULL_MS;
+use crate::limits::SILENT_PULL_TIMEOUT_MS;
 
 const RUN_SANDBOX: &str = "/runtime.v1.RuntimeService/RunPodSandbox";
 const CREATE_CONTAINER: &str = "/runtime.v1.RuntimeService/CreateContainer";
@@ -122,7 +122,7 @@ fn create_sandbox_and_container(
     };
     // Use a long timeout. Creating the first container from a loaded image unpacks the image, and
     // an interrupted unpack starts over.
-    let timeout = Duration::from_millis(QUIET_PULL_MS);
+    let timeout = Duration::from_millis(SILENT_PULL_TIMEOUT_MS);
     let error = match client.call_with_timeout::<Id>(&create, &request, timeout) {
         Ok(Ok(created)) => return Ok(ContainerId::new(created.id)),
         Ok(Err(status)) => create.status_error(create_error_kind(&status), status),

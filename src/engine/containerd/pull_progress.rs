@@ -11,7 +11,7 @@ use super::wire::containerd;
 use crate::domain::runtime::error::{EngineErrorKind, EngineResult};
 use crate::domain::spec::image_ref::{host_of, path_of};
 use crate::domain::status::workload::PullProgress;
-use crate::limits::{PULL_LAYERS, QUIET_PULL_MS};
+use crate::limits::{PULL_LAYERS, SILENT_PULL_TIMEOUT_MS};
 use crate::os::clock;
 
 const LIST_INGESTS: &str = "/containerd.services.content.v1.Content/ListStatuses";
@@ -132,7 +132,7 @@ impl ProgressTracker {
             return totals != before;
         }
         let since = *self.unpacking_since_ms.get_or_insert(now);
-        now.saturating_sub(since) < QUIET_PULL_MS
+        now.saturating_sub(since) < SILENT_PULL_TIMEOUT_MS
     }
 }
 
@@ -233,8 +233,8 @@ mod tests {
         assert_eq!(totals(&progress), (7, 15));
         assert!(progress.update(&[], &[], false, 4));
         assert_eq!(totals(&progress), (15, 15));
-        assert!(progress.update(&[], &[], false, 3 + QUIET_PULL_MS));
-        assert!(!progress.update(&[], &[], false, 4 + QUIET_PULL_MS));
+        assert!(progress.update(&[], &[], false, 3 + SILENT_PULL_TIMEOUT_MS));
+        assert!(!progress.update(&[], &[], false, 4 + SILENT_PULL_TIMEOUT_MS));
     }
 
     #[test]
@@ -242,9 +242,9 @@ mod tests {
         let mut progress = ProgressTracker::new("r1:5000/shop/web:1");
         assert!(!progress.update(&[], &[], false, 0));
         assert!(progress.update(&[], &[], true, 1));
-        assert!(progress.update(&[], &[], true, QUIET_PULL_MS));
-        assert!(!progress.update(&[], &[], true, 1 + QUIET_PULL_MS));
-        assert!(!progress.update(&[], &[], false, 2 + QUIET_PULL_MS));
+        assert!(progress.update(&[], &[], true, SILENT_PULL_TIMEOUT_MS));
+        assert!(!progress.update(&[], &[], true, 1 + SILENT_PULL_TIMEOUT_MS));
+        assert!(!progress.update(&[], &[], false, 2 + SILENT_PULL_TIMEOUT_MS));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::domain::runtime::error::EngineResult;
 use crate::domain::spec::registry::Secret;
 use crate::domain::status::workload::PullProgress;
 use crate::engine::PullRequest;
-use crate::limits::{ENGINE_PULL_MS, ENGINE_READ_MS, PULL_LAYERS, QUIET_PULL_MS};
+use crate::limits::{ENGINE_PULL_MS, ENGINE_READ_MS, PULL_LAYERS, SILENT_PULL_TIMEOUT_MS};
 use crate::os::cancel::Cancel;
 use crate::os::http::unix::{self, Failure};
 
@@ -140,7 +140,8 @@ fn auth_header((username, password): &(String, Secret)) -> Secret {
 /// Returns true if a Podman pull should keep waiting after `timeouts` read timeouts in a row. The
 /// limit is shorter while a layer is downloading, because a download reports progress continuously.
 fn may_be_quiet(timeouts: u64, layers: &Layers) -> bool {
-    let limit_ms = if layers.downloading.is_empty() { QUIET_PULL_MS } else { ENGINE_PULL_MS };
+    let limit_ms =
+        if layers.downloading.is_empty() { SILENT_PULL_TIMEOUT_MS } else { ENGINE_PULL_MS };
     timeouts < limit_ms / ENGINE_READ_MS
 }
 

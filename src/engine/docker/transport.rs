@@ -348,7 +348,7 @@ impl Transport {
     pub fn upload(&self, request: &ApiRequest, source: &mut dyn Read) -> EngineResult<Reply> {
         let target = format!("/v{}{}", self.version()?, request.target);
         let Timeouts { connect, stall: chunk, .. } = self.timeouts;
-        let response = Duration::from_millis(limits::QUIET_PULL_MS);
+        let response = Duration::from_millis(limits::SILENT_PULL_TIMEOUT_MS);
         let waits = UploadTimeouts { connect, chunk, response };
         match upload::upload(&self.socket, &target, source, waits) {
             Ok((status, body)) => Ok(Reply { status, body }),

@@ -8,7 +8,7 @@
 use std::env;
 use std::time::Duration;
 
-use bargee::limits::{FULL_COMPARE_MS, MIN_STABLE_MS, ROW_WRITE_MS};
+use bargee::limits::{FULL_COMPARE_MS, MIN_STABLE_MS, ROW_WRITE_INTERVAL_MS};
 use bargee::os::clock;
 use serde_json::Value;
 
@@ -55,7 +55,7 @@ fn idle_agent_only_lists_containers_and_repairs_external_changes() {
     agent.until_running(&names.iter().map(String::as_str).collect::<Vec<_>>());
     // Wait for the one delayed store write that marks each container as stable, so that it does not
     // fall into the idle phase.
-    pause(Duration::from_millis(MIN_STABLE_MS + ROW_WRITE_MS + 2_000));
+    pause(Duration::from_millis(MIN_STABLE_MS + ROW_WRITE_INTERVAL_MS + 2_000));
     assert_idle(&agent, &proxy);
     assert_repairs_external_changes(&agent, &proxy);
 }

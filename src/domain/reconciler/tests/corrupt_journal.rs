@@ -290,7 +290,7 @@ fn hanging_replay_blocks_changes_for_limited_time() {
     assert!(!accepts_changes(&mut world));
     world.advance(limits::REPLAY_ENTRY_MS - 1);
     assert!(!accepts_changes(&mut world));
-    world.advance(limits::REPLAY_MS - limits::REPLAY_ENTRY_MS + 1);
+    world.advance(limits::REPLAY_TIMEOUT_MS - limits::REPLAY_ENTRY_MS + 1);
     assert!(accepts_changes(&mut world), "changes should be accepted after 60 s at the latest");
     assert_eq!(world.state("other"), State::RunningOk, "other workloads should be reconciled");
     world.release_responses();
@@ -341,7 +341,7 @@ fn replay_reports_progress_and_resolves_10000_entries() {
     assert_eq!(world.status.recovering, Some(ReplayProgress { done: 0, total: 10_000 }));
     assert_eq!(world.status.journal, JournalCounts { entries: 10_000, failing: 0 });
     world.release_responses();
-    world.advance(limits::REPLAY_MS);
+    world.advance(limits::REPLAY_TIMEOUT_MS);
     assert_eq!((world.status.recovering, world.container_count()), (None, 1));
     world.advance(limits::LATE_CREATE_MS);
     assert_journal_empty(&world);
@@ -369,7 +369,7 @@ fn replay_of_10000_hanging_entries_blocks_changes_at_most_60s() {
     world.faults.hanging_calls.push("inspect");
     world.crash_and_restart();
     assert_eq!(world.status.recovering, Some(ReplayProgress { done: 0, total: 10_000 }));
-    world.advance(limits::REPLAY_MS - 1);
+    world.advance(limits::REPLAY_TIMEOUT_MS - 1);
     assert!(!accepts_changes(&mut world));
     world.advance(1);
     assert!(accepts_changes(&mut world));

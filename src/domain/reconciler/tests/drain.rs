@@ -129,7 +129,7 @@ fn drain_kills_remaining_containers_after_180s() {
     world.apply(&[&scheduled("a", 1, 600), &scheduled("b", 2, 600), &scheduled("c", 3, 600)]);
     ignore_next_signals(&mut world, 1);
     world.drain();
-    world.advance(limits::DRAIN_MS - 1);
+    world.advance(limits::DRAIN_TIMEOUT_MS - 1);
     assert_eq!((world.signals(), world.running_count()), (vec!["SIGTERM"], 3));
     world.advance(1);
     assert_eq!(world.signals(), ["SIGTERM", "SIGKILL", "SIGKILL", "SIGKILL"]);
@@ -144,7 +144,7 @@ fn drain_gives_up_on_unkillable_container() {
     world.apply(&[&scheduled("a", 1, 600), &scheduled("b", 1, 600)]);
     ignore_next_signals(&mut world, 3);
     world.drain();
-    world.advance(limits::DRAIN_MS + limits::DRAIN_KILL_MS - 1);
+    world.advance(limits::DRAIN_TIMEOUT_MS + limits::DRAIN_KILL_MS - 1);
     assert_eq!((world.running_count(), world.finished_drains), (1, 0));
     world.advance(1);
     assert_eq!(world.finished_drains, 1);

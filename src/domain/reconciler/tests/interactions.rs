@@ -43,8 +43,8 @@ fn rolls_back_before_running_overdue_update_retry() {
     let expected_calls = ["start", "create image:2", "SIGTERM", "start"];
     let mut world = World::new();
     start_failing_update(&mut world);
-    world.quiesce(limits::QUIESCE_MS);
-    world.advance(limits::QUIESCE_MS - 1);
+    world.quiesce(limits::DEFAULT_QUIESCE_MS);
+    world.advance(limits::DEFAULT_QUIESCE_MS - 1);
     assert_eq!((world.running_count(), world.status_of("web").waits.awaits_resume), (0, true));
     world.engine.calls.clear();
     world.advance(1);
@@ -112,7 +112,7 @@ fn quiesce_fails_pending_signal_and_never_sends_it() {
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
     let task = world.request_action("web", WorkloadAction::Kill("SIGHUP".to_owned()));
     assert_eq!(world.task_state(task), TaskState::Pending);
-    world.quiesce(limits::QUIESCE_MS);
+    world.quiesce(limits::DEFAULT_QUIESCE_MS);
     assert_eq!(world.task_state(task), TaskState::Failed);
     world.release_responses();
     world.resume();
@@ -210,7 +210,7 @@ fn schedule_change_committed_during_drain_does_not_block_it() {
 /// drain must stop it too.
 #[test]
 fn drain_stops_running_rollback_container() {
-    let drain_deadline_ms = limits::DRAIN_MS + limits::DRAIN_KILL_MS;
+    let drain_deadline_ms = limits::DRAIN_TIMEOUT_MS + limits::DRAIN_KILL_MS;
     for (max_grace, within_ms) in [(None, drain_deadline_ms), (Some(Millis(5_000)), 10_000)] {
         let mut world = World::new();
         let revision = |tag: u32| {
@@ -322,7 +322,7 @@ fn reports_health_failure_that_began_while_stop_was_pending() {
     world.set_health("web", Health::Healthy);
     world.advance(MINUTE);
     world.apply(&[&with_health_check("web", |spec| spec.image = "image:2".to_owned())]);
-    world.quiesce(limits::QUIESCE_MS);
+    world.quiesce(limits::DEFAULT_QUIESCE_MS);
     world.request_action("web", WorkloadAction::Stop);
     world.set_health("web", Health::Unhealthy);
     world.request_action("web", WorkloadAction::Start);

@@ -59,7 +59,7 @@ fn failed_claim_is_repeated_when_entry_is_resolved() {
     world.start_agent();
     world.store.fails = false;
     world.feed(world.stream_up_event());
-    world.advance(2 * limits::ROW_WRITE_MS);
+    world.advance(2 * limits::ROW_WRITE_INTERVAL_MS);
     assert_eq!((world.call_count("remove"), world.container_count()), (1, 1));
     assert_journal_empty(&world);
 }
@@ -149,7 +149,7 @@ fn removal_blocked_by_store_failure_resumes_after_recovery() {
     world.store.fails = false;
     world.feed(world.stream_up_event());
     assert_eq!(world.call_count("remove"), 0, "nothing may be removed without a journal entry");
-    world.advance(2 * limits::ROW_WRITE_MS);
+    world.advance(2 * limits::ROW_WRITE_INTERVAL_MS);
     assert_eq!((world.store.durable.rows.len(), world.container_count()), (1, 1));
     assert_journal_empty(&world);
 }

@@ -204,7 +204,7 @@ fn record_is_written_later_when_start_proceeds_without_commit() {
     assert_eq!(world.call_count("start"), 2);
     world.faults.store_hangs = false;
     world.feed(Event::Committed(commit, Err(CommitError::DiskFull("disk full".to_owned()))));
-    world.advance(limits::ROW_WRITE_MS);
+    world.advance(limits::ROW_WRITE_INTERVAL_MS);
     let exit =
         world.stored_record("web").runs.last_exit.as_ref().expect("the exit should be recorded");
     assert_eq!(exit.code(), Some(7));
@@ -297,7 +297,7 @@ fn entry_is_claimed_again_before_resolve_after_failed_claim() {
         world.store.fails = false;
         world.release_responses();
         world.advance(limits::ENGINE_POLL_INTERVAL_MS - 1);
-        world.advance(limits::ROW_WRITE_MS);
+        world.advance(limits::ROW_WRITE_INTERVAL_MS);
         assert_eq!(world.store.durable.entries.len(), 0, "{has_row}");
         assert!(
             world.status.conditions.iter().next().is_none(),
@@ -319,7 +319,7 @@ fn waiting_removal_detects_store_recovery() {
     while world.call_count("SIGTERM") == 0 {
         world.advance(1_000);
     }
-    world.advance(limits::ROW_WRITE_MS);
+    world.advance(limits::ROW_WRITE_INTERVAL_MS);
     world.store.fails = true;
     let request = world.build_apply(&[&workload("other", |_| {})]);
     assert!(matches!(world.send_request(request), Response::Rejected(_)));

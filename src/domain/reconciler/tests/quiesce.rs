@@ -51,7 +51,7 @@ fn quiesced_world() -> World {
     let mut world = World::new();
     world.apply(&[&workload("a", |_| {}), &workload("b", |_| {}), &workload("c", |_| {})]);
     world.advance(MINUTE);
-    world.quiesce(limits::QUIESCE_MS);
+    world.quiesce(limits::DEFAULT_QUIESCE_MS);
     world
 }
 
@@ -126,7 +126,7 @@ fn signal_request_is_rejected_while_quiesced() {
 fn quiesce_expires_with_one_full_compare() {
     let mut world = quiesced_world();
     world.apply(&[&with_image("a", "image:2")]);
-    world.advance(limits::QUIESCE_MS - 1);
+    world.advance(limits::DEFAULT_QUIESCE_MS - 1);
     world.assert_only_read_calls();
     let lists = world.call_count("list");
     assert!(world.is_quiesced());
@@ -194,7 +194,7 @@ fn in_flight_operation_completes_after_quiesce_begins() {
         let mut world = World::new();
         world.faults.hanging_calls.push(call);
         world.apply(&[&workload("a", |_| {})]);
-        world.quiesce(limits::QUIESCE_MS);
+        world.quiesce(limits::DEFAULT_QUIESCE_MS);
         world.release_responses();
         world.assert_only_read_calls();
         let (is_created, state) = (world.stored_record("a").current.is_some(), world.state("a"));
@@ -222,7 +222,7 @@ fn no_pull_starts_while_quiesced() {
     world.release_responses();
     world.faults.hanging_calls.extend(["create", "pull"]);
     world.apply(&[&with_image("c", "image:3")]);
-    world.quiesce(limits::QUIESCE_MS);
+    world.quiesce(limits::DEFAULT_QUIESCE_MS);
     world.release_responses();
     world.advance(MINUTE);
     world.assert_only_read_calls();
@@ -238,7 +238,7 @@ fn sigkill_escalation_waits_for_resume() {
     world.apply(&[&workload("a", |_| {})]);
     world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
     world.request_action("a", WorkloadAction::Stop);
-    world.quiesce(limits::QUIESCE_MS);
+    world.quiesce(limits::DEFAULT_QUIESCE_MS);
     world.advance(MINUTE);
     world.assert_only_read_calls();
     assert_eq!(world.state("a"), State::StoppingRequestedAtRuntime);
@@ -310,7 +310,7 @@ fn journal_replay_waits_for_resume_without_blocking_requests() {
     let mut world = World::new();
     world.faults.hanging_calls.push("create");
     world.apply(&[&workload("a", |_| {})]);
-    world.quiesce(limits::QUIESCE_MS);
+    world.quiesce(limits::DEFAULT_QUIESCE_MS);
     let mut world = world.restart_agent(BOOT);
     world.engine.calls.clear();
     assert_eq!(
@@ -402,7 +402,7 @@ fn update_failing_while_quiesced_rolls_back_on_resume() {
     world.advance(MINUTE);
     world.apply(&[&with_image("a", "image:2")]);
     world.advance(10_000);
-    world.quiesce(limits::QUIESCE_MS);
+    world.quiesce(limits::DEFAULT_QUIESCE_MS);
     world.exit("a", 1);
     // Resume before the failed update's first retry is due.
     world.advance(3 * MINUTE);
@@ -422,7 +422,7 @@ fn unhealthy_workload_restarts_on_resume() {
     world.apply(&[&workload("a", |spec| spec.health_check = Some(HealthCheck::On(check)))]);
     world.set_health("a", Health::Healthy);
     world.advance(MINUTE);
-    world.quiesce(limits::QUIESCE_MS);
+    world.quiesce(limits::DEFAULT_QUIESCE_MS);
     world.set_health("a", Health::Unhealthy);
     world.advance(MINUTE);
     world.assert_only_read_calls();

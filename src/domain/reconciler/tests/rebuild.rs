@@ -19,7 +19,7 @@ fn rebuild(world: &mut World) -> (TaskState, Vec<String>) {
 /// Asserts that the rebuild is recorded as complete and that a restarted agent does not repeat any
 /// of it.
 fn assert_rebuild_complete(mut world: World) {
-    world.advance(limits::MIN_STABLE_MS + limits::ROW_WRITE_MS);
+    world.advance(limits::MIN_STABLE_MS + limits::ROW_WRITE_INTERVAL_MS);
     let row = world.stored_record("web");
     assert_eq!(row.requests.rebuild.requested, row.requests.rebuild.completed);
     let mut world = world.restart_agent(BOOT);

@@ -259,6 +259,6 @@ impl Scenario {
     /// Returns the time in milliseconds within which the agent issues every commit and engine call
     /// that this scenario causes.
     pub fn duration_ms(&self) -> u64 {
-        if self.has_no_orphans() { 60_000 } else { 2 * limits::ORPHAN_MS }
+        if self.has_no_orphans() { 60_000 } else { 2 * limits::ORPHAN_GRACE_MS }
     }
 }

@@ -138,7 +138,7 @@ fn long_running_on_failure_dependent_is_treated_as_service() {
     world.apply(&[&standalone("db"), &web]);
     world.advance(MINUTE);
     world.apply(&[&with_image(&standalone("db"), 2)]);
-    world.advance(limits::JOB_MS - MINUTE - 1);
+    world.advance(limits::MAX_JOB_RUNTIME_MS - MINUTE - 1);
     assert_eq!(world.status_of("db").observed_generation, 1);
     world.advance(MINUTE);
     assert_eq!((world.status_of("db").observed_generation, world.running_count()), (2, 2));

@@ -321,7 +321,7 @@ fn first_container_is_marked_stable_without_engine_calls() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
     world.engine.calls.clear();
-    world.advance(limits::MIN_STABLE_MS + limits::ROW_WRITE_MS);
+    world.advance(limits::MIN_STABLE_MS + limits::ROW_WRITE_INTERVAL_MS);
     assert!(world.stored_record("web").current.as_ref().unwrap().stable);
     assert_eq!(world.engine.calls, [""; 0]);
 }
