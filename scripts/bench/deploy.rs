@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::thread::scope;
 
 use bargee::domain::ids::{ContainerId, ContainerName, DnsLabel, WorkloadKey};
-use bargee::domain::protocol::operation::{AppNetwork, NewContainer};
-use bargee::domain::runtime::error::EngineError;
-use bargee::domain::spec::workload::{
+use bargee::domain::protocol::{AppNetwork, NewContainer};
+use bargee::domain::runtime::EngineError;
+use bargee::domain::spec::{
     PullPolicy, RestartPolicy, RestartSpec, Spec, StopSpec, WorkloadManifest,
 };
 use bargee::domain::time::Millis;

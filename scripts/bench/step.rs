@@ -8,23 +8,19 @@ use bargee::domain::ids::{
     BootId, CommitId, ContainerId, ContainerName, DnsLabel, EngineKind, ListId, OperationId,
     Source, SpecHash, StoreId, Uid, WorkloadKey,
 };
-use bargee::domain::protocol::effect::Effect;
-use bargee::domain::protocol::event::{ContainerAction, ContainerEvent, Event};
-use bargee::domain::protocol::operation::{OperationKind, OperationResult};
-use bargee::domain::protocol::scan::ManifestDirPath;
-use bargee::domain::reconciler::{InitialState, Reconciler};
-use bargee::domain::record::container::{ContainerRecord, Run};
-use bargee::domain::record::journal_entry::Seq;
-use bargee::domain::record::resources::AppliedResources;
-use bargee::domain::record::{BootScopedInstant, RunHistory, WorkloadRecord};
-use bargee::domain::resources::Capacity;
-use bargee::domain::runtime::capabilities::EngineInfo;
-use bargee::domain::runtime::container::{
-    ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
+use bargee::domain::protocol::{
+    ContainerAction, ContainerEvent, Effect, Event, ManifestDirPath, OperationKind, OperationResult,
 };
-use bargee::domain::spec::dependency::{Condition, Dependency};
+use bargee::domain::reconciler::{InitialState, Reconciler};
+use bargee::domain::record::{
+    AppliedResources, BootScopedInstant, ContainerRecord, Run, RunHistory, Seq, WorkloadRecord,
+};
+use bargee::domain::resources::Capacity;
+use bargee::domain::runtime::{
+    ContainerDetails, ContainerState, ContainerSummary, EngineInfo, OwnerLabels,
+};
 use bargee::domain::spec::hash::spec_hash;
-use bargee::domain::spec::workload::{RestartPolicy, Spec, WorkloadManifest};
+use bargee::domain::spec::{Condition, Dependency, RestartPolicy, Spec, WorkloadManifest};
 use bargee::domain::time::{BootInstant, Millis, Now};
 use bargee::domain::timing::Timing;
 

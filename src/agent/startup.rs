@@ -28,7 +28,7 @@ use crate::domain::engine::migration::MigrationDecision;
 use crate::domain::engine::migration_planner::EngineSwitch;
 use crate::domain::engine::pid_check;
 use crate::domain::ids::{BootId, EngineKind, StoreId};
-use crate::domain::protocol::effect::{DrainOutcome, Effect};
+use crate::domain::protocol::{DrainOutcome, Effect};
 use crate::domain::reconciler::{InitialState, Reconciler};
 use crate::domain::resources::{Capacity, cpuset};
 use crate::domain::timing::Timing;

@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::backend::BackendError;
 use super::wire;
-use crate::domain::protocol::response::Rejection;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::spec::workload::ValidationError;
+use crate::domain::protocol::Rejection;
+use crate::domain::runtime::{EngineError, EngineErrorKind};
+use crate::domain::spec::ValidationError;
 
 /// The result of an operation whose error is sent to the client.
 pub type ApiResult<T> = Result<T, ApiError>;

@@ -6,7 +6,7 @@ use super::backend::StatusReader;
 use super::error::{ApiError, ApiResult};
 use super::wire;
 use crate::domain::record::Desired;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::status::WorkloadStatus;
 
 /// Minimum number of hex digits in a UID prefix that selects a workload.
 const MIN_PREFIX_DIGITS: usize = 4;

@@ -6,13 +6,10 @@ use std::sync::Arc;
 
 use crate::domain::ids::{TaskId, Uid};
 use crate::domain::message::Message;
-use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::response::Rejection;
-use crate::domain::runtime::error::EngineError;
+use crate::domain::protocol::{Effect, Rejection};
+use crate::domain::runtime::EngineError;
 use crate::domain::state::Cx;
-use crate::domain::status::state::State;
-use crate::domain::status::task::{Task, TaskAction, TaskState};
-use crate::domain::status::workload::{PullProgress, WorkloadStatus};
+use crate::domain::status::{PullProgress, State, Task, TaskAction, TaskState, WorkloadStatus};
 use crate::domain::workload::Workload;
 use crate::limits;
 

@@ -8,7 +8,7 @@
 
 use super::time::Millis;
 use crate::domain::ids::BootId;
-use crate::domain::runtime::capabilities::Capabilities;
+use crate::domain::runtime::Capabilities;
 use crate::domain::time::Now;
 use crate::limits;
 

@@ -11,9 +11,8 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::EngineErrorKind::{Timeout, Transient};
-use crate::domain::runtime::error::{EngineError, EngineResult};
-use crate::domain::runtime::streams::{Input, Output};
+use crate::domain::runtime::EngineErrorKind::{Timeout, Transient};
+use crate::domain::runtime::{EngineError, EngineResult, Input, Output};
 use crate::limits::LOG_CHUNK_BYTES;
 use crate::os::{cgroup, clock, process_tree};
 

@@ -13,19 +13,15 @@ use docker::{Docker, Flavor};
 use exec::Exec;
 
 use crate::domain::ids::{ContainerId, EngineId, EngineKind};
-use crate::domain::protocol::event::ContainerEvent;
-use crate::domain::protocol::operation::NewContainer;
-use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::capabilities::EngineInfo;
-use crate::domain::runtime::container::{ContainerDetails, ContainerSummary};
-use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, Transient};
-use crate::domain::runtime::error::{EngineError, EngineResult};
-use crate::domain::runtime::inventory::{ResourceUser, StoredImage, StoredVolume};
-use crate::domain::runtime::redact::Environment;
-use crate::domain::runtime::streams::Attach;
-use crate::domain::spec::registry::Secret;
-use crate::domain::spec::workload::Image;
-use crate::domain::status::workload::PullProgress;
+use crate::domain::protocol::{ContainerEvent, NewContainer};
+use crate::domain::record::ResourceUpdate;
+use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
+use crate::domain::runtime::{
+    Attach, ContainerDetails, ContainerSummary, EngineError, EngineInfo, EngineResult, Environment,
+    ResourceUser, StoredImage, StoredVolume,
+};
+use crate::domain::spec::{Image, Secret};
+use crate::domain::status::PullProgress;
 use crate::limits::SOCKET_PATH_BYTES;
 use crate::os::cancel::Cancel;
 use crate::os::http::stdcopy;

@@ -5,7 +5,7 @@
 //! Go and pass on the errors of Go's libraries and of the registry, so one table of patterns covers
 //! them.
 
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
+use crate::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::image_ref::{host_of, path_of};
 
 /// Substrings of pull error messages and the cause that each indicates. The first match wins.

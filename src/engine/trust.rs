@@ -6,7 +6,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::domain::runtime::error::{EngineError, EngineResult, PullErrorReason};
+use crate::domain::runtime::{EngineError, EngineResult, PullErrorReason};
 use crate::domain::spec::image_ref::DOCKER_HUB;
 
 /// Timeout for connecting to an insecure registry, and again for finding out whether it supports

@@ -2,8 +2,9 @@
 
 use super::strings::is_object_name;
 use crate::domain::runtime::container::NETWORK_PREFIX;
-use crate::domain::spec::engine_support;
-use crate::domain::spec::workload::{CrashLoopPolicy, Network, PullPolicy, Rerun, RestartPolicy};
+use crate::domain::spec::{
+    CrashLoopPolicy, Network, PullPolicy, Rerun, RestartPolicy, engine_support,
+};
 use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Decoder, Field};
 

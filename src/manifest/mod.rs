@@ -6,8 +6,7 @@
 use std::cell::RefCell;
 
 use crate::domain::ids::EngineKind;
-use crate::domain::spec::registry::Registry;
-use crate::domain::spec::workload::{ValidationError, WorkloadManifest};
+use crate::domain::spec::{Registry, ValidationError, WorkloadManifest};
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_NODES, STORED_MANIFEST_BYTES};
 use crate::yaml::field::Field;
 use crate::yaml::{self, Bounds, Diagnostic, Diagnostics};

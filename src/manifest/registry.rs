@@ -5,7 +5,7 @@ use super::workload::decode::label;
 use super::{enums, schema, strings};
 use crate::domain::ids::{DnsLabel, EngineKind, Source};
 use crate::domain::spec::image_ref::DOCKER_HUB;
-use crate::domain::spec::registry::{Login, Password, Registry, Secret};
+use crate::domain::spec::{Login, Password, Registry, Secret};
 use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Field, Members};
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use crate::domain::ids::{DnsLabel, EngineKind, WorkloadKey};
-use crate::domain::spec::workload::{Port, Protocol};
+use crate::domain::spec::{Port, Protocol};
 use crate::yaml::field::Field;
 
 /// State that is collected while the manifests of one apply are parsed.

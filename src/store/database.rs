@@ -14,9 +14,8 @@ use super::rows::meta::{self, Meta};
 use super::rows::workload::{self, EncodedRow};
 use super::uncertain::UncertainWrites;
 use crate::domain::ids::Uid;
-use crate::domain::protocol::commit::Write;
-use crate::domain::record::WorkloadRecord;
-use crate::domain::record::journal_entry::Seq;
+use crate::domain::protocol::Write;
+use crate::domain::record::{Seq, WorkloadRecord};
 use crate::limits::{
     DAMAGED_ROWS_KEPT, STORE_BUSY_MS, STORE_CACHE_KIB, STORE_CHECKPOINT_PAGES, STORE_LOG_BYTES,
 };

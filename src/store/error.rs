@@ -7,8 +7,8 @@ use rusqlite::ErrorCode;
 use rusqlite::ffi::{SQLITE_IOERR_CORRUPTFS, SQLITE_IOERR_SHMSIZE, SQLITE_IOERR_SHORT_READ};
 
 use crate::domain::ids::Uid;
-use crate::domain::protocol::commit::CommitError;
-use crate::domain::record::journal_entry::Seq;
+use crate::domain::protocol::CommitError;
+use crate::domain::record::Seq;
 
 /// A failure to open the store or to commit to it. Corruption is not reported here, because the
 /// store repairs it.

@@ -11,8 +11,8 @@ use super::checksum::Checksum;
 use super::database::{WriteError, text};
 use super::error::EntryProblem;
 use crate::domain::ids::{ContainerId, ContainerName, Uid};
-use crate::domain::protocol::commit::{Commit, Write};
-use crate::domain::record::journal_entry::{Entry, Intent, Seq};
+use crate::domain::protocol::{Commit, Write};
+use crate::domain::record::{Entry, Intent, Seq};
 use crate::limits::ENTRY_TEXT_BYTES;
 use crate::util::text::truncate;
 

@@ -13,14 +13,9 @@ use rows::workload;
 use rusqlite::{Connection, ErrorCode, TransactionBehavior};
 
 use crate::domain::ids::{EngineId, EngineKind, StoreId, Uid};
-use crate::domain::protocol::commit::Commit;
-use crate::domain::record::WorkloadRecord;
-use crate::domain::record::journal_entry::{Entry, Seq};
-use crate::domain::record::managed_images::ManagedImages;
-use crate::domain::record::migration::EngineMigration;
-use crate::domain::record::quiesce::Quiesce;
-use crate::domain::spec::registry::Registries;
-use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::protocol::Commit;
+use crate::domain::record::{EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord};
+use crate::domain::spec::{Registries, WorkloadManifest};
 use crate::store::rows::meta::Meta;
 
 mod checksum;

@@ -17,10 +17,9 @@ use super::identity::RandomId;
 use super::rows::common::{self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow};
 use super::rows::registry::{self, RegistryRow};
 use crate::domain::ids::{Origin, Source, Uid};
-use crate::domain::protocol::commit::{Commit, Write};
-use crate::domain::record::one_off::OneOffRun;
-use crate::domain::record::{Desired, WorkloadRecord};
-use crate::domain::spec::registry::Registries;
+use crate::domain::protocol::{Commit, Write};
+use crate::domain::record::{Desired, OneOffRun, WorkloadRecord};
+use crate::domain::spec::Registries;
 use crate::limits::{MAX_STORE_SNAPSHOT_BYTES, SEQ_BLOCK};
 use crate::os::atomic_file;
 

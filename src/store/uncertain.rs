@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use super::database::{WriteError, Writer};
 use crate::domain::ids::Uid;
-use crate::domain::protocol::commit::{Commit, Write};
-use crate::domain::record::journal_entry::Seq;
-use crate::domain::spec::registry::Registries;
+use crate::domain::protocol::{Commit, Write};
+use crate::domain::record::Seq;
+use crate::domain::spec::Registries;
 
 /// Rows and journal entries whose stored state may differ from what the agent believes.
 #[derive(Debug, Default)]

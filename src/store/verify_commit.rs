@@ -9,9 +9,8 @@ use super::database::get_meta;
 use super::journal::Journal;
 use super::rows::{meta, workload};
 use crate::domain::ids::Uid;
-use crate::domain::protocol::commit::{Commit, Write};
-use crate::domain::record::WorkloadRecord;
-use crate::domain::record::journal_entry::{Entry, Seq};
+use crate::domain::protocol::{Commit, Write};
+use crate::domain::record::{Entry, Seq, WorkloadRecord};
 use crate::store::rows::meta::Meta;
 
 /// The database contents to expect if a group of commits took effect.

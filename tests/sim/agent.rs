@@ -9,21 +9,14 @@ use std::sync::Arc;
 use bargee::domain::ids::{
     CommitId, EngineKind, ListId, OperationId, PullId, RequestId, StoreId, TaskId, Uid,
 };
-use bargee::domain::protocol::commit::{Commit, CommitError};
-use bargee::domain::protocol::effect::Effect;
-use bargee::domain::protocol::event::Event;
-use bargee::domain::protocol::operation::{Operation, OperationKind};
-use bargee::domain::protocol::request::Request;
-use bargee::domain::protocol::scan::ManifestDirPath;
+use bargee::domain::protocol::{
+    Commit, CommitError, Effect, Event, ManifestDirPath, Operation, OperationKind, Request,
+};
 use bargee::domain::reconciler::{InitialState, Reconciler};
-use bargee::domain::record::journal_entry::{Entry, Seq};
-use bargee::domain::record::managed_images::ManagedImages;
+use bargee::domain::record::{Entry, ManagedImages, Seq};
 use bargee::domain::resources::Capacity;
-use bargee::domain::runtime::probe::ProbeTarget;
-use bargee::domain::status::condition::ConditionType;
-use bargee::domain::status::node::NodeStatus;
-use bargee::domain::status::task::Task;
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::runtime::ProbeTarget;
+use bargee::domain::status::{ConditionType, NodeStatus, Task, WorkloadStatus};
 use bargee::domain::timing::Timing;
 use bargee::limits;
 

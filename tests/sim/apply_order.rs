@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use bargee::domain::spec::dependency::{Condition, OnUpdate};
-use bargee::domain::status::state::State;
+use bargee::domain::spec::{Condition, OnUpdate};
+use bargee::domain::status::State;
 use bargee::limits;
 
 use super::random::Random;

@@ -9,11 +9,8 @@
 
 use std::path::Path;
 
-use bargee::domain::protocol::commit::Write;
-use bargee::domain::protocol::operation::OperationKind;
-use bargee::domain::record::container::ContainerRecord;
-use bargee::domain::record::journal_entry::{Entry, Intent};
-use bargee::domain::record::{Desired, WorkloadRecord};
+use bargee::domain::protocol::{OperationKind, Write};
+use bargee::domain::record::{ContainerRecord, Desired, Entry, Intent, WorkloadRecord};
 use sha2::{Digest, Sha256};
 
 use super::mutation::{Mutation, PlantedBug};

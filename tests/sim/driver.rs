@@ -4,13 +4,9 @@
 use std::sync::Arc;
 
 use bargee::domain::ids::{ContainerId, ContainerName, Source, StoreId, Uid};
-use bargee::domain::protocol::event::Event;
-use bargee::domain::protocol::request::{Apply, Request, WorkloadAction};
-use bargee::domain::protocol::scan::{Scan, ScanResult};
+use bargee::domain::protocol::{Apply, Event, Request, Scan, ScanResult, WorkloadAction};
 use bargee::domain::record::Desired;
-use bargee::domain::runtime::container::ContainerState;
-use bargee::domain::runtime::error::EngineErrorKind;
-use bargee::domain::runtime::health::Health;
+use bargee::domain::runtime::{ContainerState, EngineErrorKind, Health};
 use bargee::domain::time::Millis;
 use bargee::testkit::FakeContainer;
 

@@ -4,15 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bargee::domain::ids::{ContainerId, Uid};
-use bargee::domain::protocol::event::Event;
-use bargee::domain::protocol::operation::{
-    NewContainer, Operation, OperationKind, OperationResult,
-};
+use bargee::domain::protocol::{Event, NewContainer, Operation, OperationKind, OperationResult};
 use bargee::domain::record::WorkloadRecord;
-use bargee::domain::runtime::container::ContainerDetails;
-use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
-use bargee::domain::spec::workload::{RestartPolicy, WorkloadManifest};
-use bargee::domain::status::condition::ConditionType;
+use bargee::domain::runtime::{ContainerDetails, EngineError, EngineErrorKind};
+use bargee::domain::spec::{RestartPolicy, WorkloadManifest};
+use bargee::domain::status::ConditionType;
 use bargee::limits;
 use bargee::testkit::{EngineBehavior, FakeContainer, FakeEngine, StartOutcome};
 

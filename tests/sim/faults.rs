@@ -1,7 +1,7 @@
 //! The faults that are currently injected into the simulated engine and agent.
 
 use bargee::domain::ids::ContainerId;
-use bargee::domain::protocol::operation::{ContainerRef, OperationKind};
+use bargee::domain::protocol::{ContainerRef, OperationKind};
 
 use crate::script::{CallFault, CallKind, Side};
 

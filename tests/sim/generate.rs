@@ -1,7 +1,7 @@
 //! Generates a simulation script from a seed. Each script first picks a random subset of the fault
 //! kinds, because a fault that is always present would hide the effects of others.
 
-use bargee::domain::runtime::error::EngineErrorKind;
+use bargee::domain::runtime::EngineErrorKind;
 
 use super::random::Random;
 use crate::script::{

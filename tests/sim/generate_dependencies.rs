@@ -1,7 +1,7 @@
 //! Adds random dependencies to half of all simulation scripts. It uses a separate random generator,
 //! so that seeds that found bugs before dependencies existed still produce the same actions.
 
-use bargee::domain::spec::dependency::{Condition, OnUpdate};
+use bargee::domain::spec::{Condition, OnUpdate};
 
 use super::random::Random;
 use crate::generate::{API_KEYS, KEYS};

@@ -1,10 +1,8 @@
 //! Simulates the results of health checks, whether the engine or the agent runs them.
 
 use bargee::domain::ids::{ContainerId, Uid};
-use bargee::domain::protocol::event::Event;
-use bargee::domain::runtime::container::ContainerState;
-use bargee::domain::runtime::health::Health;
-use bargee::domain::runtime::probe::{ProbeResult, ProbeTarget};
+use bargee::domain::protocol::Event;
+use bargee::domain::runtime::{ContainerState, Health, ProbeResult, ProbeTarget};
 use bargee::testkit::FakeContainer;
 
 use super::agent::Agent;

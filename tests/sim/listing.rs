@@ -1,8 +1,8 @@
 //! Container listings, with their latency and injected faults.
 
 use bargee::domain::ids::{EngineId, ListId};
-use bargee::domain::protocol::event::Event;
-use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
+use bargee::domain::protocol::Event;
+use bargee::domain::runtime::{EngineError, EngineErrorKind};
 use bargee::limits;
 
 use super::world::{SimEvent, World};

@@ -4,15 +4,12 @@
 use std::sync::Arc;
 
 use bargee::domain::ids::{CommitId, ContainerId, OperationId, Source};
-use bargee::domain::protocol::commit::{Commit, Write};
-use bargee::domain::protocol::effect::{Effect, Level};
-use bargee::domain::protocol::operation::{ContainerRef, Operation, OperationKind, Signal};
-use bargee::domain::protocol::response::Response;
+use bargee::domain::protocol::{
+    Commit, ContainerRef, Effect, Level, Operation, OperationKind, Response, Signal, Write,
+};
 use bargee::domain::record::WorkloadRecord;
-use bargee::domain::runtime::health::Health;
-use bargee::domain::status::state::State;
-use bargee::domain::status::task::TaskState;
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::runtime::Health;
+use bargee::domain::status::{State, TaskState, WorkloadStatus};
 use bargee::testkit::FakeEngine;
 
 use super::{run, shrink};

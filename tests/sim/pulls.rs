@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bargee::domain::ids::PullId;
-use bargee::domain::protocol::event::Event;
-use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
-use bargee::domain::status::workload::PullProgress;
+use bargee::domain::protocol::Event;
+use bargee::domain::runtime::{EngineError, EngineErrorKind};
+use bargee::domain::status::PullProgress;
 use bargee::limits;
 
 use super::world::{SimEvent, World};

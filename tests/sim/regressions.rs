@@ -14,7 +14,7 @@ use crate::script::{
     Action, CallKind, CheckMode, DEFAULTS, EngineProfile, FailingWrites, ManifestFile, Script,
     TestWorkload,
 };
-use bargee::domain::runtime::error::EngineErrorKind;
+use bargee::domain::runtime::EngineErrorKind;
 
 mod dependencies;
 mod lost_processes;

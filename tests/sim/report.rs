@@ -1,10 +1,7 @@
 //! Formats scripts, events and effects for the simulation trace.
 
-use bargee::domain::protocol::commit::Write;
-use bargee::domain::protocol::effect::Effect;
-use bargee::domain::protocol::event::Event;
-use bargee::domain::protocol::operation::{OperationKind, OperationResult};
-use bargee::domain::runtime::error::EngineError;
+use bargee::domain::protocol::{Effect, Event, OperationKind, OperationResult, Write};
+use bargee::domain::runtime::EngineError;
 
 use crate::script::Script;
 

@@ -4,10 +4,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bargee::domain::ids::{ContainerId, Source, Uid};
-use bargee::domain::protocol::request::{Request, WorkloadAction};
+use bargee::domain::protocol::{Request, WorkloadAction};
 use bargee::domain::record::Desired;
-use bargee::domain::runtime::error::EngineErrorKind;
-use bargee::domain::spec::workload::RestartPolicy;
+use bargee::domain::runtime::EngineErrorKind;
+use bargee::domain::spec::RestartPolicy;
 
 use super::agent::Agent;
 use super::mutation::Mutation;

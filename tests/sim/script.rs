@@ -4,8 +4,8 @@
 
 use std::fmt;
 
-use bargee::domain::runtime::error::EngineErrorKind;
-use bargee::domain::spec::dependency::{Condition, OnUpdate};
+use bargee::domain::runtime::EngineErrorKind;
+use bargee::domain::spec::{Condition, OnUpdate};
 
 /// The complete input of one simulation run.
 #[derive(Clone, Debug)]

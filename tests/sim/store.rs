@@ -5,13 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bargee::domain::ids::{ContainerName, EngineId, EngineKind, Uid};
-use bargee::domain::protocol::commit::{Commit, Write};
-use bargee::domain::record::WorkloadRecord;
-use bargee::domain::record::journal_entry::{Entry, Intent, Seq};
-use bargee::domain::record::managed_images::ManagedImages;
-use bargee::domain::record::migration::EngineMigration;
-use bargee::domain::record::quiesce::Quiesce;
-use bargee::domain::spec::registry::Registries;
+use bargee::domain::protocol::{Commit, Write};
+use bargee::domain::record::{
+    EngineMigration, Entry, Intent, ManagedImages, Quiesce, Seq, WorkloadRecord,
+};
+use bargee::domain::spec::Registries;
 
 use crate::script::{CommitFault, FailingWrites};
 

@@ -1,9 +1,8 @@
 //! Simulates the engine's event stream and the agent thread that reads it.
 
 use bargee::domain::ids::{ContainerId, Uid};
-use bargee::domain::protocol::event::{ContainerAction, ContainerEvent, Event};
-use bargee::domain::runtime::capabilities::EngineInfo;
-use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
+use bargee::domain::protocol::{ContainerAction, ContainerEvent, Event};
+use bargee::domain::runtime::{EngineError, EngineErrorKind, EngineInfo};
 use bargee::limits;
 
 use super::engine::Stream;

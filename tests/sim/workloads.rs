@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bargee::domain::ids::{DnsLabel, WorkloadKey};
-use bargee::domain::protocol::scan::{DirectoryListing, FileState, ScanResult};
-use bargee::domain::runtime::health::Health;
-use bargee::domain::spec::dependency::Dependency;
-use bargee::domain::spec::health_check::{self, HealthCheck, OnUnhealthy, Test};
-use bargee::domain::spec::workload::{
-    self, CrashLoopPolicy, Mount, MountSource, RestartPolicy, Spec, WorkloadManifest,
+use bargee::domain::protocol::{DirectoryListing, FileState, ScanResult};
+use bargee::domain::runtime::Health;
+use bargee::domain::spec::{
+    CrashLoopPolicy, Dependency, HealthCheck, Mount, MountSource, OnUnhealthy, RestartPolicy, Spec,
+    Test, WorkloadManifest, health_check, workload,
 };
 use bargee::domain::time::Millis;
 

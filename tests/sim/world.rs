@@ -6,11 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bargee::domain::ids::{BootId, ContainerId, ListId, OperationId, PullId, Uid};
-use bargee::domain::protocol::event::{ContainerEvent, Event};
-use bargee::domain::protocol::operation::OperationKind;
-use bargee::domain::runtime::error::EngineErrorKind;
-use bargee::domain::runtime::health::Health;
-use bargee::domain::spec::workload::WorkloadManifest;
+use bargee::domain::protocol::{ContainerEvent, Event, OperationKind};
+use bargee::domain::runtime::{EngineErrorKind, Health};
+use bargee::domain::spec::WorkloadManifest;
 use bargee::domain::time::{BootInstant, Now};
 use bargee::testkit::EngineBehavior;
 

@@ -9,10 +9,9 @@ use parking_lot::Mutex;
 
 use super::registry_trust::{RegistryTrustFiles, TrustError};
 use super::secret_files;
-use crate::domain::runtime::error::{EngineError, EngineResult, PullErrorReason};
+use crate::domain::runtime::{EngineError, EngineResult, PullErrorReason};
 use crate::domain::spec::image_ref::host_of;
-use crate::domain::spec::registry::{Login, Password, Registries, Registry, Secret};
-use crate::domain::spec::workload::Image;
+use crate::domain::spec::{Image, Login, Password, Registries, Registry, Secret};
 use crate::engine::trust::Trust;
 use crate::engine::{Engine, PullRequest, RegistryAuth};
 use crate::os::thread;

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use super::secret_files::SecretFileError;
-use crate::domain::spec::registry::Registries;
+use crate::domain::spec::Registries;
 use crate::engine::trust::{HOSTS_FILE, TrustFile};
 use crate::os::atomic_file;
 
@@ -160,7 +160,7 @@ mod tests {
 
     use super::*;
     use crate::domain::ids::{DnsLabel, Source};
-    use crate::domain::spec::registry::Registry;
+    use crate::domain::spec::Registry;
 
     fn registries(ca: Option<&str>, insecure: bool) -> Registries {
         let name = DnsLabel::parse("corp").unwrap();

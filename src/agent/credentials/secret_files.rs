@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 
 use crate::domain::ids::EngineKind;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::secret_digest::{KEY_BYTES, secret_digest};
-use crate::domain::spec::workload::{Spec, ValidationError, WorkloadManifest};
+use crate::domain::spec::{Spec, ValidationError, WorkloadManifest};
 use crate::limits::SECRET_BYTES;
 use crate::manifest::{self, Documents};
 use crate::os::{atomic_file, open, random};

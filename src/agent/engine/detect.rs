@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use crate::config::{Config, DEFAULT_SOCKETS, Origin};
 use crate::domain::ids::{EngineKind, StoreId};
-use crate::domain::runtime::container::ContainerSummary;
-use crate::domain::runtime::detect::{
-    Candidate, Detection, DetectionContext, Ownership, select_engine,
+use crate::domain::runtime::detect::select_engine;
+use crate::domain::runtime::{
+    Candidate, ContainerSummary, Detection, DetectionContext, EngineError, EngineErrorKind,
+    EngineResult, Ownership,
 };
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::time::Millis;
 use crate::engine::{Engine, Timeouts};
 use crate::limits;

@@ -12,9 +12,8 @@ use crossbeam_channel::{Receiver, RecvTimeoutError};
 use super::detect::EngineDetector;
 use crate::agent::AgentContext;
 use crate::agent::workers::operation::catch_panic;
-use crate::domain::protocol::event::Event;
-use crate::domain::runtime::capabilities::EngineInfo;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::protocol::Event;
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineInfo};
 use crate::engine::Engine;
 
 /// Starts the event watcher thread. The thread exits once `stopped` has disconnected and the event

@@ -2,9 +2,7 @@
 
 use crossbeam_channel::Sender;
 
-use crate::domain::protocol::event::Event;
-use crate::domain::protocol::request::Request;
-use crate::domain::protocol::response::Response;
+use crate::domain::protocol::{Event, Request, Response};
 
 /// A message in the monitor thread's inbox.
 #[derive(Debug)]

@@ -22,13 +22,11 @@ use super::workers::queue::JobQueue;
 use super::{AgentContext, now};
 use crate::config::Config;
 use crate::domain::ids::{CommitId, OperationId, PullId, RequestId};
-use crate::domain::protocol::commit::Commit;
-use crate::domain::protocol::effect::{DrainOutcome, Effect, Level};
-use crate::domain::protocol::event::Event;
-use crate::domain::protocol::operation::{Operation, OperationKind};
-use crate::domain::protocol::response::Response;
+use crate::domain::protocol::{
+    Commit, DrainOutcome, Effect, Event, Level, Operation, OperationKind, Response,
+};
 use crate::domain::reconciler::Reconciler;
-use crate::domain::spec::workload::Image;
+use crate::domain::spec::Image;
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::os::cancel::Cancel;

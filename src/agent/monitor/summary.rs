@@ -1,8 +1,7 @@
 //! Builds the summary log line enabled by `log.reconcileEvery`: what triggered the reconcile
 //! passes, how many workloads were due, what was done for them, and how long it took.
 
-use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::event::Event;
+use crate::domain::protocol::{Effect, Event};
 use crate::domain::reconciler::PassStats;
 
 /// Accumulates statistics of reconcile passes until there are enough for one summary log line.

@@ -11,13 +11,10 @@ use super::backend::AgentBackend;
 use crate::agent::AgentContext;
 use crate::api::backend::{BackendResult, Inventory, PruneResult, WithUsers};
 use crate::domain::ids::ImageId;
-use crate::domain::protocol::event::Event;
-use crate::domain::protocol::response::Rejection;
+use crate::domain::protocol::{Event, Rejection};
 use crate::domain::record::managed_images::prunable;
-use crate::domain::runtime::error::EngineResult;
-use crate::domain::runtime::inventory::{
-    ResourceUser, StoredImage, StoredVolume, users_of_image, users_of_volume, volume_name,
-};
+use crate::domain::runtime::inventory::{users_of_image, users_of_volume, volume_name};
+use crate::domain::runtime::{EngineResult, ResourceUser, StoredImage, StoredVolume};
 use crate::domain::status::inventory::workload_usage;
 use crate::limits;
 use crate::os::disk;

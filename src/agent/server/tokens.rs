@@ -13,7 +13,7 @@ use crate::api::auth::AccessControl;
 use crate::api::backend::BackendError;
 use crate::api::backend::role::Role;
 use crate::config;
-use crate::domain::protocol::response::Rejection;
+use crate::domain::protocol::Rejection;
 use crate::limits::{TOKEN_BYTES, TOKEN_FILE_BYTES, TOKEN_MIN_BYTES};
 use crate::os::{atomic_file, open, random};
 

@@ -9,8 +9,7 @@ use crate::agent::AgentError;
 use crate::agent::monitor::message::Message;
 use crate::config::{Config, ShutdownPolicy};
 use crate::domain::engine::migration::MigrationDecision;
-use crate::domain::protocol::effect::DrainOutcome;
-use crate::domain::protocol::event::Event;
+use crate::domain::protocol::{DrainOutcome, Event};
 use crate::domain::time::Millis;
 use crate::limits;
 

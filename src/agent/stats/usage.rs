@@ -15,8 +15,8 @@ use crate::agent::AgentContext;
 use crate::api::backend::Usage;
 use crate::domain::engine::pid_check::PidChecker;
 use crate::domain::ids::{ContainerId, Uid};
-use crate::domain::protocol::event::Event;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::protocol::Event;
+use crate::domain::status::WorkloadStatus;
 use crate::os::cgroup::{self, Sampler};
 use crate::os::clock;
 

@@ -7,10 +7,9 @@ use std::io::Read;
 use super::operation::catch_panic;
 use crate::agent::AgentContext;
 use crate::domain::ids::{ContainerId, Uid};
-use crate::domain::runtime::error::EngineResult;
-use crate::domain::runtime::health::{self, HealthResult};
 use crate::domain::runtime::redact::last_lines;
-use crate::domain::spec::workload::Spec;
+use crate::domain::runtime::{EngineResult, HealthResult, health};
+use crate::domain::spec::Spec;
 use crate::engine::{Engine, LogOptions};
 use crate::limits::{FAILED_OUTPUT_BYTES, FAILED_OUTPUT_LINES, LOG_CHUNK_BYTES, SECRET_BYTES};
 

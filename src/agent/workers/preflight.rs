@@ -4,8 +4,8 @@
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
-use crate::domain::spec::workload::Spec;
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
+use crate::domain::spec::Spec;
 
 /// Checks the mount sources and devices of `spec`. Engines would create a missing source as an
 /// empty directory, which would hide a missing disk.

@@ -13,10 +13,10 @@ use super::failure_output::redact_health_output;
 use super::operation::catch_panic;
 use crate::agent::{AgentContext, now};
 use crate::domain::ids::Uid;
-use crate::domain::protocol::event::Event;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::runtime::probe::{Probe, ProbeOutcome, ProbeTarget};
-use crate::domain::runtime::streams::Output;
+use crate::domain::protocol::Event;
+use crate::domain::runtime::{
+    EngineError, EngineErrorKind, Output, Probe, ProbeOutcome, ProbeTarget,
+};
 use crate::domain::time::Millis;
 use crate::domain::workload::health::scheduler::ProbeScheduler;
 use crate::engine::exec::Exec;

@@ -8,7 +8,7 @@ use std::collections::{HashSet, VecDeque};
 
 use super::operation::Job;
 use crate::domain::ids::{ListId, OperationId};
-use crate::domain::protocol::operation::{Operation, OperationKind, Signal};
+use crate::domain::protocol::{Operation, OperationKind, Signal};
 use crate::limits::RESERVED_WORKERS;
 
 /// The jobs waiting for a worker thread, and a count of the jobs that workers are running.
@@ -95,7 +95,7 @@ impl JobQueue {
 mod tests {
     use super::*;
     use crate::domain::ids::ContainerId;
-    use crate::domain::protocol::operation::ContainerRef;
+    use crate::domain::protocol::ContainerRef;
 
     fn operation(id: u64, op: OperationKind) -> Operation {
         Operation { id: OperationId(id), after: None, kind: op }

@@ -13,19 +13,14 @@ use self::counters::Counters;
 use self::role::Role;
 use super::wire::{Accepted, MessageResponse, Settings};
 use crate::domain::ids::{ContainerId, TaskId, Uid};
-use crate::domain::protocol::request::Request;
-use crate::domain::protocol::response::{Applied, AppliedRegistry, Rejection};
-use crate::domain::record::journal_entry::Entry;
-use crate::domain::record::one_off::OneOffRun;
+use crate::domain::protocol::{Applied, AppliedRegistry, Rejection, Request};
+use crate::domain::record::{Entry, OneOffRun};
 use crate::domain::resources::Capacity;
-use crate::domain::runtime::error::{EngineError, EngineResult};
-use crate::domain::runtime::inventory::{StoredImage, StoredVolume};
-use crate::domain::runtime::streams::{Attach, Input, LogItem, Output};
-use crate::domain::spec::workload::ValidationError;
-use crate::domain::status::node::NodeStatus;
-use crate::domain::status::task::Task;
-use crate::domain::status::transition::Transition;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::runtime::{
+    Attach, EngineError, EngineResult, Input, LogItem, Output, StoredImage, StoredVolume,
+};
+use crate::domain::spec::ValidationError;
+use crate::domain::status::{NodeStatus, Task, Transition, WorkloadStatus};
 use crate::domain::time::{Millis, Now};
 use crate::os::cancel::Cancel;
 

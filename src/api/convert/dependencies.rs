@@ -9,9 +9,9 @@ use crate::api::wire;
 use crate::domain::ids::WorkloadKey;
 use crate::domain::message::Message;
 use crate::domain::record::Desired;
-use crate::domain::spec::dependency::{Condition, UnmetDependency};
-use crate::domain::status::reason::{StatusReason, list_dependents};
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::spec::{Condition, UnmetDependency};
+use crate::domain::status::reason::list_dependents;
+use crate::domain::status::{StatusReason, WorkloadStatus};
 use crate::domain::time::{BootInstant, Millis, Now};
 
 /// Lookup table of the workloads that those in one API response depend on, built in a single pass.

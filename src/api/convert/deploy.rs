@@ -3,7 +3,7 @@
 use crate::api::backend::{Changes, StatusReader};
 use crate::api::convert::node::total_usage;
 use crate::api::wire;
-use crate::domain::protocol::response::Applied;
+use crate::domain::protocol::Applied;
 
 /// Converts the result of applying manifests, or of a dry run, to its JSON form.
 pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {

@@ -3,8 +3,7 @@
 use crate::api::backend::role::Role;
 use crate::api::convert::message::visible_text;
 use crate::api::wire;
-use crate::domain::status::state::State;
-use crate::domain::status::transition::Transition;
+use crate::domain::status::{State, Transition};
 
 /// Converts a state transition to one line of the event stream.
 pub fn transition(seq: u64, transition: &Transition, role: Role) -> wire::Transition {

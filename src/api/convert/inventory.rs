@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::api::backend::WithUsers;
 use crate::api::wire;
-use crate::domain::runtime::inventory::{StoredImage, StoredVolume, volume_parts};
+use crate::domain::runtime::inventory::volume_parts;
+use crate::domain::runtime::{StoredImage, StoredVolume};
 
 /// Converts an image to its JSON form without looking up which workloads use it.
 pub fn image_without_users(item: StoredImage) -> wire::Image {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use crate::api::wire::{NodeUsage, NodeWorkload};
 use crate::domain::record::Desired;
-use crate::domain::spec::workload::Resources;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::spec::Resources;
+use crate::domain::status::WorkloadStatus;
 
 /// Sums the limits and reservations in the specs of all workloads that are not being removed.
 pub fn total_usage(workloads: &[Arc<WorkloadStatus>]) -> NodeUsage {

@@ -1,10 +1,10 @@
 //! Converts a workload's state and reason to the enumerated values of the API.
 
 use crate::api::wire::{self, Reason, Substate};
-use crate::domain::record::container::{Exit, ExitReason};
-use crate::domain::status::reason::{Pull, PullStage, StatusReason, StopCause, UpdateStep};
-use crate::domain::status::state::State;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::record::{Exit, ExitReason};
+use crate::domain::status::{
+    Pull, PullStage, State, StatusReason, StopCause, UpdateStep, WorkloadStatus,
+};
 
 /// Splits a state into the API's `state` and `substate`.
 pub(super) fn state_parts(state: State) -> (wire::State, Substate) {

@@ -2,9 +2,9 @@
 
 use crate::api::backend::StatusReader;
 use crate::api::wire;
-use crate::domain::record::quiesce::Quiesce;
-use crate::domain::runtime::capabilities::Capabilities;
-use crate::domain::status::node::{ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress};
+use crate::domain::record::Quiesce;
+use crate::domain::runtime::Capabilities;
+use crate::domain::status::{ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress};
 use crate::domain::time::Now;
 
 /// Returns a message that says how much longer reconciliation is paused, or `None` if it is not

@@ -12,9 +12,7 @@ use crate::api::convert::workload::progress;
 use crate::api::wire;
 use crate::domain::ids::WorkloadKey;
 use crate::domain::record::Desired;
-use crate::domain::status::state::State;
-use crate::domain::status::task::{Task, TaskAction};
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::status::{State, Task, TaskAction, WorkloadStatus};
 
 /// Converts a task to its JSON form.
 pub fn task(backend: &dyn StatusReader, task: &Task, role: Role) -> wire::Task {

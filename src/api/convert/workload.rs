@@ -11,8 +11,7 @@ use crate::api::convert::system::quiesce_message;
 use crate::api::route::Filter;
 use crate::api::wire;
 use crate::domain::message::Message;
-use crate::domain::status::node::NodeStatus;
-use crate::domain::status::workload::{PullProgress, WorkloadStatus};
+use crate::domain::status::{NodeStatus, PullProgress, WorkloadStatus};
 use crate::domain::time::{BootInstant, Millis, Now};
 use crate::limits;
 

@@ -8,8 +8,8 @@ use crate::api::error::ApiResult;
 use crate::api::http::response::Reply;
 use crate::api::route::InventoryRoute::{self, *};
 use crate::api::wire;
-use crate::domain::protocol::request::Request;
-use crate::domain::spec::workload::Image;
+use crate::domain::protocol::Request;
+use crate::domain::spec::Image;
 
 /// Handles a request that waits for the engine. `body` is read only when loading images.
 pub fn handle(

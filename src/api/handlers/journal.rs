@@ -4,7 +4,7 @@ use crate::api::backend::StatusReader;
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::api::wire;
-use crate::domain::record::journal_entry::{Entry, Intent, Seq};
+use crate::domain::record::{Entry, Intent, Seq};
 
 /// Lists all journal entries in sequence order.
 pub fn list(backend: &dyn StatusReader) -> Reply {

@@ -9,11 +9,11 @@ use crate::api::error::ApiResult;
 use crate::api::http::response::Reply;
 use crate::api::wire::NodeResources;
 use crate::domain::ids::{EngineKind, Uid};
-use crate::domain::protocol::request::Request;
+use crate::domain::protocol::Request;
 use crate::domain::record::Desired;
 use crate::domain::resources::cpuset;
-use crate::domain::spec::workload::Resources;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::spec::Resources;
+use crate::domain::status::WorkloadStatus;
 use crate::os::cgroup::limited::{CgroupLimits, read_limits};
 
 /// The largest page size to which a kernel may round memory limits, in bytes.

@@ -8,7 +8,7 @@ use crate::api::error::ApiResult;
 use crate::api::select::find;
 use crate::api::wire::OutputEvent;
 use crate::domain::ids::{ContainerId, Uid};
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::status::WorkloadStatus;
 use crate::limits::{LOG_CHUNK_BYTES, MAX_LOG_READ_ATTEMPTS, MAX_POLLS_AFTER_LOG_END};
 use crate::os::http::stdcopy::{self, Frames};
 

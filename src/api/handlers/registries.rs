@@ -5,7 +5,7 @@ use crate::api::convert::system::registries;
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::domain::ids::DnsLabel;
-use crate::domain::protocol::request::Request;
+use crate::domain::protocol::Request;
 
 /// Lists all configured registries.
 pub fn list(backend: &dyn StatusReader) -> Reply {

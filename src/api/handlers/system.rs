@@ -8,7 +8,7 @@ use crate::api::http::response::Reply;
 use crate::api::metrics::{collect, prometheus};
 use crate::api::select::find;
 use crate::api::wire;
-use crate::domain::protocol::request::Request;
+use crate::domain::protocol::Request;
 
 /// The liveness check, which fails only if restarting the agent would help.
 pub fn live(backend: &dyn StatusReader) -> Reply {

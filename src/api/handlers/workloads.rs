@@ -13,8 +13,8 @@ use crate::api::route::Filter;
 use crate::api::select::{find, select};
 use crate::api::wire;
 use crate::domain::ids::TaskId;
-use crate::domain::protocol::request::{Request, WorkloadAction};
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::protocol::{Request, WorkloadAction};
+use crate::domain::status::WorkloadStatus;
 
 pub fn list(backend: &dyn StatusReader, filter: &Filter, role: Role) -> Reply {
     let all = backend.workloads();

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read};
 use crate::api::backend::ManifestFile;
 use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::wire;
-use crate::domain::spec::workload::ValidationError;
+use crate::domain::spec::ValidationError;
 use crate::limits::{BODY_BYTES, MAX_EXEC_ARGS};
 
 /// The file name shown in errors when the request body itself is the manifest.

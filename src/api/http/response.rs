@@ -75,9 +75,9 @@ impl From<ApiError> for Reply {
 mod tests {
     use super::*;
     use crate::api::backend::BackendError;
-    use crate::domain::protocol::response::Rejection;
-    use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-    use crate::domain::spec::workload::ValidationError;
+    use crate::domain::protocol::Rejection;
+    use crate::domain::runtime::{EngineError, EngineErrorKind};
+    use crate::domain::spec::ValidationError;
 
     fn status_of(error: impl Into<ApiError>) -> (u16, String) {
         let reply = Reply::from(error.into());

@@ -8,8 +8,8 @@ use crate::api::backend::counters::Histogram;
 use crate::api::convert::{node, system};
 use crate::api::route::STATE_NAMES;
 use crate::domain::ids::WorkloadKey;
-use crate::domain::runtime::health::Health;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::runtime::Health;
+use crate::domain::status::WorkloadStatus;
 use crate::os::process;
 
 /// A snapshot of all metrics.

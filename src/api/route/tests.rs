@@ -1,7 +1,7 @@
 //! Tests that requests are routed correctly and that invalid requests are rejected.
 
 use super::*;
-use crate::domain::status::condition::ConditionType;
+use crate::domain::status::ConditionType;
 
 fn show(name: &str) -> Route {
     Unary(ShowWorkload(name.into()))

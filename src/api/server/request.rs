@@ -15,7 +15,7 @@ use crate::api::http::response::Reply;
 use crate::api::quota::Permits;
 use crate::api::route::{Route, parse_route};
 use crate::api::state::ApiState;
-use crate::domain::status::node::ReplayProgress;
+use crate::domain::status::ReplayProgress;
 use crate::limits;
 use crate::os::log_context;
 

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use super::common::is_zero;
 use super::enums::{DesiredState, Health, Reason, RolloutPhase, State, Substate};
-use crate::domain::status::state::RuntimeState;
+use crate::domain::status::RuntimeState;
 
 /// The status of one workload. Timestamps are in Unix milliseconds.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]

@@ -8,8 +8,8 @@ use crate::cli::error::Result;
 
 const HELP: &str = "\
 Use this when the agent's store was lost and 'bargee status' shows the condition \
-ForeignContainers. A \
-container is adopted even if it differs from its manifest, and is then updated to match.";
+ForeignContainers. A container is adopted even if it differs from its manifest, and is then \
+updated to match.";
 
 /// Take over containers that were created from another store
 #[derive(clap::Args)]

@@ -5,15 +5,10 @@ use std::sync::Arc;
 
 use crate::domain::ids::{Origin, Uid, WorkloadKey, format_names};
 use crate::domain::message::Message;
-use crate::domain::protocol::commit::Write;
-use crate::domain::protocol::request::WorkloadAction;
-use crate::domain::protocol::response::Change;
-use crate::domain::record::container::NextStart;
-use crate::domain::record::migration::EngineMigration;
-use crate::domain::record::{Backoff, Desired, WorkloadRecord};
+use crate::domain::protocol::{Change, WorkloadAction, Write};
+use crate::domain::record::{Backoff, Desired, EngineMigration, NextStart, WorkloadRecord};
 use crate::domain::spec::hash::spec_hash;
-use crate::domain::spec::registry::Registries;
-use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::spec::{Registries, WorkloadManifest};
 use crate::domain::state::{Cx, OldManifests};
 use crate::domain::workload::Workload;
 

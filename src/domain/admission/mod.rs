@@ -10,9 +10,7 @@ use std::sync::Arc;
 use crate::domain::ids::{RequestId, Source, Uid};
 use crate::domain::mode::draining_rejection;
 use crate::domain::persistence::CommitKind;
-use crate::domain::protocol::commit::Write;
-use crate::domain::protocol::request::Request;
-use crate::domain::protocol::response::{Rejection, Response};
+use crate::domain::protocol::{Rejection, Request, Response, Write};
 use crate::domain::state::Cx;
 use crate::limits;
 

@@ -9,13 +9,12 @@ use super::checks::{check_workloads, find_blocked_removal, plan_registry_change}
 use super::{Proposal, Reply, Verdict};
 use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey};
 use crate::domain::mode::NodeMode;
-use crate::domain::protocol::request::{Apply, WorkloadAction};
-use crate::domain::protocol::response::{Applied, AppliedRegistry, Change, Rejection, Response};
-use crate::domain::record::one_off::OneOffRun;
-use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::protocol::{
+    Applied, AppliedRegistry, Apply, Change, Rejection, Response, WorkloadAction,
+};
+use crate::domain::record::{Desired, OneOffRun, WorkloadRecord};
 use crate::domain::resources::ResourceManager;
-use crate::domain::spec::registry::{Registries, Registry};
-use crate::domain::spec::workload::{RestartPolicy, WorkloadManifest};
+use crate::domain::spec::{Registries, Registry, RestartPolicy, WorkloadManifest};
 use crate::domain::state::Cx;
 use crate::domain::tasks::Tasks;
 use crate::domain::workload::Workload;

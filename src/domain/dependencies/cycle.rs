@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::domain::ids::WorkloadKey;
-use crate::domain::spec::dependency::Dependency;
+use crate::domain::spec::Dependency;
 
 /// The dependencies of one workload, or `None` if that workload does not exist.
 pub type DependsOn<'a> = Option<&'a BTreeMap<WorkloadKey, Dependency>>;
@@ -59,7 +59,7 @@ mod tests {
 
     use super::*;
     use crate::domain::ids::DnsLabel;
-    use crate::domain::spec::dependency::{Condition, OnUpdate};
+    use crate::domain::spec::{Condition, OnUpdate};
 
     type Graph = BTreeMap<WorkloadKey, BTreeMap<WorkloadKey, Dependency>>;
 

@@ -7,7 +7,7 @@ use crate::domain::ids::{Uid, WorkloadKey};
 use crate::domain::reconcile::decision::{self, Decision};
 use crate::domain::reconcile::plan::DependencyGate;
 use crate::domain::record::Desired;
-use crate::domain::spec::dependency::{Dependency, OnUpdate, UnmetDependency};
+use crate::domain::spec::{Dependency, OnUpdate, UnmetDependency};
 use crate::domain::state::Cx;
 use crate::domain::workload::dependency_state::Readiness;
 use crate::domain::workload::{Deferral, Slot, Workload};

@@ -2,11 +2,8 @@
 //! action.
 
 use crate::domain::record::Desired;
-use crate::domain::spec::dependency::Condition;
-use crate::domain::spec::health_check::HealthCheck;
-use crate::domain::spec::workload::{CrashLoopPolicy, RestartPolicy};
-use crate::domain::status::state::{RuntimeState, State};
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::spec::{Condition, CrashLoopPolicy, HealthCheck, RestartPolicy};
+use crate::domain::status::{RuntimeState, State, WorkloadStatus};
 
 impl Condition {
     /// Returns a message if the workload `other` will never meet this condition on its own. The
@@ -104,9 +101,8 @@ pub(crate) mod tests {
     use crate::domain::ids::{BootId, DnsLabel, Source, Uid, WorkloadKey};
     use crate::domain::reconcile::status_builder;
     use crate::domain::record::WorkloadRecord;
-    use crate::domain::runtime::health::Health;
-    use crate::domain::spec::health_check::{Check, Test};
-    use crate::domain::spec::workload::{Spec, WorkloadManifest};
+    use crate::domain::runtime::Health;
+    use crate::domain::spec::{Check, Spec, Test, WorkloadManifest};
     use crate::domain::time::{BootInstant, Now};
     use crate::domain::timing::{Context, Timing};
     use crate::domain::workload::Workload;

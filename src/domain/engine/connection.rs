@@ -5,13 +5,10 @@ use std::mem;
 
 use super::EngineMonitor;
 use crate::domain::ids::{ListId, Uid};
-use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
-use crate::domain::runtime::capabilities::EngineInfo;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::runtime::probe::ProbeResult;
+use crate::domain::protocol::{ContainerAction, ContainerEvent, Effect};
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineInfo, ProbeResult};
 use crate::domain::state::{Cx, OldManifests};
-use crate::domain::status::condition::ConditionType;
+use crate::domain::status::ConditionType;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::workload::{EventOutcome, Workload};
 use crate::limits;

@@ -7,13 +7,11 @@ use std::collections::BTreeSet;
 use super::EngineMonitor;
 use crate::domain::ids::{ContainerName, StoreId, Uid, WorkloadKey};
 use crate::domain::persistence::CommitKind;
-use crate::domain::protocol::commit::Write;
-use crate::domain::protocol::response::{Outcome, Rejection, Response};
-use crate::domain::record::Desired;
-use crate::domain::record::container::ContainerRecord;
+use crate::domain::protocol::{Outcome, Rejection, Response, Write};
+use crate::domain::record::{ContainerRecord, Desired};
 use crate::domain::spec::hash::is_comparable;
 use crate::domain::state::Cx;
-use crate::domain::status::condition::ConditionType;
+use crate::domain::status::ConditionType;
 use crate::domain::workload::Workload;
 
 impl EngineMonitor {

@@ -9,10 +9,9 @@ use rustc_hash::FxHashMap;
 use super::EngineMonitor;
 use crate::domain::ids::{ListId, Uid};
 use crate::domain::journal::Journal;
-use crate::domain::runtime::container::ContainerSummary;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::runtime::{ContainerSummary, EngineError, EngineErrorKind};
 use crate::domain::state::Cx;
-use crate::domain::status::condition::ConditionType;
+use crate::domain::status::ConditionType;
 use crate::domain::workload::{Comparison, Slot, Workload};
 
 impl EngineMonitor {

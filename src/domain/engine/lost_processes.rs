@@ -4,8 +4,8 @@
 
 use super::EngineMonitor;
 use crate::domain::ids::ContainerId;
-use crate::domain::record::container::ExitReason;
-use crate::domain::runtime::container::{ContainerDetails, ContainerState};
+use crate::domain::record::ExitReason;
+use crate::domain::runtime::{ContainerDetails, ContainerState};
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 

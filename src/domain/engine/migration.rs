@@ -9,15 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::domain::ids::{EngineKind, format_names};
-use crate::domain::protocol::commit::Write;
-use crate::domain::record::migration::EngineMigration;
-use crate::domain::record::{Desired, WorkloadRecord};
-use crate::domain::spec::engine_support;
-use crate::domain::spec::workload::{Image, MountSource, PullPolicy, RestartSpec};
-use crate::domain::status::condition::ConditionType;
-use crate::domain::status::node::NodeStatus;
-use crate::domain::status::state::State;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::protocol::Write;
+use crate::domain::record::{Desired, EngineMigration, WorkloadRecord};
+use crate::domain::spec::{Image, MountSource, PullPolicy, RestartSpec, engine_support};
+use crate::domain::status::{ConditionType, NodeStatus, State, WorkloadStatus};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::workload::restart::backoff;
 

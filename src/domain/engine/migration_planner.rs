@@ -6,11 +6,10 @@ use std::sync::Arc;
 
 use super::migration::{MigrationDecision, MigrationInputs, MissingImage, plan_migration};
 use crate::domain::ids::{ContainerId, EngineKind};
-use crate::domain::protocol::event::MigrationProgress;
+use crate::domain::protocol::MigrationProgress;
 use crate::domain::record::WorkloadRecord;
-use crate::domain::spec::workload::Image;
-use crate::domain::status::node::NodeStatus;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::spec::Image;
+use crate::domain::status::{NodeStatus, WorkloadStatus};
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Timing;
 use crate::domain::workload::restart::backoff;

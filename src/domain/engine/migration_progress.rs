@@ -8,12 +8,10 @@ use std::mem;
 use super::EngineMonitor;
 use crate::domain::ids::{EngineKind, format_names};
 use crate::domain::persistence::CommitKind;
-use crate::domain::protocol::commit::Write;
-use crate::domain::protocol::event::MigrationProgress;
-use crate::domain::record::managed_images::ManagedImages;
-use crate::domain::record::migration::EngineMigration;
+use crate::domain::protocol::{MigrationProgress, Write};
+use crate::domain::record::{EngineMigration, ManagedImages};
 use crate::domain::state::Cx;
-use crate::domain::status::condition::ConditionType;
+use crate::domain::status::ConditionType;
 
 /// The reconciler's view of the progress of an engine migration.
 #[derive(Debug, Default)]

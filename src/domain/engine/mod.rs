@@ -4,10 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::ids::{ContainerId, ListId, StoreId, WorkloadKey};
-use crate::domain::record::migration::EngineMigration;
-use crate::domain::runtime::capabilities::EngineInfo;
-use crate::domain::runtime::container::ContainerSummary;
-use crate::domain::status::node::NodeStatus;
+use crate::domain::record::EngineMigration;
+use crate::domain::runtime::{ContainerSummary, EngineInfo};
+use crate::domain::status::NodeStatus;
 use crate::domain::time::BootInstant;
 use identity::EngineIdentity;
 use migration_progress::MigrationState;

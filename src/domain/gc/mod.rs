@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use crate::domain::ids::{DnsLabel, OperationId};
-use crate::domain::protocol::operation::OperationKind;
+use crate::domain::protocol::OperationKind;
 use crate::domain::reconcile::decision::Decision;
 use crate::domain::record::Desired;
-use crate::domain::runtime::capabilities::Capabilities;
-use crate::domain::runtime::container::{ContainerSummary, app_network_name};
-use crate::domain::runtime::error::EngineError;
+use crate::domain::runtime::container::app_network_name;
+use crate::domain::runtime::{Capabilities, ContainerSummary, EngineError};
 use crate::domain::state::{Cx, QueueKey};
 use crate::domain::workload::{Slot, Workload};
 

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
-use crate::domain::record::managed_images::ManagedImages;
-use crate::domain::spec::registry::Registries;
+use crate::domain::record::ManagedImages;
+use crate::domain::spec::Registries;
 use crate::domain::state::Cx;
-use crate::domain::status::node::LastPull;
+use crate::domain::status::LastPull;
 use pulls::Pulls;
 
 mod pulls;

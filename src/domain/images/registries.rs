@@ -5,12 +5,12 @@ use std::mem;
 use std::sync::Arc;
 
 use super::ImageManager;
-use crate::domain::protocol::effect::Effect;
-use crate::domain::runtime::error::EngineErrorKind;
+use crate::domain::protocol::Effect;
+use crate::domain::runtime::EngineErrorKind;
 use crate::domain::spec::image_ref::host_of;
-use crate::domain::spec::registry::{Registries, Registry};
+use crate::domain::spec::{Registries, Registry};
 use crate::domain::state::Cx;
-use crate::domain::status::node::{LastPull, RegistryStatus};
+use crate::domain::status::{LastPull, RegistryStatus};
 use crate::domain::time::Now;
 
 impl ImageManager {

@@ -11,12 +11,10 @@ use std::sync::Arc;
 
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, Uid};
 use crate::domain::persistence::CommitKind;
-use crate::domain::protocol::commit::Write;
-use crate::domain::protocol::effect::Effect;
-use crate::domain::record::Desired;
-use crate::domain::record::journal_entry::{Entry, Intent, Seq};
+use crate::domain::protocol::{Effect, Write};
+use crate::domain::record::{Desired, Entry, Intent, Seq};
 use crate::domain::state::Cx;
-use crate::domain::status::node::JournalCounts;
+use crate::domain::status::JournalCounts;
 use crate::domain::time::BootInstant;
 use crate::domain::workload::Workload;
 use orphans::OrphanCleanup;

@@ -3,9 +3,8 @@
 use super::Journal;
 use crate::domain::ids::RequestId;
 use crate::domain::persistence::CommitKind;
-use crate::domain::protocol::commit::{CommitError, Write};
-use crate::domain::protocol::response::{Outcome, Rejection, Response};
-use crate::domain::record::journal_entry::Seq;
+use crate::domain::protocol::{CommitError, Outcome, Rejection, Response, Write};
+use crate::domain::record::Seq;
 use crate::domain::state::Cx;
 use crate::util::text::count_of;
 

@@ -2,7 +2,7 @@
 //! workloads before it exits).
 
 use crate::domain::reconcile::plan::Mode;
-use crate::domain::record::quiesce::Quiesce;
+use crate::domain::record::Quiesce;
 use crate::domain::time::BootInstant;
 use crate::domain::workload::Workload;
 use drain::Drain;

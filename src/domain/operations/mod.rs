@@ -7,8 +7,7 @@ use rustc_hash::FxHashMap;
 
 use crate::domain::ids::{ContainerName, NameGenerator, OperationId, Uid, WorkloadKey};
 use crate::domain::journal::WriteAhead;
-use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::operation::OperationKind;
+use crate::domain::protocol::{Effect, OperationKind};
 use crate::domain::state::Cx;
 use crate::domain::workload::{Dispatch, InFlight, InFlightKind, Workload};
 use crate::limits;

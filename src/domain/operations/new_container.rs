@@ -1,13 +1,13 @@
 //! Builds the description of a container to create: its network, labels and environment.
 
 use crate::domain::ids::{EngineKind, ImageId};
-use crate::domain::protocol::operation::{AppNetwork, NewContainer};
-use crate::domain::record::container::ContainerRecord;
+use crate::domain::protocol::{AppNetwork, NewContainer};
+use crate::domain::record::ContainerRecord;
 use crate::domain::runtime::container::{app_network_name, label};
 use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::redact::secret_names;
+use crate::domain::spec::Network;
 use crate::domain::spec::hash::spec_hash;
-use crate::domain::spec::workload::Network;
 use crate::domain::state::Env;
 use crate::domain::workload::Workload;
 

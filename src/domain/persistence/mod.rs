@@ -8,10 +8,8 @@ use std::mem;
 use std::sync::Arc;
 
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, OperationId, RequestId, Uid};
-use crate::domain::protocol::commit::{Commit, Write};
-use crate::domain::record::journal_entry::Seq;
-use crate::domain::record::managed_images::ManagedImages;
-use crate::domain::record::quiesce::Quiesce;
+use crate::domain::protocol::{Commit, Write};
+use crate::domain::record::{ManagedImages, Quiesce, Seq};
 use crate::domain::time::{BootInstant, Millis};
 
 /// The purpose of a commit, which determines how its result is handled.

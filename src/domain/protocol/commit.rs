@@ -3,12 +3,8 @@
 use std::sync::Arc;
 
 use crate::domain::ids::{CommitId, EngineId, EngineKind, Uid};
-use crate::domain::record::WorkloadRecord;
-use crate::domain::record::journal_entry::{Entry, Seq};
-use crate::domain::record::managed_images::ManagedImages;
-use crate::domain::record::migration::EngineMigration;
-use crate::domain::record::quiesce::Quiesce;
-use crate::domain::spec::registry::Registries;
+use crate::domain::record::{EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord};
+use crate::domain::spec::Registries;
 
 /// One store transaction.
 #[derive(Clone, PartialEq, Debug)]

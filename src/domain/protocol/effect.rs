@@ -7,14 +7,10 @@ use crate::domain::ids::{ListId, OperationId, PullId, RequestId, TaskId, Uid};
 use crate::domain::protocol::commit::Commit;
 use crate::domain::protocol::operation::Operation;
 use crate::domain::protocol::response::Response;
-use crate::domain::record::journal_entry::{Entry, Seq};
-use crate::domain::runtime::probe::ProbeTarget;
-use crate::domain::spec::registry::Registries;
-use crate::domain::spec::workload::Image;
-use crate::domain::status::node::NodeStatus;
-use crate::domain::status::task::Task;
-use crate::domain::status::transition::Transition;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::record::{Entry, Seq};
+use crate::domain::runtime::ProbeTarget;
+use crate::domain::spec::{Image, Registries};
+use crate::domain::status::{NodeStatus, Task, Transition, WorkloadStatus};
 
 /// An action that the pure reconciler asks the agent's I/O threads to perform. Effects are handled
 /// in order.

@@ -11,12 +11,8 @@ use crate::domain::protocol::commit::CommitError;
 use crate::domain::protocol::operation::OperationResult;
 use crate::domain::protocol::request::Request;
 use crate::domain::protocol::scan::{ManifestDirPath, Scan};
-use crate::domain::runtime::capabilities::EngineInfo;
-use crate::domain::runtime::container::ContainerSummary;
-use crate::domain::runtime::error::EngineError;
-use crate::domain::runtime::probe::ProbeResult;
-use crate::domain::status::transition::TransitionReason;
-use crate::domain::status::workload::PullProgress;
+use crate::domain::runtime::{ContainerSummary, EngineError, EngineInfo, ProbeResult};
+use crate::domain::status::{PullProgress, TransitionReason};
 use crate::domain::time::Millis;
 
 /// An input to the reconciler.

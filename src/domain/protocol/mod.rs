@@ -1,9 +1,22 @@
 //! The inputs and outputs of the reconciler: events go in, effects come out.
 
-pub mod commit;
-pub mod effect;
+mod commit;
+mod effect;
 pub mod event;
 pub mod operation;
-pub mod request;
+mod request;
 pub mod response;
 pub mod scan;
+
+pub use commit::{Commit, CommitError, Write};
+pub use effect::{DrainOutcome, Effect, Level};
+pub use event::{ContainerAction, ContainerEvent, Event, MigrationProgress};
+pub(crate) use operation::StartLimits;
+pub use operation::{
+    AppNetwork, ContainerRef, NewContainer, Operation, OperationKind, OperationResult, Signal,
+};
+pub use request::{Apply, Request, WorkloadAction};
+pub(crate) use response::Outcome;
+pub use response::{Applied, AppliedRegistry, Change, Rejection, Response};
+pub(crate) use scan::UniqueName;
+pub use scan::{DirectoryListing, FileContents, FileState, ManifestDirPath, Scan, ScanResult};

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, ImageId, OperationId};
-use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::container::ContainerDetails;
-use crate::domain::runtime::error::EngineError;
-use crate::domain::spec::workload::{Port, WorkloadManifest};
+use crate::domain::record::ResourceUpdate;
+use crate::domain::runtime::{ContainerDetails, EngineError};
+use crate::domain::spec::{Port, WorkloadManifest};
 
 /// One engine operation for one workload.
 #[derive(Clone, PartialEq, Debug)]

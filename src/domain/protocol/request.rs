@@ -3,12 +3,9 @@
 use std::sync::Arc;
 
 use crate::domain::ids::{DnsLabel, Source, Uid};
-use crate::domain::record::journal_entry::Seq;
-use crate::domain::record::one_off::OneOffRun;
-use crate::domain::spec::registry::Registry;
-use crate::domain::spec::workload::{Image, WorkloadManifest};
-use crate::domain::status::condition::ConditionType;
-use crate::domain::status::task::TaskAction;
+use crate::domain::record::{OneOffRun, Seq};
+use crate::domain::spec::{Image, Registry, WorkloadManifest};
+use crate::domain::status::{ConditionType, TaskAction};
 use crate::domain::time::Millis;
 
 /// A request from the API to the reconciler.

@@ -5,8 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::domain::ids::{DnsLabel, Uid, WorkloadKey};
-use crate::domain::spec::registry::Registry;
-use crate::domain::spec::workload::{ValidationError, WorkloadManifest};
+use crate::domain::spec::{Registry, ValidationError, WorkloadManifest};
 
 /// The location of the manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

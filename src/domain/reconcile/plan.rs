@@ -11,7 +11,7 @@ use crate::domain::reconcile::stop::{
 };
 use crate::domain::reconcile::update::plan_update;
 use crate::domain::record::Desired;
-use crate::domain::runtime::container::{ContainerState, Observation};
+use crate::domain::runtime::{ContainerState, Observation};
 use crate::domain::timing::Context;
 use crate::domain::workload::{BlockedOn, Slot, Workload};
 

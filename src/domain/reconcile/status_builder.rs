@@ -4,17 +4,12 @@
 
 use std::sync::Arc;
 
-use crate::domain::record::container::{Exit, Run};
-use crate::domain::record::{Desired, Retry, WorkloadRecord};
-use crate::domain::runtime::container::{ContainerState, Observation};
-use crate::domain::runtime::health::HealthResult;
-use crate::domain::spec::workload::WorkloadManifest;
-use crate::domain::status::reason::{
-    Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep,
-};
-use crate::domain::status::state::{RuntimeState, State};
-use crate::domain::status::workload::{
-    ContainerStatus, FailureStatus, PullProgress, PullStatus, RolloutPhase, RolloutStatus,
+use crate::domain::record::{Desired, Exit, Retry, Run, WorkloadRecord};
+use crate::domain::runtime::{ContainerState, HealthResult, Observation};
+use crate::domain::spec::WorkloadManifest;
+use crate::domain::status::{
+    ContainerStatus, FailureStatus, Pull, PullProgress, PullStage, PullStatus, Replacement,
+    RolloutPhase, RolloutStatus, RuntimeState, State, StatusReason, StopCause, UpdateStep,
     WaitStatus, WorkloadStatus,
 };
 use crate::domain::time::{BootInstant, Now};

@@ -2,7 +2,7 @@
 
 use crate::domain::reconcile::decision::Decision;
 use crate::domain::record::Desired;
-use crate::domain::runtime::container::{ContainerDetails, ContainerState};
+use crate::domain::runtime::{ContainerDetails, ContainerState};
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};

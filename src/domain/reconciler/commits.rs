@@ -4,9 +4,8 @@
 use super::Reconciler;
 use crate::domain::ids::CommitId;
 use crate::domain::persistence::CommitKind;
-use crate::domain::protocol::commit::CommitError;
-use crate::domain::protocol::effect::Effect;
-use crate::domain::status::condition::ConditionType;
+use crate::domain::protocol::{CommitError, Effect};
+use crate::domain::status::ConditionType;
 use crate::domain::workload::Workload;
 
 impl Reconciler {

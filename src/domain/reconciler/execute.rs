@@ -6,12 +6,10 @@ use crate::domain::ids::{Uid, WorkloadKey};
 use crate::domain::journal::WriteAhead;
 use crate::domain::operations::new_container;
 use crate::domain::persistence::CommitKind;
-use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::operation::{ContainerRef, Operation, OperationKind, Signal};
+use crate::domain::protocol::{ContainerRef, Effect, Operation, OperationKind, Signal};
 use crate::domain::reconcile::decision::Decision;
-use crate::domain::record::container::ContainerRecord;
-use crate::domain::record::journal_entry::Intent;
-use crate::domain::status::task::TaskState;
+use crate::domain::record::{ContainerRecord, Intent};
+use crate::domain::status::TaskState;
 use crate::domain::workload::{InFlightKind, Slot, UserSignal};
 use crate::limits;
 

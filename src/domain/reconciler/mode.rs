@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Reconciler;
-use crate::domain::protocol::effect::{DrainOutcome, Effect};
+use crate::domain::protocol::{DrainOutcome, Effect};
 use crate::domain::time::Millis;
 
 impl Reconciler {

@@ -5,7 +5,7 @@ use std::mem;
 
 use super::Reconciler;
 use crate::domain::ids::Uid;
-use crate::domain::protocol::effect::Effect;
+use crate::domain::protocol::Effect;
 use crate::domain::reconcile::decision::{self, Decision};
 use crate::domain::reconcile::plan::{self, PlanContext};
 use crate::domain::reconcile::stop;

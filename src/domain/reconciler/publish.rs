@@ -5,12 +5,9 @@ use std::sync::Arc;
 use super::Reconciler;
 use crate::domain::ids::Uid;
 use crate::domain::message::Message;
-use crate::domain::protocol::effect::Effect;
+use crate::domain::protocol::Effect;
 use crate::domain::reconcile::status_builder;
-use crate::domain::status::node::NodeStatus;
-use crate::domain::status::state::State;
-use crate::domain::status::transition::{Transition, TransitionReason};
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::status::{NodeStatus, State, Transition, TransitionReason, WorkloadStatus};
 use crate::domain::workload::Workload;
 use crate::limits::TRANSITION_INFO_BYTES;
 

@@ -7,11 +7,9 @@ use crate::domain::admission::{
 };
 use crate::domain::ids::{RequestId, Uid};
 use crate::domain::mode::draining_rejection;
-use crate::domain::protocol::commit::CommitError;
-use crate::domain::protocol::request::{Request, WorkloadAction};
-use crate::domain::protocol::response::{Rejection, Response};
+use crate::domain::protocol::{CommitError, Rejection, Request, Response, WorkloadAction};
 use crate::domain::resources::reapply_resources;
-use crate::domain::status::condition::ConditionType;
+use crate::domain::status::ConditionType;
 use crate::domain::workload::Workload;
 use crate::limits;
 

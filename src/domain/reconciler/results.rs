@@ -4,9 +4,9 @@
 use super::Reconciler;
 use crate::domain::engine::full_compare::resolve_untracked;
 use crate::domain::ids::{OperationId, Uid};
-use crate::domain::protocol::operation::OperationResult;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::status::task::TaskState;
+use crate::domain::protocol::OperationResult;
+use crate::domain::runtime::{EngineError, EngineErrorKind};
+use crate::domain::status::TaskState;
 use crate::domain::workload::{FollowUp, InFlight, InFlightKind, Slot, Workload};
 
 impl Reconciler {

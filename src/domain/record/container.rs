@@ -6,9 +6,8 @@ use std::sync::Arc;
 use crate::domain::ids::{ContainerId, ContainerName, SpecHash};
 use crate::domain::record::BootScopedInstant;
 use crate::domain::record::resources::AppliedResources;
-use crate::domain::runtime::container::{ContainerDetails, ContainerState, ContainerSummary};
-use crate::domain::runtime::health::Health;
-use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, Health};
+use crate::domain::spec::WorkloadManifest;
 use crate::domain::time::{BootInstant, Millis};
 
 /// One container of a workload, either created or about to be. Its name is reserved before it is

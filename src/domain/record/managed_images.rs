@@ -1,7 +1,8 @@
 //! Tracks the images that the agent pulled. Only these may be pruned, because they can be pulled
 //! again from their registry. The store keeps a short ID prefix for each.
 
-use crate::domain::runtime::inventory::{ResourceUser, StoredImage, users_of_image};
+use crate::domain::runtime::inventory::users_of_image;
+use crate::domain::runtime::{ResourceUser, StoredImage};
 use crate::limits;
 
 /// Number of hex digits stored per image ID, enough to be unique on one device.

@@ -2,24 +2,30 @@
 //! settings that survive an agent restart.
 
 pub mod container;
-pub mod journal_entry;
+mod journal_entry;
 pub mod managed_images;
-pub mod migration;
-pub mod one_off;
-pub mod quiesce;
-pub mod resources;
-pub mod restart_history;
+mod migration;
+mod one_off;
+mod quiesce;
+mod resources;
+mod restart_history;
+
+pub use container::{
+    ContainerRecord, Exit, ExitReason, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
+};
+pub use journal_entry::{Entry, Intent, Seq};
+pub use managed_images::ManagedImages;
+pub use migration::EngineMigration;
+pub use one_off::OneOffRun;
+pub use quiesce::Quiesce;
+pub use resources::{AppliedResources, ResourceUpdate};
+pub use restart_history::RestartHistory;
 
 use std::sync::Arc;
 
 use crate::domain::ids::{BootId, ContainerId, Origin, Source, Uid};
 use crate::domain::message::Message;
-use crate::domain::record::container::{
-    ContainerRecord, Exit, NextStart, RollbackTarget, Run, StopRequest,
-};
-use crate::domain::record::one_off::OneOffRun;
-use crate::domain::record::restart_history::RestartHistory;
-use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::spec::WorkloadManifest;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 

@@ -1,6 +1,6 @@
 //! The resource limits that a container is known to have, and changes to them.
 
-use crate::domain::spec::workload::Resources;
+use crate::domain::spec::Resources;
 use crate::domain::time::BootInstant;
 
 /// The resource limits that have been applied to a container.

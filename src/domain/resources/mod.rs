@@ -6,11 +6,11 @@ use std::mem;
 use std::sync::Arc;
 
 use crate::domain::ids::Uid;
-use crate::domain::protocol::response::{Rejection, Response};
+use crate::domain::protocol::{Rejection, Response};
 use crate::domain::record::Desired;
-use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::spec::WorkloadManifest;
 use crate::domain::state::Cx;
-use crate::domain::status::condition::ConditionType;
+use crate::domain::status::ConditionType;
 use crate::domain::workload::Workload;
 use crate::util::text::count_of;
 use cpuset::ExclusiveCpuRequest;

@@ -1,11 +1,21 @@
 //! Observed state: what a container engine reports about containers, images and its own errors.
 
-pub mod capabilities;
+mod capabilities;
 pub mod container;
 pub mod detect;
 pub mod error;
 pub mod health;
 pub mod inventory;
-pub mod probe;
+mod probe;
 pub mod redact;
-pub mod streams;
+mod streams;
+
+pub use capabilities::{Capabilities, EngineInfo};
+pub use container::{ContainerDetails, ContainerState, ContainerSummary, Observation, OwnerLabels};
+pub use detect::{Candidate, Detection, DetectionContext, Ownership};
+pub use error::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
+pub use health::{Health, HealthResult};
+pub use inventory::{ResourceUser, StoredImage, StoredVolume};
+pub use probe::{Probe, ProbeOutcome, ProbeResult, ProbeTarget};
+pub use redact::Environment;
+pub use streams::{Attach, Input, LogItem, Output, Size};

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::runtime::health::HealthResult;
-use crate::domain::spec::health_check::Check;
-use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::spec::{Check, WorkloadManifest};
 use crate::domain::time::{BootInstant, Millis};
 
 /// A container run that the agent sends health probes to.

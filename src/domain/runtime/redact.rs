@@ -7,7 +7,7 @@
 use std::fmt;
 
 use crate::domain::runtime::redact;
-use crate::domain::spec::workload::Spec;
+use crate::domain::spec::Spec;
 use crate::limits;
 use crate::util::text::tail;
 
@@ -82,7 +82,7 @@ pub fn last_lines(output: &[u8], secrets: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::spec::workload::EnvFile;
+    use crate::domain::spec::EnvFile;
 
     fn with_files(names: impl IntoIterator<Item = String>) -> Spec {
         let file = || EnvFile { path: "/pw".to_owned(), secret_digest: None };

@@ -7,8 +7,8 @@
 
 use crate::domain::admission::ChangeSet;
 use crate::domain::ids::Source;
-use crate::domain::protocol::scan::Scan;
-use crate::domain::spec::registry::Registries;
+use crate::domain::protocol::Scan;
+use crate::domain::spec::Registries;
 use crate::domain::state::Cx;
 use crate::domain::time::BootInstant;
 use directory::DirectorySource;

@@ -1,11 +1,22 @@
 //! Desired state: what a manifest says about a workload or a registry, after validation.
 
-pub mod dependency;
+mod dependency;
 pub mod engine_support;
 pub mod hash;
 pub mod health_check;
 pub mod image_ref;
-pub mod registry;
+mod registry;
 pub mod secret_digest;
 pub mod security;
 pub mod workload;
+
+pub use dependency::{Condition, Dependency, OnUpdate, UnmetDependency};
+pub use engine_support::{FieldSupport, Support};
+pub use health_check::{Check, HealthCheck, OnUnhealthy, Test};
+pub use registry::{Login, Password, Registries, Registry, Secret};
+pub use security::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
+pub use workload::{
+    CrashLoopPolicy, EnvFile, Image, LogSpec, Mount, MountSource, Network, Port, Protocol,
+    PullPolicy, Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, ValidationError,
+    WorkloadManifest,
+};

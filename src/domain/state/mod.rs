@@ -2,10 +2,9 @@
 
 use crate::domain::ids::{BootId, CommitId, StoreId, Uid};
 use crate::domain::persistence::{CommitKind, Persistence};
-use crate::domain::protocol::commit::Write;
-use crate::domain::protocol::effect::Effect;
-use crate::domain::runtime::capabilities::Capabilities;
-use crate::domain::status::condition::ConditionType;
+use crate::domain::protocol::{Effect, Write};
+use crate::domain::runtime::Capabilities;
+use crate::domain::status::ConditionType;
 use crate::domain::time::{BootInstant, Millis, Now};
 use crate::domain::timing::{Context, Timing};
 use crate::domain::workload::Workload;

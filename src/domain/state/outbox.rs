@@ -3,10 +3,8 @@
 use std::mem;
 
 use crate::domain::ids::{OperationId, RequestId};
-use crate::domain::protocol::effect::{Effect, Level};
-use crate::domain::protocol::operation::{Operation, OperationKind};
-use crate::domain::protocol::response::{Rejection, Response};
-use crate::domain::status::condition::Conditions;
+use crate::domain::protocol::{Effect, Level, Operation, OperationKind, Rejection, Response};
+use crate::domain::status::Conditions;
 
 /// The effects of the current event in order, and the node conditions to publish after it.
 #[derive(Debug, Default)]

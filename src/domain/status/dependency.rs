@@ -1,7 +1,7 @@
 //! Evaluates a dependency condition against the status of the workload that is depended on.
 
-use crate::domain::runtime::health::Health;
-use crate::domain::spec::dependency::Condition;
+use crate::domain::runtime::Health;
+use crate::domain::spec::Condition;
 use crate::domain::status::state::State;
 use crate::domain::status::workload::WorkloadStatus;
 

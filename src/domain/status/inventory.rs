@@ -1,7 +1,8 @@
 //! Derives the images and volumes that a workload uses from its status.
 
-use crate::domain::runtime::inventory::{ResourceUser, volume_prefix};
-use crate::domain::spec::workload::MountSource;
+use crate::domain::runtime::ResourceUser;
+use crate::domain::runtime::inventory::volume_prefix;
+use crate::domain::spec::MountSource;
 use crate::domain::status::workload::WorkloadStatus;
 
 /// Returns the images and volumes that a workload needs, for its desired manifest and for any

@@ -1,11 +1,24 @@
 //! Published state: the immutable snapshots of workloads, tasks and the node that the API serves.
 
-pub mod condition;
+mod condition;
 pub(crate) mod dependency;
 pub mod inventory;
-pub mod node;
+mod node;
 pub mod reason;
 pub mod state;
 pub mod task;
 pub mod transition;
 pub mod workload;
+
+pub use condition::{ConditionType, Conditions};
+pub use node::{
+    JournalCounts, LastPull, ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress,
+};
+pub use reason::{Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep};
+pub use state::{RuntimeState, State};
+pub use task::{Task, TaskAction, TaskState};
+pub use transition::{Transition, TransitionReason};
+pub use workload::{
+    ContainerStatus, FailureStatus, PullProgress, PullStatus, RejectedResize, RolloutPhase,
+    RolloutStatus, WaitStatus, WorkloadStatus,
+};

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::domain::ids::{DnsLabel, EngineKind, Source};
-use crate::domain::record::managed_images::ManagedImages;
-use crate::domain::record::quiesce::Quiesce;
-use crate::domain::runtime::capabilities::EngineInfo;
+use crate::domain::record::{ManagedImages, Quiesce};
+use crate::domain::runtime::EngineInfo;
 use crate::domain::status::condition::Conditions;
 use crate::domain::time::{BootInstant, Now};
 

@@ -5,9 +5,9 @@ use std::fmt;
 
 use crate::domain::ids::WorkloadKey;
 use crate::domain::message::Message;
-use crate::domain::record::container::{Exit, ExitReason};
-use crate::domain::runtime::error::PullErrorReason;
-use crate::domain::spec::dependency::UnmetDependency;
+use crate::domain::record::{Exit, ExitReason};
+use crate::domain::runtime::PullErrorReason;
+use crate::domain::spec::UnmetDependency;
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::text::join_limited;

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::domain::ids::{TaskId, Uid};
 use crate::domain::message::Message;
-use crate::domain::runtime::error::PullErrorReason;
+use crate::domain::runtime::PullErrorReason;
 use crate::domain::status::workload::PullProgress;
 use crate::util::text::display_as_serialized;
 

@@ -6,7 +6,7 @@ use super::state::State;
 use super::workload::WorkloadStatus;
 use crate::domain::ids::{BootId, ContainerId, Uid};
 use crate::domain::message::Message;
-use crate::domain::runtime::health::Health;
+use crate::domain::runtime::Health;
 use crate::domain::time::BootInstant;
 
 /// Why a workload changed state. The serde names are part of the stored format.

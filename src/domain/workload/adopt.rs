@@ -2,9 +2,8 @@
 //! rebuilt or could not write.
 
 use crate::domain::ids::{ContainerName, SpecHash};
-use crate::domain::record::Desired;
-use crate::domain::record::container::ContainerRecord;
-use crate::domain::runtime::container::{ContainerState, ContainerSummary, Observation};
+use crate::domain::record::{ContainerRecord, Desired};
+use crate::domain::runtime::{ContainerState, ContainerSummary, Observation};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 

@@ -2,8 +2,9 @@
 //! that must be inspected.
 
 use crate::domain::message::Message;
-use crate::domain::runtime::container::{ContainerDetails, ContainerState, ContainerSummary};
-use crate::domain::runtime::health::{Health, HealthResult};
+use crate::domain::runtime::{
+    ContainerDetails, ContainerState, ContainerSummary, Health, HealthResult,
+};
 use crate::domain::timing::Context;
 use crate::domain::workload::observe::assumed_details;
 use crate::domain::workload::{Slot, Workload};

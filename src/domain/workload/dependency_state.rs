@@ -11,9 +11,8 @@ use crate::domain::timing::Context;
 use crate::limits;
 
 use crate::domain::record::Desired;
-use crate::domain::spec::dependency::{Condition, UnmetDependency};
-use crate::domain::status::state::State;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::spec::{Condition, UnmetDependency};
+use crate::domain::status::{State, WorkloadStatus};
 use crate::domain::time::BootInstant;
 use crate::domain::workload::{Slot, Workload};
 

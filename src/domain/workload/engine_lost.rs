@@ -4,8 +4,8 @@
 
 use super::{Slot, Workload};
 use crate::domain::record::{BootScopedInstant, Desired};
-use crate::domain::runtime::container::Observation;
-use crate::domain::spec::workload::MountSource;
+use crate::domain::runtime::Observation;
+use crate::domain::spec::MountSource;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::limits;

@@ -1,8 +1,8 @@
 //! Handles the engine's container events, which are hints that a container must be inspected.
 
 use crate::domain::ids::ContainerId;
-use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
-use crate::domain::runtime::container::ContainerState;
+use crate::domain::protocol::{ContainerAction, ContainerEvent};
+use crate::domain::runtime::ContainerState;
 use crate::domain::time::BootInstant;
 use crate::domain::workload::observe::ExpectedStart;
 use crate::domain::workload::{InFlightKind, Slot, Workload};

@@ -4,9 +4,9 @@
 use super::Workload;
 use crate::domain::status::reason::crash_loop_description;
 
-use crate::domain::protocol::effect::Level;
+use crate::domain::protocol::Level;
 use crate::domain::record::Retry;
-use crate::domain::spec::workload::CrashLoopPolicy;
+use crate::domain::spec::CrashLoopPolicy;
 use crate::domain::timing::Context;
 
 /// The part of a workload's failure state that has already been logged.

@@ -31,12 +31,11 @@ mod stop;
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerId, SpecHash, Uid, WorkloadKey};
-use crate::domain::protocol::request::WorkloadAction;
-use crate::domain::record::container::ContainerRecord;
-use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::protocol::WorkloadAction;
+use crate::domain::record::{ContainerRecord, Desired, WorkloadRecord};
+use crate::domain::spec::WorkloadManifest;
 use crate::domain::spec::hash::{is_comparable, spec_hash};
-use crate::domain::spec::workload::WorkloadManifest;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::status::WorkloadStatus;
 
 pub use compare::Comparison;
 pub use events::EventOutcome;

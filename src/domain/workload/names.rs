@@ -2,10 +2,8 @@
 //! a container exists under each.
 
 use crate::domain::ids::{ContainerName, SpecHash};
-use crate::domain::record::container::ContainerRecord;
-use crate::domain::record::journal_entry::Intent;
-use crate::domain::runtime::container::Observation;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::record::{ContainerRecord, Intent};
+use crate::domain::runtime::{EngineError, EngineErrorKind, Observation};
 use crate::domain::timing::Context;
 use crate::domain::workload::{FollowUp, Slot, Workload};
 

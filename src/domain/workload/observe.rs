@@ -2,11 +2,8 @@
 //! with the results of inspects.
 
 use crate::domain::ids::ContainerId;
-use crate::domain::record::container::{NextStart, Run, RunHealth};
-use crate::domain::record::{Backoff, BootScopedInstant, Desired};
-use crate::domain::runtime::container::{
-    ContainerDetails, ContainerState, ContainerSummary, Observation,
-};
+use crate::domain::record::{Backoff, BootScopedInstant, Desired, NextStart, Run, RunHealth};
+use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, Observation};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};

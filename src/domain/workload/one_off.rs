@@ -2,11 +2,9 @@
 //! job that cannot be started finishes with an exit code that says so, and a job that exceeds its
 //! timeout is stopped.
 
-use crate::domain::record::Desired;
-use crate::domain::record::container::{Exit, ExitReason};
-use crate::domain::runtime::container::ContainerState;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::status::state::State;
+use crate::domain::record::{Desired, Exit, ExitReason};
+use crate::domain::runtime::{ContainerState, EngineError, EngineErrorKind};
+use crate::domain::status::State;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};

@@ -2,7 +2,7 @@
 //! next one after a result that is unknown.
 
 use crate::domain::ids::{CommitId, OperationId, TaskId};
-use crate::domain::record::resources::ResourceUpdate;
+use crate::domain::record::ResourceUpdate;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};

@@ -1,8 +1,8 @@
 //! Tracks the image pull that a workload is waiting for, and which of its revisions were pulled.
 
 use crate::domain::record::Desired;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
-use crate::domain::spec::workload::{Image, PullPolicy};
+use crate::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
+use crate::domain::spec::{Image, PullPolicy};
 use crate::domain::timing::Context;
 use crate::domain::workload::{FollowUp, Workload};
 

@@ -4,13 +4,11 @@
 use std::sync::Arc;
 
 use crate::domain::message::Message;
-use crate::domain::protocol::operation::OperationKind;
-use crate::domain::record::container::ContainerRecord;
-use crate::domain::record::resources::{AppliedResources, ResourceUpdate};
-use crate::domain::runtime::container::ContainerState;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::spec::workload::Resources;
-use crate::domain::status::workload::RejectedResize;
+use crate::domain::protocol::OperationKind;
+use crate::domain::record::{AppliedResources, ContainerRecord, ResourceUpdate};
+use crate::domain::runtime::{ContainerState, EngineError, EngineErrorKind};
+use crate::domain::spec::Resources;
+use crate::domain::status::RejectedResize;
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::backoff;

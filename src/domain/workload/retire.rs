@@ -3,8 +3,8 @@
 use super::restart::backoff;
 use super::{Slot, Workload};
 use crate::domain::ids::ContainerName;
-use crate::domain::record::container::ContainerRecord;
-use crate::domain::runtime::container::Observation;
+use crate::domain::record::ContainerRecord;
+use crate::domain::runtime::Observation;
 use crate::domain::time::BootInstant;
 
 /// Progress in removing the workload's retired containers and its network.

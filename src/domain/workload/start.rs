@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerId, ContainerName, WorkloadKey};
-use crate::domain::protocol::operation::OperationKind;
-use crate::domain::record::container::ContainerRecord;
-use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::container::{ContainerDetails, ContainerState, Observation};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::protocol::OperationKind;
+use crate::domain::record::{ContainerRecord, ResourceUpdate};
+use crate::domain::runtime::{
+    ContainerDetails, ContainerState, EngineError, EngineErrorKind, Observation,
+};
+use crate::domain::spec::WorkloadManifest;
 use crate::domain::time::Millis;
 use crate::domain::timing::Context;
 use crate::domain::workload::observe::assumed_details;

@@ -2,9 +2,8 @@
 
 use super::{Slot, Workload};
 use crate::domain::ids::{ContainerId, TaskId};
-use crate::domain::record::Desired;
-use crate::domain::record::container::StopRequest;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::record::{Desired, StopRequest};
+use crate::domain::runtime::{EngineError, EngineErrorKind};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::limits;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use crate::domain::spec::workload::{LogSpec, Port, Protocol};
+use crate::domain::spec::{LogSpec, Port, Protocol};
 
 /// The annotation that lists the published ports, separated by spaces, each like
 /// `127.0.0.1:8080->80/tcp`.

@@ -11,10 +11,10 @@ use prost::Message;
 
 use super::grpc::connection::{Connection, Stream, TransportError};
 use super::grpc::{Code, Status};
-use crate::domain::runtime::error::EngineErrorKind::{
+use crate::domain::runtime::EngineErrorKind::{
     self, InvalidResponse, InvalidSpec, Timeout, Transient, Unreachable,
 };
-use crate::domain::runtime::error::{EngineError, EngineResult};
+use crate::domain::runtime::{EngineError, EngineResult};
 use crate::engine::cancel_set::CancelSet;
 use crate::engine::timeouts::Timeouts;
 use crate::os::clock;

@@ -9,8 +9,8 @@ use super::wire::cri::{
     LinuxPodSandboxConfig, Mount, PodSandboxConfig, PodSandboxMetadata, PortMapping,
 };
 use super::{resources, runtime_spec, security};
-use crate::domain::protocol::operation::NewContainer;
-use crate::domain::spec::workload::{self, MountSource, Network, Port, Protocol, Spec};
+use crate::domain::protocol::NewContainer;
+use crate::domain::spec::{MountSource, Network, Port, Protocol, Spec, workload};
 
 /// The name of the current log file in a container's log directory.
 pub(super) const LOG_FILE: &str = "log";
@@ -138,8 +138,8 @@ mod tests {
     use super::super::wire::cri::namespace;
     use super::*;
     use crate::domain::ids::{ContainerName, DnsLabel, WorkloadKey};
-    use crate::domain::protocol::operation::AppNetwork;
-    use crate::domain::spec::workload::WorkloadManifest;
+    use crate::domain::protocol::AppNetwork;
+    use crate::domain::spec::WorkloadManifest;
 
     fn new_container(spec: Spec, network: bool) -> NewContainer {
         let label = |text| DnsLabel::parse(text).unwrap();

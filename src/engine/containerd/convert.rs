@@ -7,9 +7,7 @@ use serde::Deserialize;
 use super::annotations::{self, Annotations};
 use super::wire::{containerd, cri};
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::container::{
-    ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
-};
+use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
 use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
 use crate::util::rfc3339;
 use crate::util::text::truncate;

@@ -12,12 +12,12 @@ use super::state_dirs::StateDirs;
 use super::wire::{Id, cri};
 use super::{Containerd, convert, ports, reference, remove, runtime_spec};
 use crate::domain::ids::{ContainerId, Uid};
-use crate::domain::protocol::operation::NewContainer;
-use crate::domain::runtime::container::label;
-use crate::domain::runtime::error::EngineErrorKind::{
+use crate::domain::protocol::NewContainer;
+use crate::domain::runtime::EngineErrorKind::{
     self, Conflict, ContainerNotFound, ImageNotFound, InvalidSpec, NameConflict, Transient,
 };
-use crate::domain::runtime::error::EngineResult;
+use crate::domain::runtime::EngineResult;
+use crate::domain::runtime::container::label;
 use crate::engine::host::paths;
 use crate::limits::SILENT_PULL_TIMEOUT_MS;
 

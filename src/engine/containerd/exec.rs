@@ -19,11 +19,10 @@ use super::grpc::{Code, Status};
 use super::runtime_spec;
 use super::wire::containerd;
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::EngineErrorKind::{
+use crate::domain::runtime::EngineErrorKind::{
     self, Conflict, ContainerNotFound, InvalidResponse, InvalidSpec, Timeout, Transient,
 };
-use crate::domain::runtime::error::{EngineError, EngineResult};
-use crate::domain::runtime::streams::{Attach, Input, Output, Size};
+use crate::domain::runtime::{Attach, EngineError, EngineResult, Input, Output, Size};
 use crate::engine::exec::{self, CALL, ExecInput, OutputPipes};
 use crate::os::{cgroup, clock, random};
 

@@ -7,8 +7,7 @@ use serde::Deserialize;
 use super::client::{Client, Rpc};
 use super::wire::{containerd, cri};
 use super::{Containerd, convert};
-use crate::domain::runtime::error::{EngineErrorKind, EngineResult};
-use crate::domain::runtime::inventory::{ResourceUser, StoredImage};
+use crate::domain::runtime::{EngineErrorKind, EngineResult, ResourceUser, StoredImage};
 
 impl Containerd {
     /// Lists all images in containerd. Never returns a partial list.

@@ -18,8 +18,8 @@ use super::grpc::Code;
 use super::state_dirs::StateDirs;
 use super::wire::containerd::{self, WriteContentRequest};
 use super::{Containerd, reference};
-use crate::domain::runtime::error::EngineErrorKind::{Conflict, InvalidSpec, Timeout, Transient};
-use crate::domain::runtime::error::{EngineError, EngineResult};
+use crate::domain::runtime::EngineErrorKind::{Conflict, InvalidSpec, Timeout, Transient};
+use crate::domain::runtime::{EngineError, EngineResult};
 use crate::engine::archive::{self, Kind};
 use crate::limits::{
     ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, MAX_ARCHIVE_METADATA_BYTES,

@@ -12,7 +12,7 @@ use super::client::{Client, Rpc};
 use super::config::LOG_FILE;
 use super::state_dirs::StateDirs;
 use super::wire::cri;
-use crate::domain::runtime::error::EngineErrorKind;
+use crate::domain::runtime::EngineErrorKind;
 
 const REOPEN: &str = "/runtime.v1.RuntimeService/ReopenContainerLog";
 

@@ -8,8 +8,8 @@ use super::client::Client;
 use super::wire::cri::state::{CREATED, RUNNING};
 use super::{Containerd, log_rotation};
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::EngineErrorKind::{ContainerNotFound, Transient};
-use crate::domain::runtime::error::{EngineError, EngineResult};
+use crate::domain::runtime::EngineErrorKind::{ContainerNotFound, Transient};
+use crate::domain::runtime::{EngineError, EngineResult};
 use crate::engine::logs::files::{Follower, Log};
 use crate::engine::{LogReader, LogRequest};
 

@@ -43,11 +43,10 @@ use super::exec::Exec;
 use super::timeouts::Timeouts;
 use super::trust::{self, Trust, TrustFile};
 use crate::domain::ids::{ContainerId, EngineId, Uid};
-use crate::domain::runtime::capabilities::{Capabilities, EngineInfo};
-use crate::domain::runtime::container::{ContainerDetails, ContainerSummary};
-use crate::domain::runtime::error::EngineResult;
-use crate::domain::runtime::inventory::StoredVolume;
-use crate::domain::runtime::streams::Attach;
+use crate::domain::runtime::{
+    Attach, Capabilities, ContainerDetails, ContainerSummary, EngineInfo, EngineResult,
+    StoredVolume,
+};
 
 /// A client for containerd. Its methods are documented on [`Engine`](super::Engine).
 #[derive(Debug)]

@@ -12,8 +12,8 @@ use super::annotations::{self, Annotations};
 use super::client::{Client, Rpc};
 use super::remove;
 use super::wire::cri::{sandbox_state, state};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
-use crate::domain::spec::workload::Port;
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
+use crate::domain::spec::Port;
 use crate::engine::host::ports;
 
 /// The host ports that are reserved by container starts in progress.

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use super::client::{Client, Rpc, decode};
 use super::wire::containerd;
-use crate::domain::runtime::error::{EngineErrorKind, EngineResult};
+use crate::domain::runtime::{EngineErrorKind, EngineResult};
 use crate::domain::spec::image_ref::{host_of, path_of};
-use crate::domain::status::workload::PullProgress;
+use crate::domain::status::PullProgress;
 use crate::limits::{PULL_LAYERS, SILENT_PULL_TIMEOUT_MS};
 use crate::os::clock;
 

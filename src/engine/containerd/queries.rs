@@ -7,11 +7,9 @@ use super::client::{Client, Rpc};
 use super::convert;
 use super::grpc::{Code, Status};
 use super::wire::{Id, containerd, cri};
-use crate::domain::runtime::container::{ContainerDetails, label};
-use crate::domain::runtime::error::EngineErrorKind::{
-    self, InvalidResponse, Transient, Unreachable,
-};
-use crate::domain::runtime::error::{EngineError, EngineResult};
+use crate::domain::runtime::EngineErrorKind::{self, InvalidResponse, Transient, Unreachable};
+use crate::domain::runtime::container::label;
+use crate::domain::runtime::{ContainerDetails, EngineError, EngineResult};
 
 const CONTAINER_STATUS: &str = "/runtime.v1.RuntimeService/ContainerStatus";
 const STATUS: &str = "/runtime.v1.RuntimeService/Status";

@@ -8,10 +8,10 @@ use super::grpc::{Code, Status};
 use super::queries::is_full_id;
 use super::wire::containerd;
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::EngineErrorKind::{
+use crate::domain::runtime::EngineErrorKind::{
     self, Conflict, ContainerNotFound, InvalidSpec, Transient,
 };
-use crate::domain::runtime::error::EngineResult;
+use crate::domain::runtime::EngineResult;
 use crate::util::signal;
 
 const KILL: &str = "/containerd.services.tasks.v1.Tasks/Kill";

@@ -8,10 +8,10 @@ use super::grpc::Code;
 use super::wire::cri::{LinuxContainerResources, UpdateContainerResourcesRequest};
 use super::{Containerd, runtime_spec};
 use crate::domain::ids::ContainerId;
-use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::error::EngineErrorKind::{ContainerNotFound, InvalidSpec, Transient};
-use crate::domain::runtime::error::EngineResult;
-use crate::domain::spec::workload::Resources;
+use crate::domain::record::ResourceUpdate;
+use crate::domain::runtime::EngineErrorKind::{ContainerNotFound, InvalidSpec, Transient};
+use crate::domain::runtime::EngineResult;
+use crate::domain::spec::Resources;
 use crate::os::capacity;
 
 /// The CPU quota period in microseconds. This is the kernel's default.

@@ -12,14 +12,10 @@ use super::client::{Client, Rpc};
 use super::grpc::{Code, Status};
 use super::wire::{Id, containerd};
 use crate::domain::ids::ContainerId;
+use crate::domain::runtime::EngineErrorKind::{ContainerNotFound, InvalidResponse, Transient};
 use crate::domain::runtime::container::label;
-use crate::domain::runtime::error::EngineErrorKind::{
-    ContainerNotFound, InvalidResponse, Transient,
-};
-use crate::domain::runtime::error::{EngineError, EngineResult};
-use crate::domain::runtime::redact::Environment;
-use crate::domain::spec::security::Tmpfs;
-use crate::domain::spec::workload::{Network, Spec};
+use crate::domain::runtime::{EngineError, EngineResult, Environment};
+use crate::domain::spec::{Network, Spec, Tmpfs};
 
 const GET: &str = "/containerd.services.containers.v1.Containers/Get";
 const UPDATE: &str = "/containerd.services.containers.v1.Containers/Update";
@@ -175,7 +171,7 @@ fn merge_key(item: &Value) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::spec::security::Ulimit;
+    use crate::domain::spec::Ulimit;
 
     #[test]
     fn no_patch_if_cri_covers_all_settings() {

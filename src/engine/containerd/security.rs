@@ -5,8 +5,7 @@ use super::wire::cri::{
     Capability, Device, DnsConfig, LinuxContainerSecurityContext, LinuxSandboxSecurityContext,
     NamespaceOption, SecurityProfile, namespace, profile,
 };
-use crate::domain::spec::security::{SecurityContext, SecurityOpt};
-use crate::domain::spec::workload::{Network, Spec};
+use crate::domain::spec::{Network, SecurityContext, SecurityOpt, Spec};
 
 /// Kernel paths that are hidden from containers because they expose information about the host or
 /// can damage it. The CRI requires the client to list them; these are Docker's defaults.

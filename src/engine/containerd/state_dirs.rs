@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::config::LOG_FILE;
-use crate::domain::runtime::error::EngineErrorKind::Transient;
-use crate::domain::runtime::error::{EngineError, EngineResult};
-use crate::domain::runtime::inventory::{StoredVolume, volume_parts};
-use crate::domain::spec::workload::{MountSource, Spec};
+use crate::domain::runtime::EngineErrorKind::Transient;
+use crate::domain::runtime::inventory::volume_parts;
+use crate::domain::runtime::{EngineError, EngineResult, StoredVolume};
+use crate::domain::spec::{MountSource, Spec};
 use crate::limits::LOG_ORPHAN_MS;
 use crate::os::{atomic_file, clock};
 

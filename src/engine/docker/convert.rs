@@ -6,9 +6,7 @@ use serde_json::value::RawValue;
 
 use super::{health, podman, wire};
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::container::{
-    ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
-};
+use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
 use crate::util::rfc3339;
 
 /// Converts Docker's container list, skipping entries that are malformed or lack bargee's labels. A

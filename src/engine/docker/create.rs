@@ -7,10 +7,9 @@ use serde_json::{Value, json};
 use super::resources::Limits;
 use super::wire::HostPort;
 use super::{health, security};
-use crate::domain::protocol::operation::{AppNetwork, NewContainer};
+use crate::domain::protocol::{AppNetwork, NewContainer};
 use crate::domain::runtime::container::label;
-use crate::domain::spec::health_check::HealthCheck;
-use crate::domain::spec::workload::{LogSpec, Mount, MountSource, Network, Port, Spec};
+use crate::domain::spec::{HealthCheck, LogSpec, Mount, MountSource, Network, Port, Spec};
 
 /// Returns the body of `POST /containers/create`. Null fields are omitted when it is sent.
 pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck>) -> Value {

@@ -5,8 +5,8 @@ use ureq::BodyReader;
 use super::lines::Lines;
 use super::wire::EventLine;
 use crate::domain::ids::{ContainerId, Uid};
-use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
+use crate::domain::protocol::{ContainerAction, ContainerEvent};
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
 use crate::engine::EventStream;
 
 /// The Docker event filter that selects containers with bargee's labels. It lists the actions

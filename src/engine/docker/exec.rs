@@ -16,11 +16,10 @@ use super::transport::{ApiRequest, ErrorKinds, TimeoutClass, Transport};
 use super::wire::IdResponse;
 use super::{Flavor, url};
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::EngineErrorKind::{
+use crate::domain::runtime::EngineErrorKind::{
     Conflict, ContainerNotFound, InvalidSpec, Unreachable,
 };
-use crate::domain::runtime::error::{EngineError, EngineResult};
-use crate::domain::runtime::streams::{Attach, Input, Output, Size};
+use crate::domain::runtime::{Attach, EngineError, EngineResult, Input, Output, Size};
 use crate::engine::exec::{self, CALL, ExecInput};
 use crate::limits::{
     ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, EXEC_START_MS, LOG_CHUNK_BYTES,

@@ -5,9 +5,8 @@ use serde_json::{Value, json};
 
 use super::wire;
 use crate::domain::message::Message;
-use crate::domain::runtime::health;
-use crate::domain::runtime::health::{Health, HealthResult};
-use crate::domain::spec::health_check::HealthCheck;
+use crate::domain::runtime::{Health, HealthResult, health};
+use crate::domain::spec::HealthCheck;
 use crate::domain::time::Millis;
 
 /// Returns the `Healthcheck` field of Docker's container create request.
@@ -56,7 +55,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::domain::spec::health_check::{Check, Test};
+    use crate::domain::spec::{Check, Test};
     use crate::engine::docker::tests::request_body;
     use crate::limits::MAX_HEALTH_MESSAGE_BYTES;
 

@@ -9,10 +9,10 @@ use serde::Deserialize;
 use super::transport::ApiRequest;
 use super::wire::PullLine;
 use super::{Docker, url};
-use crate::domain::runtime::container::OwnerLabels;
-use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, Transient};
-use crate::domain::runtime::error::EngineResult;
-use crate::domain::runtime::inventory::{self, ResourceUser, StoredImage, StoredVolume};
+use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
+use crate::domain::runtime::{
+    EngineResult, OwnerLabels, ResourceUser, StoredImage, StoredVolume, inventory,
+};
 
 /// One entry in the response of `GET /images/json`.
 #[derive(Deserialize)]

@@ -9,7 +9,7 @@ use super::transport::TimeoutClass::{DeferredStream, FiniteStream};
 use super::transport::{ApiRequest, Transport};
 use super::url;
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::{EngineErrorKind, EngineResult};
+use crate::domain::runtime::{EngineErrorKind, EngineResult};
 use crate::engine::cancel_set::{CancelSet, Cancelable};
 use crate::engine::{LogOptions, LogRequest};
 

@@ -43,18 +43,16 @@ use super::host::paths;
 use super::timeouts::Timeouts;
 use super::{EventStream, LogReader, LogRequest};
 use crate::domain::ids::{ContainerId, EngineId, EngineKind};
-use crate::domain::protocol::operation::{AppNetwork, NewContainer};
-use crate::domain::runtime::capabilities::EngineInfo;
-use crate::domain::runtime::container::{
-    ContainerDetails, ContainerState, ContainerSummary, label,
-};
-use crate::domain::runtime::error::EngineErrorKind::{
+use crate::domain::protocol::{AppNetwork, NewContainer};
+use crate::domain::runtime::EngineErrorKind::{
     Conflict, ContainerNotFound, ImageNotFound, InvalidResponse, InvalidSpec, NameConflict,
     Timeout, Transient, Unreachable,
 };
-use crate::domain::runtime::error::{EngineError, EngineResult};
-use crate::domain::runtime::redact::Environment;
-use crate::domain::runtime::streams::Attach;
+use crate::domain::runtime::container::label;
+use crate::domain::runtime::{
+    Attach, ContainerDetails, ContainerState, ContainerSummary, EngineError, EngineInfo,
+    EngineResult, Environment,
+};
 use crate::limits::ENGINE_STATE_LAG_POLL_INTERVAL_MS;
 use crate::os::clock;
 

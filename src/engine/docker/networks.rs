@@ -8,9 +8,9 @@ use serde_json::json;
 
 use super::transport::{ApiRequest, Transport};
 use super::{create, url, wire};
+use crate::domain::runtime::EngineErrorKind::{InvalidSpec, NetworkNotFound, Transient};
+use crate::domain::runtime::EngineResult;
 use crate::domain::runtime::container::{NETWORK_PREFIX, label};
-use crate::domain::runtime::error::EngineErrorKind::{InvalidSpec, NetworkNotFound, Transient};
-use crate::domain::runtime::error::EngineResult;
 
 /// The maximum number of attempts to create a network. The engine scans the host's interfaces for a
 /// free subnet, and fails if one disappears during the scan, which happens whenever a container

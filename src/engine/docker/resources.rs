@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use super::transport::ApiRequest;
 use super::{Docker, podman, url};
 use crate::domain::ids::ContainerId;
-use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::error::EngineErrorKind::{Conflict, ContainerNotFound, InvalidSpec};
-use crate::domain::runtime::error::EngineResult;
-use crate::domain::spec::workload::Resources;
+use crate::domain::record::ResourceUpdate;
+use crate::domain::runtime::EngineErrorKind::{Conflict, ContainerNotFound, InvalidSpec};
+use crate::domain::runtime::EngineResult;
+use crate::domain::spec::Resources;
 use crate::os::capacity;
 
 /// The CPU quota period in microseconds. This is the kernel's default.

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::domain::spec::security::{Device, SecurityContext, Tmpfs};
+use crate::domain::spec::{Device, SecurityContext, Tmpfs};
 
 /// Returns the security, namespace and device fields of Docker's `HostConfig` that are set.
 pub(super) fn host_config_fields(security: &SecurityContext) -> Vec<(&'static str, Value)> {

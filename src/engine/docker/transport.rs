@@ -15,12 +15,11 @@ use ureq::{Agent, Body, BodyReader};
 
 use super::version::{ApiVersion, NEWEST_TESTED};
 use super::{Flavor, podman, url, wire};
-use crate::domain::runtime::capabilities::{Capabilities, EngineInfo};
-use crate::domain::runtime::error::EngineErrorKind::{
+use crate::domain::runtime::EngineErrorKind::{
     self, Conflict, InvalidResponse, InvalidSpec, Timeout, Transient, Unreachable,
 };
-use crate::domain::runtime::error::{EngineError, EngineResult};
-use crate::domain::spec::registry::Secret;
+use crate::domain::runtime::{Capabilities, EngineError, EngineInfo, EngineResult};
+use crate::domain::spec::Secret;
 use crate::engine::cancel_set::Cancelable;
 use crate::engine::timeouts::Timeouts;
 use crate::limits;

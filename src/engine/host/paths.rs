@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
-use crate::domain::spec::workload::Spec;
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
+use crate::domain::spec::Spec;
 
 /// Checks that every bind mount source exists. Fails with `InvalidSpec`, naming the first missing
 /// path.

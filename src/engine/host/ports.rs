@@ -3,8 +3,8 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
 
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
-use crate::domain::spec::workload::{Port, Protocol};
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
+use crate::domain::spec::{Port, Protocol};
 
 /// Checks that the host ports in `ports` are free by briefly binding each one. Fails with a
 /// `Transient` error that names the first unavailable port.

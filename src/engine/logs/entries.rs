@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use crate::domain::runtime::streams::LogItem;
+use crate::domain::runtime::LogItem;
 use crate::limits::{ENGINE_LINE_BYTES, MAX_ENGINE_MESSAGE_BYTES};
 use crate::os::http::stdcopy::{self, Frames, GAP};
 use crate::util::rfc3339;

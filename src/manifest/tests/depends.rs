@@ -1,8 +1,8 @@
 //! Tests for parsing, validating and rendering `spec.dependsOn`.
 
 use super::*;
-use crate::domain::spec::dependency::{Condition, OnUpdate};
 use crate::domain::spec::hash::spec_hash;
+use crate::domain::spec::{Condition, OnUpdate};
 use crate::limits::MAX_DEPENDENCIES;
 
 /// Parses `line` as the `dependsOn` of a workload in the application `default`.

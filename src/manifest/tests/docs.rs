@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::domain::spec::engine_support::{Support, TABLE};
+use crate::domain::spec::Support;
+use crate::domain::spec::engine_support::TABLE;
 use crate::yaml::field::Schema;
 
 const PAGE: &str = include_str!("../../../docs/manifest.md");

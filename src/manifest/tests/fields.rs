@@ -2,7 +2,7 @@
 //! invalid ones.
 
 use super::*;
-use crate::domain::spec::workload::{MountSource, Network, PullPolicy, Rerun, RestartPolicy};
+use crate::domain::spec::{MountSource, Network, PullPolicy, Rerun, RestartPolicy};
 use crate::domain::time::Millis;
 
 #[test]

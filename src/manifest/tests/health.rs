@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::domain::spec::hash::spec_hash;
-use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
+use crate::domain::spec::{Check, HealthCheck, OnUnhealthy, Test};
 use crate::domain::time::Millis;
 
 /// Parses `line` as a workload's `healthCheck`.

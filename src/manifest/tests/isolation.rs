@@ -2,8 +2,7 @@
 
 use super::*;
 use crate::domain::spec::hash::spec_hash;
-use crate::domain::spec::security::{Device, SecurityOpt, Tmpfs, Ulimit};
-use crate::domain::spec::workload::Network;
+use crate::domain::spec::{Device, Network, SecurityOpt, Tmpfs, Ulimit};
 use crate::manifest::workload::render;
 
 /// One non-default value for each field, in the order of the documentation.
@@ -455,7 +454,8 @@ const SAMPLES: &[(&str, &str, &str)] = &[
 
 #[test]
 fn every_unsupported_field_is_rejected_on_apply() {
-    use crate::domain::spec::engine_support::{Support, TABLE};
+    use crate::domain::spec::Support;
+    use crate::domain::spec::engine_support::TABLE;
     for engine in EngineKind::ALL {
         for row in TABLE.iter().filter(|row| row.is_used.is_some()) {
             let is_sample =

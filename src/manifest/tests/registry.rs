@@ -1,7 +1,7 @@
 //! Tests for manifest documents of kind `Registry`.
 
 use super::*;
-use crate::domain::spec::registry::{Login, Password, Secret};
+use crate::domain::spec::{Login, Password, Secret};
 
 fn registry(spec: &str) -> String {
     format!("apiVersion: bargee/v1\nkind: Registry\nmetadata: {{name: corp}}\nspec:\n{spec}")

@@ -7,12 +7,10 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::domain::ids::{DnsLabel, WorkloadKey};
-use crate::domain::spec::dependency::{Condition, Dependency, OnUpdate};
-use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
-use crate::domain::spec::security::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
-use crate::domain::spec::workload::{
-    CrashLoopPolicy, EnvFile, LogSpec, Mount, MountSource, Network, Port, Protocol, PullPolicy,
-    Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec,
+use crate::domain::spec::{
+    Check, Condition, CrashLoopPolicy, Dependency, Device, EnvFile, HealthCheck, LogSpec, Mount,
+    MountSource, Network, OnUnhealthy, OnUpdate, Port, Protocol, PullPolicy, Rerun, Resources,
+    RestartPolicy, RestartSpec, SecurityContext, SecurityOpt, Spec, StopSpec, Test, Tmpfs, Ulimit,
 };
 use crate::domain::time::Millis;
 use crate::manifest::workload::render;

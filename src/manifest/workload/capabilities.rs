@@ -1,6 +1,6 @@
 //! Parses a container's privileges: groups, capabilities and security options.
 
-use crate::domain::spec::security::SecurityOpt;
+use crate::domain::spec::SecurityOpt;
 use crate::manifest::strings::is_single_word;
 use crate::util::text::must_be;
 use crate::yaml::field::Field;

@@ -5,11 +5,9 @@ use std::sync::Arc;
 
 use super::{depends, env, health, kernel, ports, render, security, volumes};
 use crate::domain::ids::{DnsLabel, WorkloadKey};
-use crate::domain::spec::engine_support;
-use crate::domain::spec::registry::Registry;
-use crate::domain::spec::workload::{
-    LogSpec, Network, PullPolicy, Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec,
-    WorkloadManifest,
+use crate::domain::spec::{
+    LogSpec, Network, PullPolicy, Registry, Rerun, Resources, RestartPolicy, RestartSpec, Spec,
+    StopSpec, WorkloadManifest, engine_support,
 };
 use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};

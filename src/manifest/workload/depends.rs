@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::domain::ids::{DnsLabel, WorkloadKey};
-use crate::domain::spec::dependency::{Condition, Dependency, OnUpdate};
-use crate::domain::spec::workload::Spec;
+use crate::domain::spec::{Condition, Dependency, OnUpdate, Spec};
 use crate::limits::MAX_DEPENDENCIES;
-use crate::manifest::enums::choice;
+use crate::manifest::enums::{self, choice};
+use crate::manifest::schema;
 use crate::manifest::validate_set::ParseContext;
-use crate::manifest::{enums, schema};
 use crate::util::text::quoted;
 use crate::yaml::field::Field;
 

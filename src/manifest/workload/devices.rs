@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::volumes::{is_target, normalize_path};
-use crate::domain::spec::security::{Device, Tmpfs};
+use crate::domain::spec::{Device, Tmpfs};
 use crate::util::size::{format_size, size};
 use crate::util::text::quoted;
 use crate::yaml::field::Field;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::domain::spec::workload::EnvFile;
+use crate::domain::spec::EnvFile;
 use crate::manifest::strings::name_error;
 use crate::manifest::{schema, strings};
 use crate::yaml::Value;

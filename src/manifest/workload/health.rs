@@ -1,7 +1,6 @@
 //! Parses `spec.healthCheck`.
 
-use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
-use crate::domain::spec::workload::RestartPolicy;
+use crate::domain::spec::{Check, HealthCheck, OnUnhealthy, RestartPolicy, Test};
 use crate::limits::{HEALTH_RETRIES_MAX, MIN_HEALTH_PERIOD_MS};
 use crate::manifest::enums::choice;
 use crate::manifest::quantity::{duration, number};

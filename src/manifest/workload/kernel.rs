@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::domain::spec::security::Ulimit;
+use crate::domain::spec::Ulimit;
 use crate::manifest::schema;
 use crate::util::text::{digits, must_be};
 use crate::yaml::field::Field;

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use crate::domain::spec::workload::{Network, Port, Protocol};
+use crate::domain::spec::{Network, Port, Protocol};
 use crate::manifest::validate_set::ParseContext;
 use crate::util::text::{digits, quoted};
 use crate::yaml::field::Field;

@@ -9,9 +9,7 @@ use serde_json::{Value, json};
 
 use super::{depends, devices, health, kernel, ports, volumes};
 use crate::domain::ids::WorkloadKey;
-use crate::domain::spec::health_check::HealthCheck;
-use crate::domain::spec::security::SecurityContext;
-use crate::domain::spec::workload::{Resources, Spec};
+use crate::domain::spec::{HealthCheck, Resources, SecurityContext, Spec};
 use crate::manifest::enums;
 use crate::util::size::format_size;
 

@@ -4,8 +4,7 @@
 
 use super::volumes::normalize_path;
 use super::{capabilities, devices, hosts, kernel};
-use crate::domain::spec::security::SecurityContext;
-use crate::domain::spec::workload::{Network, Spec};
+use crate::domain::spec::{Network, SecurityContext, Spec};
 use crate::manifest::{enums, quantity};
 
 use crate::yaml::field::Members;

@@ -1,7 +1,7 @@
 //! Parses and renders mounts: `name:/path[:ro]` and `/host/path:/path[:ro,mounted]`.
 
 use super::devices::list_with_unique_targets;
-use crate::domain::spec::workload::{Mount, MountSource};
+use crate::domain::spec::{Mount, MountSource};
 use crate::limits::MANIFEST_NAME_BYTES;
 use crate::manifest::strings::is_object_name;
 use crate::util::text::quoted;

@@ -21,9 +21,8 @@ use super::snapshot::{Snapshot, SnapshotFile};
 use super::uncertain::UncertainWrites;
 use super::{OpenedStore, Settings, Store, StoredManifestParser, migrate, to_store_error};
 use crate::domain::ids::{EngineId, EngineKind};
-use crate::domain::record::WorkloadRecord;
-use crate::domain::record::journal_entry::{Entry, Seq};
-use crate::domain::spec::registry::Registries;
+use crate::domain::record::{Entry, Seq, WorkloadRecord};
+use crate::domain::spec::Registries;
 use crate::store::rows::meta::Meta;
 use crate::util::text::join_limited;
 

@@ -8,9 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::domain::ids::{Origin, Source};
-use crate::domain::record::Desired;
-use crate::domain::record::one_off::OneOffRun;
-use crate::domain::spec::workload::WorkloadManifest;
+use crate::domain::record::{Desired, OneOffRun};
+use crate::domain::spec::WorkloadManifest;
 use crate::domain::time::Millis;
 use crate::store::StoredManifestParser;
 

@@ -2,10 +2,8 @@
 
 use super::registry;
 use crate::domain::ids::{BootId, EngineKind};
-use crate::domain::protocol::commit::Write;
-use crate::domain::record::managed_images::ManagedImages;
-use crate::domain::record::migration::EngineMigration;
-use crate::domain::record::quiesce::Quiesce;
+use crate::domain::protocol::Write;
+use crate::domain::record::{EngineMigration, ManagedImages, Quiesce};
 use crate::domain::time::BootInstant;
 
 /// A key in the store's `meta` table.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::common::{self, OriginRow};
 use crate::domain::ids::DnsLabel;
-use crate::domain::spec::registry::{Login, Password, Registries, Registry, Secret};
+use crate::domain::spec::{Login, Password, Registries, Registry, Secret};
 
 /// The stored JSON form of a registry.
 #[derive(Serialize, Deserialize)]

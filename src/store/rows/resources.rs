@@ -4,8 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::common::is_default;
-use crate::domain::record::resources::AppliedResources;
-use crate::domain::spec::workload::Resources;
+use crate::domain::record::AppliedResources;
+use crate::domain::spec::Resources;
 
 /// The stored form of the resource limits that a container is known to have.
 #[derive(Serialize, Deserialize, PartialEq, Default)]

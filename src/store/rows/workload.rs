@@ -14,15 +14,12 @@ use super::common::{
 use super::resources::AppliedResourcesRow;
 use crate::domain::ids::{BootId, ContainerId, ContainerName, SpecHash, Uid};
 use crate::domain::message::Message;
-use crate::domain::record::container::{
-    ContainerRecord, Exit, ExitReason, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
-};
-use crate::domain::record::restart_history::RestartHistory;
 use crate::domain::record::{
-    Backoff, BootScopedInstant, Errors, FailedUpdate, FailureOutput, RequestCount, Requests, Retry,
-    RunHistory, WorkloadRecord,
+    Backoff, BootScopedInstant, ContainerRecord, Errors, Exit, ExitReason, FailedUpdate,
+    FailureOutput, NextStart, RequestCount, Requests, RestartHistory, Retry, RollbackTarget, Run,
+    RunHealth, RunHistory, StopRequest, WorkloadRecord,
 };
-use crate::domain::runtime::health::Health;
+use crate::domain::runtime::Health;
 use crate::domain::time::BootInstant;
 use crate::store::StoredManifestParser;
 use crate::store::checksum::Checksum;

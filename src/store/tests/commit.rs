@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::domain::ids::{EngineId, EngineKind};
 use crate::domain::message::Message;
-use crate::domain::record::quiesce::Quiesce;
+use crate::domain::record::Quiesce;
 use crate::domain::runtime::health::failure_message;
 use crate::domain::time::BootInstant;
 use crate::store::database::RawRow;

@@ -14,20 +14,15 @@ use crate::domain::ids::{
     BootId, CommitId, ContainerId, ContainerName, DnsLabel, Origin, Source, SpecHash, Uid,
     WorkloadKey,
 };
-use crate::domain::protocol::commit::{Commit, Write};
-use crate::domain::record::container::{
-    ContainerRecord, Exit, ExitReason, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
-};
-use crate::domain::record::journal_entry::{Entry as JournalEntry, Intent, Seq};
-use crate::domain::record::one_off::OneOffRun;
-use crate::domain::record::resources::AppliedResources;
-use crate::domain::record::restart_history::RestartHistory;
+use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::{
-    Backoff, BootScopedInstant, Desired, Errors, FailedUpdate, FailureOutput, RequestCount,
-    Requests, Retry, RunHistory, WorkloadRecord,
+    AppliedResources, Backoff, BootScopedInstant, ContainerRecord, Desired, Entry as JournalEntry,
+    Errors, Exit, ExitReason, FailedUpdate, FailureOutput, Intent, NextStart, OneOffRun,
+    RequestCount, Requests, RestartHistory, Retry, RollbackTarget, Run, RunHealth, RunHistory, Seq,
+    StopRequest, WorkloadRecord,
 };
-use crate::domain::runtime::health::Health;
-use crate::domain::spec::workload::{EnvFile, Resources, Spec, WorkloadManifest};
+use crate::domain::runtime::Health;
+use crate::domain::spec::{EnvFile, Resources, Spec, WorkloadManifest};
 use crate::domain::time::{BootInstant, Millis};
 
 mod bit_flips;

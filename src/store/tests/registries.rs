@@ -4,7 +4,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;
-use crate::domain::spec::registry::{Login, Password, Registries, Registry, Secret};
+use crate::domain::spec::{Login, Password, Registries, Registry, Secret};
 
 fn registries(password: &str) -> Arc<Registries> {
     let registry = |name: &str, password| {

@@ -2,7 +2,7 @@
 //! entries.
 
 use super::*;
-use crate::domain::protocol::commit::Write;
+use crate::domain::protocol::Write;
 use crate::limits::ENTRY_TEXT_BYTES;
 use crate::store::checksum::Checksum;
 use crate::store::error::EntryProblem;

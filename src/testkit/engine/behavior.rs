@@ -1,6 +1,6 @@
 //! Observable differences between the supported container engines.
 
-use crate::domain::runtime::capabilities::Capabilities;
+use crate::domain::runtime::Capabilities;
 
 /// Selects which real engine a [`FakeEngine`](super::FakeEngine) imitates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

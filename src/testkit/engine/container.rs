@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::message::Message;
-use crate::domain::runtime::container::{
-    ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
+use crate::domain::runtime::health::failure_message;
+use crate::domain::runtime::{
+    ContainerDetails, ContainerState, ContainerSummary, Health, HealthResult, OwnerLabels,
 };
-use crate::domain::runtime::health::{Health, HealthResult, failure_message};
-use crate::domain::spec::workload::Resources;
+use crate::domain::spec::Resources;
 
 /// A container of a [`FakeEngine`](super::FakeEngine).
 #[derive(Clone, Debug, PartialEq)]

@@ -8,12 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerId, Uid};
-use crate::domain::protocol::event::{ContainerAction, ContainerEvent};
-use crate::domain::protocol::operation::NewContainer;
-use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::container::{ContainerState, ContainerSummary, OwnerLabels};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::runtime::health::Health;
+use crate::domain::protocol::{ContainerAction, ContainerEvent, NewContainer};
+use crate::domain::record::ResourceUpdate;
+use crate::domain::runtime::{
+    ContainerState, ContainerSummary, EngineError, EngineErrorKind, Health, OwnerLabels,
+};
 
 mod behavior;
 mod container;

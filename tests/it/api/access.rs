@@ -3,9 +3,8 @@
 use crate::support::fake_backend::{DB, modified};
 use bargee::api::backend::role::Role;
 use bargee::domain::runtime::health::failure_message;
-use bargee::domain::spec::dependency::{Condition, UnmetDependency};
-use bargee::domain::status::reason::StatusReason;
-use bargee::domain::status::state::State;
+use bargee::domain::spec::{Condition, UnmetDependency};
+use bargee::domain::status::{State, StatusReason};
 
 use bargee::limits;
 

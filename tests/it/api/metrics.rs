@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use bargee::domain::runtime::health::Health;
+use bargee::domain::runtime::Health;
 
 use crate::api::http::get;
 use crate::support::fake_backend::{FakeBackend, WEB, modified, serve, view};

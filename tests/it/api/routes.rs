@@ -5,13 +5,11 @@ use std::sync::Arc;
 use crate::support::fake_backend::{modified, restarting};
 use bargee::api::backend::BackendError;
 use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
-use bargee::domain::protocol::request::WorkloadAction;
-use bargee::domain::protocol::response::{Applied, Change, Rejection};
-use bargee::domain::spec::workload::ValidationError;
-use bargee::domain::status::condition::ConditionType;
-use bargee::domain::status::state::{RuntimeState, State};
-use bargee::domain::status::task::TaskState;
-use bargee::domain::status::workload::{PullProgress, WorkloadStatus};
+use bargee::domain::protocol::{Applied, Change, Rejection, WorkloadAction};
+use bargee::domain::spec::ValidationError;
+use bargee::domain::status::{
+    ConditionType, PullProgress, RuntimeState, State, TaskState, WorkloadStatus,
+};
 use bargee::domain::time::{BootInstant, Now};
 use bargee::limits;
 use serde_json::json;

@@ -1,6 +1,6 @@
 //! Tests the streaming responses for logs and events.
 
-use bargee::domain::status::state::State;
+use bargee::domain::status::State;
 use bargee::limits;
 use serde_json::{Value, json};
 

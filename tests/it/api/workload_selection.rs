@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bargee::api::select::select;
 use bargee::domain::record::Desired;
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::status::WorkloadStatus;
 
 use crate::support::fake_backend::{DB, JOB, WEB, view};
 

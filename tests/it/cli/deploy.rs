@@ -9,12 +9,12 @@ use std::sync::Arc;
 use crate::support::fake_backend::{downloading, modified};
 use bargee::api::backend::BackendError;
 use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
-use bargee::domain::protocol::response::{Applied, Change};
-use bargee::domain::runtime::error::PullErrorReason;
-use bargee::domain::spec::workload::ValidationError;
-use bargee::domain::status::reason::StatusReason;
-use bargee::domain::status::state::{RuntimeState, State};
-use bargee::domain::status::workload::{PullProgress, RolloutPhase, WorkloadStatus};
+use bargee::domain::protocol::{Applied, Change};
+use bargee::domain::runtime::PullErrorReason;
+use bargee::domain::spec::ValidationError;
+use bargee::domain::status::{
+    PullProgress, RolloutPhase, RuntimeState, State, StatusReason, WorkloadStatus,
+};
 use bargee::limits;
 use insta::assert_snapshot;
 

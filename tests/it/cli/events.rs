@@ -4,9 +4,8 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use bargee::cli::{Exit, Outcome};
-use bargee::domain::runtime::health::Health;
-use bargee::domain::status::state::State;
-use bargee::domain::status::transition::Transition;
+use bargee::domain::runtime::Health;
+use bargee::domain::status::{State, Transition};
 use insta::assert_snapshot;
 
 use crate::cli::terminal::Terminal;

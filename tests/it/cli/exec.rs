@@ -1,7 +1,7 @@
 //! `bargee exec` and its API route.
 
-use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
-use bargee::domain::runtime::streams::Output::{self, Err, Exited, Out};
+use bargee::domain::runtime::Output::{self, Err, Exited, Out};
+use bargee::domain::runtime::{EngineError, EngineErrorKind};
 use crossbeam_channel::Sender;
 use insta::assert_snapshot;
 

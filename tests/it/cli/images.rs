@@ -4,16 +4,14 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bargee::api::backend::{BackendError, PruneResult, WithUsers};
 use bargee::domain::ids::Uid;
-use bargee::domain::protocol::request::Request;
-use bargee::domain::protocol::response::Rejection;
-use bargee::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
-use bargee::domain::runtime::inventory::{
-    StoredImage, StoredVolume, users_of_image, users_of_volume,
+use bargee::domain::protocol::{Rejection, Request};
+use bargee::domain::runtime::inventory::{users_of_image, users_of_volume};
+use bargee::domain::runtime::{
+    EngineError, EngineErrorKind, PullErrorReason, StoredImage, StoredVolume,
 };
-use bargee::domain::spec::workload::{Mount, MountSource};
+use bargee::domain::spec::{Mount, MountSource};
 use bargee::domain::status::inventory::workload_usage;
-use bargee::domain::status::task::{Task, TaskAction, TaskState};
-use bargee::domain::status::workload::PullProgress;
+use bargee::domain::status::{PullProgress, Task, TaskAction, TaskState};
 use insta::assert_snapshot;
 use serde_json::json;
 

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use bargee::api::backend::BackendError;
 use bargee::domain::ids::{ContainerId, ContainerName, Uid};
-use bargee::domain::protocol::request::Request;
-use bargee::domain::protocol::response::Rejection;
-use bargee::domain::record::journal_entry::{Entry, Intent, Seq};
-use bargee::domain::status::condition::ConditionType;
+use bargee::domain::protocol::{Rejection, Request};
+use bargee::domain::record::{Entry, Intent, Seq};
+use bargee::domain::status::ConditionType;
 use insta::assert_snapshot;
 use serde_json::json;
 

@@ -2,11 +2,8 @@
 
 use bargee::api::backend::BackendError;
 use bargee::cli::Clock;
-use bargee::domain::protocol::request::WorkloadAction;
-use bargee::domain::protocol::response::Rejection;
-use bargee::domain::status::reason::StatusReason;
-use bargee::domain::status::task::TaskState;
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::protocol::{Rejection, WorkloadAction};
+use bargee::domain::status::{StatusReason, TaskState, WorkloadStatus};
 use insta::assert_snapshot;
 
 use crate::cli::terminal::{CommandOutput, Terminal};

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use bargee::domain::ids::ContainerId;
-use bargee::domain::status::state::State;
-use bargee::domain::status::transition::Transition;
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::status::{State, Transition, WorkloadStatus};
 use insta::assert_snapshot;
 
 use crate::api::http::Connection;

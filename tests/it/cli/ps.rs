@@ -2,10 +2,8 @@
 
 use crate::support::fake_backend::{downloading, modified, restarting};
 use bargee::domain::record::Desired;
-use bargee::domain::runtime::health::Health;
-use bargee::domain::status::reason::StatusReason;
-use bargee::domain::status::state::{RuntimeState, State};
-use bargee::domain::status::workload::{PullProgress, WorkloadStatus};
+use bargee::domain::runtime::Health;
+use bargee::domain::status::{PullProgress, RuntimeState, State, StatusReason, WorkloadStatus};
 use bargee::domain::time::{BootInstant, Millis};
 use insta::assert_snapshot;
 

@@ -4,11 +4,9 @@ use std::sync::Arc;
 
 use crate::support::fake_backend::{modified, restarting};
 use bargee::domain::ids::{BootId, Uid};
-use bargee::domain::protocol::request::Request;
-use bargee::domain::protocol::response::{Applied, Change};
-use bargee::domain::record::quiesce::Quiesce;
-use bargee::domain::status::state::{RuntimeState, State};
-use bargee::domain::status::task::TaskState;
+use bargee::domain::protocol::{Applied, Change, Request};
+use bargee::domain::record::Quiesce;
+use bargee::domain::status::{RuntimeState, State, TaskState};
 
 use bargee::domain::time::{BootInstant, Millis};
 use insta::assert_snapshot;

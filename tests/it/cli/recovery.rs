@@ -1,8 +1,7 @@
 //! The API and the CLI while the agent is_replaying its journal after a restart.
 
 use bargee::cli::Clock;
-use bargee::domain::status::node::ReplayProgress;
-use bargee::domain::status::task::TaskState;
+use bargee::domain::status::{ReplayProgress, TaskState};
 use bargee::limits;
 use serde_json::json;
 

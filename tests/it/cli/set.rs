@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use crate::cli::terminal::Terminal;
 use crate::support::fake_backend::{FakeBackend, WEB, modified, serve, view};
-use bargee::domain::protocol::response::{Applied, Change};
-use bargee::domain::status::workload::{RejectedResize, WorkloadStatus};
+use bargee::domain::protocol::{Applied, Change};
+use bargee::domain::status::{RejectedResize, WorkloadStatus};
 
 #[test]
 fn changes_only_the_given_limits() {

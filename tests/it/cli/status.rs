@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use bargee::domain::status::condition::ConditionType;
-use bargee::domain::status::node::{JournalCounts, ManifestDirStatus};
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::status::{ConditionType, JournalCounts, ManifestDirStatus, WorkloadStatus};
 use insta::assert_snapshot;
 use serde_json::json;
 

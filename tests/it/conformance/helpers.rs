@@ -7,12 +7,10 @@ use std::thread;
 use std::time::Duration;
 
 use bargee::domain::ids::{ContainerId, ContainerName, DnsLabel, WorkloadKey};
-use bargee::domain::protocol::event::{ContainerAction, ContainerEvent};
-use bargee::domain::protocol::operation::{AppNetwork, NewContainer};
-use bargee::domain::runtime::container::{ContainerDetails, label};
-use bargee::domain::spec::workload::{
-    LogSpec, Network, PullPolicy, RestartPolicy, Spec, WorkloadManifest,
-};
+use bargee::domain::protocol::{AppNetwork, ContainerAction, ContainerEvent, NewContainer};
+use bargee::domain::runtime::ContainerDetails;
+use bargee::domain::runtime::container::label;
+use bargee::domain::spec::{LogSpec, Network, PullPolicy, RestartPolicy, Spec, WorkloadManifest};
 use bargee::domain::time::Millis;
 
 use crate::conformance::engines::EngineUnderTest;

@@ -2,7 +2,8 @@
 //! reason.
 
 use bargee::domain::ids::EngineKind;
-use bargee::domain::spec::engine_support::{FieldSupport, Support, TABLE};
+use bargee::domain::spec::engine_support::TABLE;
+use bargee::domain::spec::{FieldSupport, Support};
 
 /// Defines a test for each case and a list of their names. Tests on a real engine are ignored by
 /// `cargo test`.

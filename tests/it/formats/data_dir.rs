@@ -3,11 +3,11 @@
 use std::fs;
 
 use bargee::domain::ids::{EngineKind, Source};
-use bargee::domain::record::container::NextStart;
-use bargee::domain::record::journal_entry::{Intent, Seq};
-use bargee::domain::record::{Desired, FailureOutput, Retry, WorkloadRecord};
-use bargee::domain::runtime::health::Health;
-use bargee::domain::spec::registry::Password;
+use bargee::domain::record::{
+    Desired, FailureOutput, Intent, NextStart, Retry, Seq, WorkloadRecord,
+};
+use bargee::domain::runtime::Health;
+use bargee::domain::spec::Password;
 use bargee::store::OpenedStore;
 
 use super::{DataDir, fixture_path, record};

@@ -7,7 +7,7 @@ use std::fs;
 use std::sync::Arc;
 
 use bargee::domain::ids::CommitId;
-use bargee::domain::protocol::commit::{Commit, Write};
+use bargee::domain::protocol::{Commit, Write};
 use bargee::store::OpenedStore;
 use rusqlite::params;
 use rusqlite::types::Value;

@@ -2,8 +2,8 @@
 
 use std::fs;
 
+use bargee::domain::spec::WorkloadManifest;
 use bargee::domain::spec::hash::spec_hash;
-use bargee::domain::spec::workload::WorkloadManifest;
 use bargee::manifest;
 
 use super::{DataDir, fixture_path, record};

@@ -16,7 +16,7 @@ use std::{env, thread};
 
 use bargee::api::wire::{List, Status, Transition, Workload};
 use bargee::domain::ids::{ContainerId, EngineKind};
-use bargee::domain::runtime::container::ContainerSummary;
+use bargee::domain::runtime::ContainerSummary;
 use bargee::domain::timing::Timing;
 use bargee::engine::{Engine, Timeouts};
 use bargee::os::clock;

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bargee::domain::ids::{ContainerName, DnsLabel, WorkloadKey};
-use bargee::domain::protocol::operation::NewContainer;
-use bargee::domain::runtime::container::{ContainerDetails, ContainerState, OwnerLabels, label};
-use bargee::domain::spec::workload::{Network, Spec, WorkloadManifest};
+use bargee::domain::protocol::NewContainer;
+use bargee::domain::runtime::container::label;
+use bargee::domain::runtime::{ContainerDetails, ContainerState, OwnerLabels};
+use bargee::domain::spec::{Network, Spec, WorkloadManifest};
 use bargee::engine::Engine;
 use serde_json::{Value, json};
 

@@ -23,19 +23,13 @@ use bargee::api::wire::{Accepted, MessageResponse, Settings};
 use bargee::api::{self, Server, ServerOptions};
 use bargee::domain::ids::{ContainerId, TaskId, Uid};
 use bargee::domain::message::Message;
-use bargee::domain::protocol::request::{Request, WorkloadAction};
-use bargee::domain::protocol::response::Applied;
-use bargee::domain::record::journal_entry::Entry;
-use bargee::domain::record::one_off::OneOffRun;
+use bargee::domain::protocol::{Applied, Request, WorkloadAction};
+use bargee::domain::record::{Entry, OneOffRun};
 use bargee::domain::resources::Capacity;
-use bargee::domain::runtime::capabilities::EngineInfo;
-use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
-use bargee::domain::runtime::inventory::{StoredImage, StoredVolume};
-use bargee::domain::runtime::streams::{Attach, LogItem, Output};
-use bargee::domain::status::node::NodeStatus;
-use bargee::domain::status::task::{Task, TaskState};
-use bargee::domain::status::transition::Transition;
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::runtime::{
+    Attach, EngineError, EngineErrorKind, EngineInfo, LogItem, Output, StoredImage, StoredVolume,
+};
+use bargee::domain::status::{NodeStatus, Task, TaskState, Transition, WorkloadStatus};
 use bargee::domain::time::{BootInstant, Millis, Now};
 use crossbeam_channel::Receiver;
 use parking_lot::{Condvar, Mutex};

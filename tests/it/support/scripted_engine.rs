@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use bargee::domain::runtime::container::ContainerState;
+use bargee::domain::runtime::ContainerState;
 use bargee::os::clock;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde_json::json;

@@ -4,15 +4,11 @@
 use std::sync::Arc;
 
 use bargee::domain::ids::{ContainerId, OperationId};
-use bargee::domain::protocol::effect::Effect;
-use bargee::domain::protocol::operation::{Operation, OperationKind, Signal};
-use bargee::domain::record::container::ContainerRecord;
-use bargee::domain::record::journal_entry::Entry;
-use bargee::domain::record::{Desired, WorkloadRecord};
-use bargee::domain::runtime::container::ContainerState;
-use bargee::domain::runtime::health::Health;
+use bargee::domain::protocol::{Effect, Operation, OperationKind, Signal};
+use bargee::domain::record::{ContainerRecord, Desired, Entry, WorkloadRecord};
+use bargee::domain::runtime::{ContainerState, Health};
 use bargee::domain::spec::hash::spec_hash;
-use bargee::domain::status::state::State;
+use bargee::domain::status::State;
 use bargee::testkit::FakeContainer;
 
 use crate::agent::STORE_ID;

@@ -4,13 +4,11 @@
 use std::collections::BTreeSet;
 
 use bargee::domain::ids::{ContainerId, Source, Uid};
-use bargee::domain::protocol::scan::{FileState, ScanResult};
+use bargee::domain::protocol::{FileState, ScanResult};
 use bargee::domain::record::Desired;
 use bargee::domain::resources::cpuset;
-use bargee::domain::spec::workload::{CrashLoopPolicy, RestartPolicy};
-use bargee::domain::status::node::JournalCounts;
-use bargee::domain::status::state::{RuntimeState, State};
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::spec::{CrashLoopPolicy, RestartPolicy};
+use bargee::domain::status::{JournalCounts, RuntimeState, State, WorkloadStatus};
 use bargee::testkit::FakeContainer;
 
 use super::Violation;

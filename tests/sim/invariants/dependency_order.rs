@@ -10,15 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use bargee::domain::ids::{ContainerId, Uid, WorkloadKey};
-use bargee::domain::protocol::effect::Effect;
-use bargee::domain::protocol::operation::OperationKind;
-use bargee::domain::protocol::request::{Request, WorkloadAction};
-use bargee::domain::protocol::response::Response;
+use bargee::domain::protocol::{Effect, OperationKind, Request, Response, WorkloadAction};
 use bargee::domain::record::Desired;
-use bargee::domain::spec::dependency::{Condition, OnUpdate};
 use bargee::domain::spec::hash::spec_hash;
-use bargee::domain::status::state::State;
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::spec::{Condition, OnUpdate};
+use bargee::domain::status::{State, WorkloadStatus};
 use bargee::limits;
 
 use crate::engine::Run;

@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 
 use bargee::domain::ids::{Uid, WorkloadKey};
 use bargee::domain::record::Desired;
-use bargee::domain::spec::dependency::OnUpdate;
-use bargee::domain::spec::workload::RestartPolicy;
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::spec::{OnUpdate, RestartPolicy};
+use bargee::domain::status::WorkloadStatus;
 
 use super::dependency_order::has_pending_update;
 use crate::world::World;

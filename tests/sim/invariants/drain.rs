@@ -2,9 +2,8 @@
 //! restarts the drained workloads without increasing their restart counts.
 
 use bargee::domain::ids::Uid;
-use bargee::domain::protocol::effect::Effect;
-use bargee::domain::protocol::operation::OperationKind;
-use bargee::domain::status::state::State;
+use bargee::domain::protocol::{Effect, OperationKind};
+use bargee::domain::status::State;
 
 use super::containers::is_ours;
 use crate::world::World;

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bargee::domain::ids::{RequestId, Source, Uid, WorkloadKey};
-use bargee::domain::protocol::request::{Apply, Request, WorkloadAction};
-use bargee::domain::protocol::response::{Applied, Change, Rejection, Response};
+use bargee::domain::protocol::{
+    Applied, Apply, Change, Rejection, Request, Response, WorkloadAction,
+};
 use bargee::domain::record::Desired;
-use bargee::domain::spec::workload::WorkloadManifest;
-use bargee::domain::status::state::RuntimeState;
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::spec::WorkloadManifest;
+use bargee::domain::status::{RuntimeState, WorkloadStatus};
 
 /// Tracks what the agent has acknowledged about each workload, and the requests that have no
 /// response yet.

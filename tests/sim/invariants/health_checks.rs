@@ -2,10 +2,9 @@
 //! its manifest says so. If the check only reports, the container keeps running.
 
 use bargee::domain::ids::{ContainerId, Uid};
-use bargee::domain::runtime::health::Health;
-use bargee::domain::spec::health_check::OnUnhealthy;
-use bargee::domain::spec::workload::RestartPolicy;
-use bargee::domain::status::state::State;
+use bargee::domain::runtime::Health;
+use bargee::domain::spec::{OnUnhealthy, RestartPolicy};
+use bargee::domain::status::State;
 
 use super::dependency_order::is_up_to_date;
 use crate::world::World;

@@ -6,11 +6,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use bargee::domain::ids::{ContainerId, OperationId, RequestId, Uid};
-use bargee::domain::protocol::effect::Effect;
-use bargee::domain::protocol::operation::OperationKind;
-use bargee::domain::protocol::request::Request;
-use bargee::domain::protocol::response::Response;
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::protocol::{Effect, OperationKind, Request, Response};
+use bargee::domain::status::WorkloadStatus;
 
 pub mod containers;
 pub mod convergence;

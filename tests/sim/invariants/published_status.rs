@@ -4,10 +4,7 @@
 use std::collections::BTreeMap;
 
 use bargee::domain::ids::{TaskId, Uid};
-use bargee::domain::status::state::State;
-use bargee::domain::status::task::{Task, TaskState};
-use bargee::domain::status::transition::Transition;
-use bargee::domain::status::workload::WorkloadStatus;
+use bargee::domain::status::{State, Task, TaskState, Transition, WorkloadStatus};
 
 /// Tracks the generations, workload states and task states that the agent has published.
 #[derive(Debug, Default)]

@@ -4,10 +4,7 @@
 use std::collections::BTreeMap;
 
 use bargee::domain::ids::RequestId;
-use bargee::domain::protocol::effect::Effect;
-use bargee::domain::protocol::operation::OperationKind;
-use bargee::domain::protocol::request::Request;
-use bargee::domain::protocol::response::Response;
+use bargee::domain::protocol::{Effect, OperationKind, Request, Response};
 
 /// Tracks the quiesce period that the agent has acknowledged to clients. Times are in simulated
 /// milliseconds.

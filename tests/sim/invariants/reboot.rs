@@ -2,8 +2,8 @@
 //! again only if its manifest asks for a rerun at boot.
 
 use bargee::domain::ids::Uid;
-use bargee::domain::spec::workload::Rerun;
-use bargee::domain::status::state::State;
+use bargee::domain::spec::Rerun;
+use bargee::domain::status::State;
 
 use crate::world::World;
 

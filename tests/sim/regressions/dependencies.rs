@@ -1,6 +1,6 @@
 //! Simulator regression tests for dependencies between workloads.
 
-use bargee::domain::spec::dependency::Condition;
+use bargee::domain::spec::Condition;
 
 use super::*;
 use crate::script::{TestDependencies, TestDependency};

@@ -10,8 +10,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::domain::protocol::scan::{DirectoryListing, FileContents, FileState, ScanResult};
-use crate::domain::spec::workload::ValidationError;
+use crate::domain::protocol::{DirectoryListing, FileContents, FileState, ScanResult};
+use crate::domain::spec::ValidationError;
 use crate::limits::{
     BODY_BYTES, MANIFEST_DEBOUNCE_MS, MANIFEST_FILES, MANIFEST_POLL_INTERVAL_MS,
     MANIFEST_WATCHED_POLL_INTERVAL_MS, MANIFEST_WRITING_MS,

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::symlink;
 
 use super::*;
-use crate::domain::protocol::scan::DirectoryListing;
+use crate::domain::protocol::DirectoryListing;
 use crate::os::directory_watch::Change;
 use crate::os::mount::{reports_all_changes, source};
 

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use crate::domain::runtime::streams::LogItem;
+use crate::domain::runtime::LogItem;
 use crate::limits::MAX_LOG_LINES_PER_TIMESTAMP;
 
 /// Identifies one log line by its timestamp, a hash of its text, and its occurrence number among

@@ -16,10 +16,8 @@ use crate::api::error::{ApiError, ApiResult};
 use crate::api::route::LogsQuery;
 use crate::api::select::find;
 use crate::domain::ids::{ContainerId, Uid};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
-use crate::domain::runtime::streams::LogItem;
-use crate::domain::status::state::State;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, LogItem};
+use crate::domain::status::{State, WorkloadStatus};
 use crate::limits::{MAX_LOG_CURSORS, MAX_LOG_READ_ATTEMPTS};
 
 const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";

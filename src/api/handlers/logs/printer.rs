@@ -4,7 +4,7 @@ use std::io;
 
 use crate::api::context::BodyWriter;
 use crate::api::route::LogsQuery;
-use crate::domain::runtime::streams::LogItem;
+use crate::domain::runtime::LogItem;
 use crate::limits::LOG_CHUNK_BYTES;
 use crate::util::rfc3339;
 

@@ -1,7 +1,7 @@
 //! Tests which workloads and jobs run again after the device reboots.
 
 use super::*;
-use crate::domain::spec::workload::Rerun;
+use crate::domain::spec::Rerun;
 
 fn job(name: &str, rerun: Rerun) -> Arc<WorkloadManifest> {
     workload(name, |spec| {

@@ -2,9 +2,9 @@
 //! workloads.
 
 use super::*;
-use crate::domain::protocol::response::Rejection;
+use crate::domain::protocol::Rejection;
 use crate::domain::reconciler::tests::world::Engine;
-use crate::domain::status::condition::ConditionType;
+use crate::domain::status::ConditionType;
 use crate::limits;
 
 fn with_resources(

@@ -1,7 +1,7 @@
 //! Tests jumps of the wall clock while the device runs, from 1970 to the present and back.
 
 use super::*;
-use crate::domain::spec::workload::CrashLoopPolicy;
+use crate::domain::spec::CrashLoopPolicy;
 
 /// 56 years in milliseconds, roughly the jump from 1970 to the present.
 const FIFTY_SIX_YEARS_MS: i64 = 56 * 365 * 86_400_000;

@@ -3,9 +3,9 @@
 
 use super::journal::{add_duplicate, add_leftover_entry, assert_journal_empty, container_name};
 use super::*;
-use crate::domain::protocol::response::Rejection;
-use crate::domain::record::journal_entry::Intent;
-use crate::domain::status::node::{JournalCounts, ReplayProgress};
+use crate::domain::protocol::Rejection;
+use crate::domain::record::Intent;
+use crate::domain::status::{JournalCounts, ReplayProgress};
 use crate::limits;
 
 fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {

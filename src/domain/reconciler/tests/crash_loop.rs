@@ -2,7 +2,7 @@
 //! the exact time of every restart.
 
 use super::*;
-use crate::domain::spec::workload::{CrashLoopPolicy, RestartSpec};
+use crate::domain::spec::{CrashLoopPolicy, RestartSpec};
 
 const MINUTE: u64 = 60_000;
 

@@ -2,9 +2,8 @@
 //! not from the time of the inspect call.
 
 use super::*;
-use crate::domain::runtime::health::Health;
-use crate::domain::spec::health_check::{Check, HealthCheck, Test};
-use crate::domain::spec::workload::CrashLoopPolicy;
+use crate::domain::runtime::Health;
+use crate::domain::spec::{Check, CrashLoopPolicy, HealthCheck, Test};
 
 const MINUTE: u64 = 60_000;
 /// 56 years in milliseconds, roughly the jump from 1970 to the present.

@@ -3,11 +3,9 @@
 
 use super::*;
 use crate::domain::ids::Source;
-use crate::domain::protocol::request::Apply;
-use crate::domain::protocol::response::Rejection;
-use crate::domain::protocol::scan::{DirectoryListing, FileState, Scan, ScanResult};
-use crate::domain::spec::workload::{EnvFile, ValidationError};
-use crate::domain::status::condition::ConditionType;
+use crate::domain::protocol::{Apply, DirectoryListing, FileState, Rejection, Scan, ScanResult};
+use crate::domain::spec::{EnvFile, ValidationError};
+use crate::domain::status::ConditionType;
 use crate::limits;
 
 pub(super) const FILE_SYSTEM: &str = "/dev/sda1 (ext4)";

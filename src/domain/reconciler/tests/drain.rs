@@ -2,9 +2,9 @@
 //! again.
 
 use super::*;
-use crate::domain::protocol::response::Rejection;
+use crate::domain::protocol::Rejection;
 use crate::domain::record::Desired;
-use crate::domain::status::condition::ConditionType;
+use crate::domain::status::ConditionType;
 use crate::limits;
 
 const POLICIES: [RestartPolicy; 3] =
@@ -364,7 +364,7 @@ fn rollout_verification_resumes_after_drain() {
 
 /// Builds a manifest with a health check and the given start order (`schedule`).
 fn with_health_check(name: &str, schedule: u32) -> Arc<WorkloadManifest> {
-    use crate::domain::spec::health_check::{Check, HealthCheck, Test};
+    use crate::domain::spec::{Check, HealthCheck, Test};
     workload(name, |spec| {
         spec.schedule = schedule;
         spec.health_check = Some(HealthCheck::On(Check::new(Test::Shell("probe".to_owned()))));
@@ -373,7 +373,7 @@ fn with_health_check(name: &str, schedule: u32) -> Arc<WorkloadManifest> {
 
 #[test]
 fn becoming_unhealthy_during_drain_is_not_a_failure() {
-    use crate::domain::runtime::health::Health;
+    use crate::domain::runtime::Health;
     let mut world = World::new();
     world.apply(&[&with_health_check("a", 1), &scheduled("b", 2, 10)]);
     world.set_health("a", Health::Healthy);

@@ -8,11 +8,10 @@ use super::engine::kill_engine;
 use super::world::{Engine, initial_state};
 use super::*;
 use crate::domain::ids::{EngineId, EngineKind};
-use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::response::Rejection;
+use crate::domain::protocol::{Effect, Rejection};
 use crate::domain::reconciler::tests::world::DataRoot;
 use crate::domain::reconciler::{InitialState, Reconciler};
-use crate::domain::status::condition::ConditionType;
+use crate::domain::status::ConditionType;
 use crate::limits;
 
 const REPLACEMENT_WAIT_MS: u64 = limits::ENGINE_REPLACED_MS;

@@ -9,13 +9,10 @@ use crate::domain::engine::migration::{
     MigrationDecision, MigrationInputs, MissingImage, plan_migration,
 };
 use crate::domain::ids::EngineKind;
-use crate::domain::protocol::effect::{DrainOutcome, Effect};
-use crate::domain::protocol::event::MigrationProgress;
-use crate::domain::protocol::response::Rejection;
-use crate::domain::record::migration::EngineMigration;
-use crate::domain::spec::workload::Image;
-use crate::domain::status::condition::ConditionType;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::protocol::{DrainOutcome, Effect, MigrationProgress, Rejection};
+use crate::domain::record::EngineMigration;
+use crate::domain::spec::Image;
+use crate::domain::status::{ConditionType, WorkloadStatus};
 use crate::domain::timing::Timing;
 use crate::limits;
 

@@ -1,10 +1,9 @@
 //! Tests how the reconciler acts on health check results, and which results it ignores.
 
 use super::*;
-use crate::domain::record::container::RunHealth;
-use crate::domain::runtime::health::Health;
-use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
-use crate::domain::spec::workload::{CrashLoopPolicy, RestartSpec};
+use crate::domain::record::RunHealth;
+use crate::domain::runtime::Health;
+use crate::domain::spec::{Check, CrashLoopPolicy, HealthCheck, OnUnhealthy, RestartSpec, Test};
 use Health::{Healthy, Starting, Unhealthy};
 use world::{CrashPoint, CrashTiming, Interleaving};
 

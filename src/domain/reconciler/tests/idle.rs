@@ -1,7 +1,7 @@
 //! Tests that an idle reconciler does no work, by counting its effects over a simulated hour.
 
 use super::*;
-use crate::domain::protocol::effect::Effect;
+use crate::domain::protocol::Effect;
 use crate::domain::time::Now;
 use crate::limits::FULL_COMPARE_MS;
 

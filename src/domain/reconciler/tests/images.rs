@@ -2,12 +2,11 @@
 
 use super::*;
 use crate::domain::ids::{EngineId, ImageId, TaskId};
-use crate::domain::protocol::event::MigrationProgress;
-use crate::domain::protocol::response::Rejection;
-use crate::domain::record::migration::EngineMigration;
-use crate::domain::runtime::error::PullErrorReason;
-use crate::domain::spec::workload::Image;
-use crate::domain::status::workload::PullProgress;
+use crate::domain::protocol::{MigrationProgress, Rejection};
+use crate::domain::record::EngineMigration;
+use crate::domain::runtime::PullErrorReason;
+use crate::domain::spec::Image;
+use crate::domain::status::PullProgress;
 
 fn image(name: &str) -> Image {
     Image { name: name.into(), platform: None }

@@ -2,8 +2,8 @@
 //! stops.
 
 use super::*;
-use crate::domain::runtime::health::Health;
-use crate::domain::spec::health_check::{Check, HealthCheck, Test};
+use crate::domain::runtime::Health;
+use crate::domain::spec::{Check, HealthCheck, Test};
 use crate::domain::time::Millis;
 use crate::limits;
 

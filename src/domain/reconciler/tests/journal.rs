@@ -3,8 +3,8 @@
 
 use super::*;
 use crate::domain::ids::ContainerName;
-use crate::domain::record::journal_entry::{Entry, Intent, Seq};
-use crate::domain::status::node::JournalCounts;
+use crate::domain::record::{Entry, Intent, Seq};
+use crate::domain::status::JournalCounts;
 use crate::limits;
 
 fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {

@@ -3,8 +3,8 @@
 
 use super::*;
 use crate::domain::ids::ContainerName;
-use crate::domain::protocol::commit::CommitError;
-use crate::domain::record::journal_entry::{Entry, Intent, Seq};
+use crate::domain::protocol::CommitError;
+use crate::domain::record::{Entry, Intent, Seq};
 use crate::limits;
 
 fn entry(seq: u64, intent: Intent) -> Entry {

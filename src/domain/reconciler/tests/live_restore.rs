@@ -3,7 +3,7 @@
 
 use super::engine::kill_engine;
 use super::*;
-use crate::domain::runtime::capabilities::Capabilities;
+use crate::domain::runtime::Capabilities;
 
 fn unreachable_error() -> EngineError {
     EngineError::new(EngineErrorKind::Unreachable, "connect", "", "refused")

@@ -1,7 +1,7 @@
 //! Tests containers that the engine reports as running although their process is gone.
 
 use super::*;
-use crate::domain::spec::workload::{Port, Protocol};
+use crate::domain::spec::{Port, Protocol};
 
 const PROCESS_LOST_MESSAGE: &str =
     "the container's process is gone, although the engine reports it as running";

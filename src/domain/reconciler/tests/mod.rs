@@ -6,23 +6,19 @@ use std::sync::Arc;
 
 use crate::domain::ids::{ContainerId, DnsLabel, PullId, StoreId, Uid, WorkloadKey};
 use crate::domain::message::Message;
-use crate::domain::protocol::event::{ContainerAction, ContainerEvent, Event};
-use crate::domain::protocol::operation::OperationResult;
-use crate::domain::protocol::request::{Apply, Request, WorkloadAction};
-use crate::domain::protocol::response::{Change, Response};
-use crate::domain::runtime::capabilities::EngineInfo;
-use crate::domain::runtime::container::{ContainerState, OwnerLabels};
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
+use crate::domain::protocol::{
+    Apply, Change, ContainerAction, ContainerEvent, Event, OperationResult, Request, Response,
+    WorkloadAction,
+};
 use crate::domain::runtime::health::failure_message;
-use crate::domain::spec::workload::{
-    Mount, MountSource, PullPolicy, RestartPolicy, Spec, WorkloadManifest,
+use crate::domain::runtime::{
+    ContainerState, EngineError, EngineErrorKind, EngineInfo, OwnerLabels,
 };
-use crate::domain::status::reason::{
-    Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep,
+use crate::domain::spec::{Mount, MountSource, PullPolicy, RestartPolicy, Spec, WorkloadManifest};
+use crate::domain::status::{
+    Pull, PullStage, Replacement, RolloutPhase, RuntimeState, State, StatusReason, StopCause,
+    TaskState, UpdateStep,
 };
-use crate::domain::status::state::{RuntimeState, State};
-use crate::domain::status::task::TaskState;
-use crate::domain::status::workload::RolloutPhase;
 use crate::domain::time::{BootInstant, Millis};
 
 mod boot;

@@ -2,9 +2,9 @@
 
 use super::*;
 
-use crate::domain::protocol::response::Rejection;
-use crate::domain::record::one_off::OneOffRun;
-use crate::domain::runtime::error::PullErrorReason;
+use crate::domain::protocol::Rejection;
+use crate::domain::record::OneOffRun;
+use crate::domain::runtime::PullErrorReason;
 use crate::limits::{MAX_ONE_OFF_ATTEMPTS, ONE_OFF_RETENTION_MS};
 
 const AUTO_REMOVE: OneOffRun = OneOffRun { auto_remove: true, timeout: None, timed_out: false };

@@ -3,9 +3,8 @@
 
 use super::world::Engine;
 use super::*;
-use crate::domain::runtime::health::{Health, HealthResult};
-use crate::domain::runtime::probe::{ProbeResult, ProbeTarget};
-use crate::domain::spec::health_check::{Check, HealthCheck, Test};
+use crate::domain::runtime::{Health, HealthResult, ProbeResult, ProbeTarget};
+use crate::domain::spec::{Check, HealthCheck, Test};
 use Health::{Healthy, Starting, Unhealthy};
 
 const MINUTE: u64 = 60_000;

@@ -3,8 +3,8 @@
 
 use super::*;
 
-use crate::domain::runtime::error::PullErrorReason;
-use crate::domain::status::workload::PullProgress;
+use crate::domain::runtime::PullErrorReason;
+use crate::domain::status::PullProgress;
 use crate::limits::PULL_STALL_MS;
 
 /// Returns a test world in which pulls hang until the test releases their responses.

@@ -3,9 +3,9 @@
 
 use super::directory::valid_file;
 use super::*;
-use crate::domain::protocol::response::Rejection;
+use crate::domain::protocol::Rejection;
 use crate::domain::record::Desired;
-use crate::domain::status::node::JournalCounts;
+use crate::domain::status::JournalCounts;
 use crate::limits;
 
 const MINUTE: u64 = 60_000;
@@ -415,8 +415,8 @@ fn update_failing_while_quiesced_rolls_back_on_resume() {
 
 #[test]
 fn unhealthy_workload_restarts_on_resume() {
-    use crate::domain::runtime::health::Health;
-    use crate::domain::spec::health_check::{Check, HealthCheck, Test};
+    use crate::domain::runtime::Health;
+    use crate::domain::spec::{Check, HealthCheck, Test};
     let check = Check::new(Test::Shell("probe".to_owned()));
     let mut world = World::new();
     world.apply(&[&workload("a", |spec| spec.health_check = Some(HealthCheck::On(check)))]);

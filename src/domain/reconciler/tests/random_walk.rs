@@ -8,12 +8,11 @@
 use super::directory::{FILE_SYSTEM, invalid_file, valid_file};
 use super::*;
 use crate::domain::ids::{EngineId, Origin, Source};
-use crate::domain::protocol::scan::{FileState, ScanResult};
+use crate::domain::protocol::{FileState, ScanResult};
 use crate::domain::record::Desired;
-use crate::domain::runtime::health::Health;
-use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
-use crate::domain::spec::workload::{CrashLoopPolicy, RestartSpec};
-use crate::domain::status::node::JournalCounts;
+use crate::domain::runtime::Health;
+use crate::domain::spec::{Check, CrashLoopPolicy, HealthCheck, OnUnhealthy, RestartSpec, Test};
+use crate::domain::status::JournalCounts;
 use world::{Completion, CrashPoint, CrashTiming, FaultMode, InjectedFault, Interleaving};
 
 /// A SplitMix64 generator, so that a seed produces the same test run on every platform.

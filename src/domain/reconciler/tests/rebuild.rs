@@ -1,7 +1,7 @@
 //! Tests the rebuild action, which recreates a workload's container on request.
 
 use super::*;
-use crate::domain::record::journal_entry::Intent;
+use crate::domain::record::Intent;
 use crate::limits;
 
 fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {

@@ -3,12 +3,12 @@
 
 use super::*;
 use crate::domain::ids::Source;
-use crate::domain::protocol::request::Apply;
-use crate::domain::protocol::response::{AppliedRegistry, Rejection};
-use crate::domain::protocol::scan::{FileContents, FileState, ScanResult};
-use crate::domain::runtime::error::PullErrorReason;
-use crate::domain::spec::registry::{Login, Password, Registry, Secret};
-use crate::domain::status::condition::ConditionType;
+use crate::domain::protocol::{
+    AppliedRegistry, Apply, FileContents, FileState, Rejection, ScanResult,
+};
+use crate::domain::runtime::PullErrorReason;
+use crate::domain::spec::{Login, Password, Registry, Secret};
+use crate::domain::status::ConditionType;
 
 fn registry(name: &str, host: &str, password: &str) -> Registry {
     let password = Password::Text(Secret::new(password));

@@ -2,7 +2,7 @@
 //! track them.
 
 use super::*;
-use crate::domain::protocol::response::Rejection;
+use crate::domain::protocol::Rejection;
 use crate::limits;
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests in-place changes to the resource limits of existing containers.
 
 use super::*;
-use crate::domain::protocol::response::Rejection;
+use crate::domain::protocol::Rejection;
 use crate::limits::UPDATE_RETRY_DELAYS_MS;
 
 const MIB: u64 = 1 << 20;

@@ -2,8 +2,7 @@
 
 use super::*;
 use crate::domain::ids::{ContainerName, ListId, OperationId};
-use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::operation::{ContainerRef, OperationKind};
+use crate::domain::protocol::{ContainerRef, Effect, OperationKind};
 use crate::domain::record::WorkloadRecord;
 use crate::domain::time::Now;
 

@@ -2,7 +2,7 @@
 //! together with the agent or just before it, so those exits count as interruptions.
 
 use super::*;
-use crate::domain::record::restart_history::RestartHistory;
+use crate::domain::record::RestartHistory;
 
 const POLICIES: [RestartPolicy; 3] =
     [RestartPolicy::Always, RestartPolicy::OnFailure, RestartPolicy::Never];

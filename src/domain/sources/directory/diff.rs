@@ -10,11 +10,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::domain::ids::{Origin, Source, Uid, WorkloadKey};
-use crate::domain::protocol::scan::{
-    DirectoryListing, FileContents, FileState, ScanResult, UniqueName,
-};
-use crate::domain::spec::registry::{Registries, Registry};
-use crate::domain::spec::workload::{ValidationError, WorkloadManifest};
+use crate::domain::protocol::{DirectoryListing, FileContents, FileState, ScanResult, UniqueName};
+use crate::domain::spec::{Registries, Registry, ValidationError, WorkloadManifest};
 use crate::limits;
 
 #[cfg(test)]

@@ -12,16 +12,14 @@ use crate::domain::admission::{
 };
 use crate::domain::dependencies::cycle;
 use crate::domain::ids::{Source, Uid, WorkloadKey, format_names};
-use crate::domain::protocol::request::WorkloadAction;
-use crate::domain::protocol::response::{Change, Rejection, Response};
-use crate::domain::protocol::scan::{
-    DirectoryListing, FileState, ManifestDirPath, Scan, ScanResult,
+use crate::domain::protocol::{
+    Change, DirectoryListing, FileState, ManifestDirPath, Rejection, Response, Scan, ScanResult,
+    WorkloadAction,
 };
 use crate::domain::record::{Desired, WorkloadRecord};
-use crate::domain::spec::registry::{Registries, Registry};
+use crate::domain::spec::{Registries, Registry};
 use crate::domain::state::Cx;
-use crate::domain::status::condition::ConditionType;
-use crate::domain::status::node::ManifestDirStatus;
+use crate::domain::status::{ConditionType, ManifestDirStatus};
 use crate::domain::time::BootInstant;
 use crate::domain::workload::Workload;
 use crate::limits;

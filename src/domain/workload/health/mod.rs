@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use crate::domain::ids::ContainerId;
 use crate::domain::message::Message;
-use crate::domain::record::Desired;
-use crate::domain::record::container::{Run, RunHealth, StopRequest};
-use crate::domain::runtime::container::{ContainerDetails, ContainerState};
-use crate::domain::runtime::health::{Health, HealthResult};
-use crate::domain::runtime::probe::{ProbeResult, ProbeTarget};
-use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy};
-use crate::domain::spec::workload::{CrashLoopPolicy, RestartPolicy, Spec, WorkloadManifest};
+use crate::domain::record::{Desired, Run, RunHealth, StopRequest};
+use crate::domain::runtime::{
+    ContainerDetails, ContainerState, Health, HealthResult, ProbeResult, ProbeTarget,
+};
+use crate::domain::spec::{
+    Check, CrashLoopPolicy, HealthCheck, OnUnhealthy, RestartPolicy, Spec, WorkloadManifest,
+};
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};

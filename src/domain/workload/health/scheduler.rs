@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::ids::Uid;
-use crate::domain::runtime::health::{Health, HealthResult, failure_message};
-use crate::domain::runtime::probe::{Probe, ProbeOutcome, ProbeResult, ProbeTarget};
+use crate::domain::runtime::health::failure_message;
+use crate::domain::runtime::{Health, HealthResult, Probe, ProbeOutcome, ProbeResult, ProbeTarget};
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
@@ -175,8 +175,7 @@ mod tests {
 
     use super::*;
     use crate::domain::ids::{ContainerId, DnsLabel, WorkloadKey};
-    use crate::domain::spec::health_check::{Check, HealthCheck, Test};
-    use crate::domain::spec::workload::{Spec, WorkloadManifest};
+    use crate::domain::spec::{Check, HealthCheck, Spec, Test, WorkloadManifest};
     use std::sync::Arc;
 
     const INTERVAL: u64 = 1_000;

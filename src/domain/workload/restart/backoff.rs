@@ -1,6 +1,6 @@
 //! Exponential backoff delays for container restarts, failed removals and failed updates.
 
-use crate::domain::spec::workload::RestartSpec;
+use crate::domain::spec::RestartSpec;
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -32,7 +32,7 @@ pub fn update_delay(attempts: u32) -> Millis {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::spec::workload::RestartPolicy;
+    use crate::domain::spec::RestartPolicy;
 
     #[test]
     fn restart_delay_doubles_until_it_reaches_the_cap() {

@@ -3,8 +3,8 @@
 use std::num::NonZeroU64;
 
 use super::policy;
-use crate::domain::record::container::NextStart;
-use crate::domain::spec::workload::Rerun;
+use crate::domain::record::NextStart;
+use crate::domain::spec::Rerun;
 use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
 

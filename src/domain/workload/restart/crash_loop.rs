@@ -1,7 +1,7 @@
 //! Handles crash loops (`STUCK_IN_RESTART`). After many restarts in a short time, the agent either
 //! warns and slows down the restarts or stops restarting, depending on the manifest.
 
-use crate::domain::spec::workload::CrashLoopPolicy;
+use crate::domain::spec::CrashLoopPolicy;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::Workload;

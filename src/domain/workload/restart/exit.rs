@@ -6,9 +6,8 @@ use std::num::NonZeroU64;
 
 use super::{backoff, policy};
 use crate::domain::message::Message;
-use crate::domain::record::BootScopedInstant;
-use crate::domain::record::container::{Exit, ExitReason, NextStart};
-use crate::domain::runtime::container::{ContainerDetails, ContainerState, Observation};
+use crate::domain::record::{BootScopedInstant, Exit, ExitReason, NextStart};
+use crate::domain::runtime::{ContainerDetails, ContainerState, Observation};
 use crate::domain::spec::hash::is_comparable;
 use crate::domain::time::Millis;
 use crate::domain::timing::Context;

@@ -1,7 +1,7 @@
 //! Decides from the restart policy whether a workload is restarted after an exit.
 
-use crate::domain::record::container::Exit;
-use crate::domain::spec::workload::RestartPolicy;
+use crate::domain::record::Exit;
+use crate::domain::spec::RestartPolicy;
 
 /// Returns true if a workload with `policy` is restarted after `exit`.
 ///
@@ -24,7 +24,7 @@ pub fn should_restart(policy: RestartPolicy, exit: &Exit) -> bool {
 mod tests {
     use super::*;
     use crate::domain::ids::ContainerId;
-    use crate::domain::record::container::ExitReason;
+    use crate::domain::record::ExitReason;
 
     fn exit(code: Option<i32>, interrupted: bool) -> Exit {
         let exited = |code| ExitReason::Exited { code, error: String::new() };

@@ -4,8 +4,7 @@
 //! In a system shutdown, containers may get their signal just before the agent does. Their exits
 //! would otherwise count as crashes, or as the success of a job.
 
-use crate::domain::record::container::{Exit, NextStart};
-use crate::domain::record::{Errors, RunHistory};
+use crate::domain::record::{Errors, Exit, NextStart, RunHistory};
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::Workload;

@@ -3,8 +3,8 @@
 //! message.
 
 use crate::domain::message::Message;
-use crate::domain::record::container::Run;
-use crate::domain::runtime::container::ContainerState;
+use crate::domain::record::Run;
+use crate::domain::runtime::ContainerState;
 use crate::domain::time::{BootInstant, Millis, Now};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};

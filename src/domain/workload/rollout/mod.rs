@@ -8,9 +8,9 @@ pub(super) mod rollback;
 pub(crate) mod verify;
 
 use crate::domain::record::Desired;
+use crate::domain::spec::Port;
 use crate::domain::spec::hash::is_comparable;
-use crate::domain::spec::workload::Port;
-use crate::domain::status::workload::RejectedResize;
+use crate::domain::status::RejectedResize;
 use crate::domain::workload::{Slot, Workload};
 
 /// In-memory state of the current update or rebuild.

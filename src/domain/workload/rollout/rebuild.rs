@@ -2,8 +2,8 @@
 //! runs like an update: the old container is kept until the new one runs, and is restored if it
 //! does not.
 
-use crate::domain::runtime::error::EngineError;
-use crate::domain::spec::workload::PullPolicy;
+use crate::domain::runtime::EngineError;
+use crate::domain::spec::PullPolicy;
 use crate::domain::workload::Workload;
 use crate::domain::workload::rollout::RebuildPullError;
 

@@ -8,12 +8,12 @@
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerName, SpecHash};
-use crate::domain::record::container::{ContainerRecord, RollbackTarget};
-use crate::domain::record::resources::AppliedResources;
-use crate::domain::record::{Backoff, WorkloadRecord};
-use crate::domain::runtime::container::Observation;
+use crate::domain::record::{
+    AppliedResources, Backoff, ContainerRecord, RollbackTarget, WorkloadRecord,
+};
+use crate::domain::runtime::Observation;
 use crate::domain::spec::hash::{is_comparable, spec_hash};
-use crate::domain::spec::workload::{Resources, WorkloadManifest};
+use crate::domain::spec::{Resources, WorkloadManifest};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 

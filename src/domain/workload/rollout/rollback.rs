@@ -4,13 +4,11 @@ use std::num::NonZeroU64;
 
 use crate::domain::ids::ContainerId;
 use crate::domain::message::Message;
-use crate::domain::record::container::{Exit, ExitReason};
 use crate::domain::record::{
-    Backoff, BootScopedInstant, Desired, FailedUpdate, FailureOutput, Retry,
+    Backoff, BootScopedInstant, Desired, Exit, ExitReason, FailedUpdate, FailureOutput, Retry,
 };
-use crate::domain::runtime::container::Observation;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::spec::workload::PullPolicy;
+use crate::domain::runtime::{EngineError, EngineErrorKind, Observation};
+use crate::domain::spec::PullPolicy;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::backoff;

@@ -7,9 +7,9 @@
 //! restored and the update is retried later.
 
 use crate::domain::message::Message;
-use crate::domain::record::container::RollbackTarget;
-use crate::domain::runtime::container::{ContainerDetails, ContainerState, Observation};
-use crate::domain::spec::workload::RestartPolicy;
+use crate::domain::record::RollbackTarget;
+use crate::domain::runtime::{ContainerDetails, ContainerState, Observation};
+use crate::domain::spec::RestartPolicy;
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::exit::exit_from_details;
 use crate::domain::workload::rollout::rollback::update_failure;

@@ -19,8 +19,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind, EngineResult};
-use crate::domain::runtime::streams::Output;
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, Output};
 use crate::engine::exec::{self, CALL, OutputPipes};
 use crate::limits::ENGINE_STATE_LAG_MS;
 use crate::os::{clock, random};

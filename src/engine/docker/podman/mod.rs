@@ -15,8 +15,8 @@ use ureq::http::HeaderMap;
 
 use super::{url, wire};
 use crate::domain::ids::{EngineId, EngineKind};
-use crate::domain::runtime::container::ContainerState;
-use crate::domain::spec::health_check::HealthCheck;
+use crate::domain::runtime::ContainerState;
+use crate::domain::spec::HealthCheck;
 use crate::engine::LogRequest;
 use crate::engine::cancel_set::CancelSet;
 use crate::engine::logs::files::{self, ExitCheck, Follower};

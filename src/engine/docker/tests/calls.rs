@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use super::*;
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::error::EngineErrorKind;
-use crate::domain::spec::workload::LogSpec;
+use crate::domain::runtime::EngineErrorKind;
+use crate::domain::spec::LogSpec;
 use crate::os::cancel::Cancel;
 
 #[test]

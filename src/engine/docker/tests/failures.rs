@@ -6,7 +6,7 @@ use std::os::unix::net::UnixListener;
 
 use super::*;
 use crate::domain::ids::{ContainerId, EngineKind};
-use crate::domain::runtime::error::EngineErrorKind;
+use crate::domain::runtime::EngineErrorKind;
 use crate::engine::Engine;
 use crate::os::cancel::Cancel;
 use crate::os::http::stub::{begin_chunks, chunk, until_closed};

@@ -14,12 +14,11 @@ use std::time::Duration;
 
 use super::{ApiRequest, Docker, Flavor, Timeouts};
 use crate::domain::ids::{ContainerId, ContainerName, DnsLabel, WorkloadKey};
-use crate::domain::protocol::operation::{AppNetwork, NewContainer};
-use crate::domain::runtime::error::EngineError;
-use crate::domain::spec::health_check::{Check, HealthCheck, Test};
-use crate::domain::spec::security::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
-use crate::domain::spec::workload::{
-    Mount, MountSource, Network, Port, Protocol, Resources, Spec, StopSpec, WorkloadManifest,
+use crate::domain::protocol::{AppNetwork, NewContainer};
+use crate::domain::runtime::EngineError;
+use crate::domain::spec::{
+    Check, Device, HealthCheck, Mount, MountSource, Network, Port, Protocol, Resources,
+    SecurityContext, SecurityOpt, Spec, StopSpec, Test, Tmpfs, Ulimit, WorkloadManifest,
 };
 use crate::domain::time::Millis;
 use crate::engine::{LogOptions, LogRequest};

@@ -5,10 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
 use crate::domain::ids::ContainerId;
-use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::container::ContainerState;
-use crate::domain::runtime::error::EngineErrorKind;
-use crate::domain::spec::workload::Resources;
+use crate::domain::record::ResourceUpdate;
+use crate::domain::runtime::{ContainerState, EngineErrorKind};
+use crate::domain::spec::Resources;
 
 /// Starts a scripted Podman server, and returns it with a client configured for `flavor`. `serve`
 /// handles every request other than `/_ping`.

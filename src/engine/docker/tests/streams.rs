@@ -5,9 +5,9 @@ use std::thread;
 
 use super::*;
 use crate::domain::ids::ContainerId;
-use crate::domain::protocol::event::ContainerAction;
-use crate::domain::runtime::error::EngineErrorKind;
-use crate::domain::status::workload::PullProgress;
+use crate::domain::protocol::ContainerAction;
+use crate::domain::runtime::EngineErrorKind;
+use crate::domain::status::PullProgress;
 use crate::engine::{LogOptions, PullRequest};
 use crate::os::cancel::Cancel;
 use crate::os::http::stdcopy::MergedOutput;

@@ -2,9 +2,9 @@
 //! mounts and volumes.
 
 use bargee::domain::ids::ContainerId;
+use bargee::domain::runtime::EngineErrorKind;
 use bargee::domain::runtime::container::label;
-use bargee::domain::runtime::error::EngineErrorKind;
-use bargee::domain::spec::workload::{Mount, MountSource, Port, Protocol};
+use bargee::domain::spec::{Mount, MountSource, Port, Protocol};
 use bargee::os::http::unix;
 
 use serde_json::json;

@@ -9,12 +9,9 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use bargee::domain::ids::EngineKind;
-use bargee::domain::protocol::event::ContainerAction;
-use bargee::domain::protocol::operation::NewContainer;
-use bargee::domain::runtime::container::{ContainerState, ContainerSummary};
-use bargee::domain::runtime::error::EngineErrorKind;
-use bargee::domain::runtime::streams::Output;
-use bargee::domain::spec::workload::{LogSpec, Mount, MountSource, Port, Protocol};
+use bargee::domain::protocol::{ContainerAction, NewContainer};
+use bargee::domain::runtime::{ContainerState, ContainerSummary, EngineErrorKind, Output};
+use bargee::domain::spec::{LogSpec, Mount, MountSource, Port, Protocol};
 use bargee::engine::{Engine, LogOptions, Timeouts};
 use bargee::os::cancel::Cancel;
 use bargee::os::clock;

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use bargee::domain::ids::ContainerId;
-use bargee::domain::protocol::event::ContainerAction::Died;
-use bargee::domain::runtime::error::EngineErrorKind;
-use bargee::domain::runtime::streams::Output;
+use bargee::domain::protocol::ContainerAction::Died;
+use bargee::domain::runtime::{EngineErrorKind, Output};
 use bargee::engine::exec::Exec;
 use bargee::os::clock;
 

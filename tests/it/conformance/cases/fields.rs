@@ -6,13 +6,12 @@ use std::io::Read;
 use std::process::Command;
 
 use bargee::domain::ids::ContainerId;
-use bargee::domain::protocol::event::ContainerAction;
-use bargee::domain::protocol::operation::{AppNetwork, NewContainer};
-use bargee::domain::record::resources::ResourceUpdate;
-use bargee::domain::runtime::container::ContainerState;
-use bargee::domain::runtime::error::EngineErrorKind;
-use bargee::domain::spec::security::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
-use bargee::domain::spec::workload::{Network, Resources, Spec};
+use bargee::domain::protocol::{AppNetwork, ContainerAction, NewContainer};
+use bargee::domain::record::ResourceUpdate;
+use bargee::domain::runtime::{ContainerState, EngineErrorKind};
+use bargee::domain::spec::{
+    Device, Network, Resources, SecurityContext, SecurityOpt, Spec, Tmpfs, Ulimit,
+};
 
 use super::exec;
 use crate::conformance::engines::EngineUnderTest;

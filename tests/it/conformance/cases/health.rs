@@ -3,10 +3,9 @@
 use std::io::{BufRead, BufReader};
 
 use bargee::domain::ids::ContainerId;
-use bargee::domain::protocol::event::ContainerAction::Changed;
-use bargee::domain::runtime::container::ContainerState;
-use bargee::domain::runtime::health::Health;
-use bargee::domain::spec::health_check::{Check, HealthCheck, Test};
+use bargee::domain::protocol::ContainerAction::Changed;
+use bargee::domain::runtime::{ContainerState, Health};
+use bargee::domain::spec::{Check, HealthCheck, Test};
 use bargee::domain::time::Millis;
 
 use crate::conformance::engines::EngineUnderTest;

@@ -3,9 +3,8 @@
 
 use std::io::{self, Read};
 
-use bargee::domain::runtime::error::EngineErrorKind;
-use bargee::domain::runtime::inventory::StoredImage;
-use bargee::domain::spec::workload::{Mount, MountSource};
+use bargee::domain::runtime::{EngineErrorKind, StoredImage};
+use bargee::domain::spec::{Mount, MountSource};
 use bargee::os::cancel::Cancel;
 
 use crate::conformance::engines::EngineUnderTest;

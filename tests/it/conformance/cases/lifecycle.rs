@@ -2,10 +2,8 @@
 
 use std::io::{BufRead, BufReader};
 
-use bargee::domain::protocol::event::ContainerAction;
-use bargee::domain::protocol::operation::NewContainer;
-use bargee::domain::runtime::container::ContainerState;
-use bargee::domain::runtime::error::EngineErrorKind;
+use bargee::domain::protocol::{ContainerAction, NewContainer};
+use bargee::domain::runtime::{ContainerState, EngineErrorKind};
 use bargee::engine::LogOptions;
 use bargee::os::clock;
 

@@ -4,10 +4,9 @@ use std::io::Read;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use bargee::domain::ids::ContainerId;
-use bargee::domain::protocol::event::ContainerAction;
-use bargee::domain::runtime::container::ContainerState;
-use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
-use bargee::domain::spec::workload::{Port, Protocol};
+use bargee::domain::protocol::ContainerAction;
+use bargee::domain::runtime::{ContainerState, EngineError, EngineErrorKind};
+use bargee::domain::spec::{Port, Protocol};
 
 use crate::conformance::engines::EngineUnderTest;
 use crate::conformance::helpers::{

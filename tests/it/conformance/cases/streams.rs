@@ -2,8 +2,8 @@
 
 use std::io::{BufRead, BufReader, Read};
 
-use bargee::domain::protocol::event::ContainerAction::{Died, Removed, Started};
-use bargee::domain::runtime::error::{EngineErrorKind, PullErrorReason};
+use bargee::domain::protocol::ContainerAction::{Died, Removed, Started};
+use bargee::domain::runtime::{EngineErrorKind, PullErrorReason};
 use bargee::engine::LogOptions;
 use bargee::os::cancel::Cancel;
 

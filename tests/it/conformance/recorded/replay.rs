@@ -2,13 +2,13 @@
 //! interprets them.
 
 use bargee::domain::ids::ContainerId;
-use bargee::domain::protocol::event::ContainerAction::{Died, OutOfMemory, Removed, Started};
-use bargee::domain::protocol::event::{ContainerAction, ContainerEvent};
-use bargee::domain::protocol::operation::NewContainer;
-use bargee::domain::runtime::container::{ContainerDetails, ContainerState, ContainerSummary};
-use bargee::domain::runtime::error::{EngineError, EngineErrorKind, PullErrorReason};
-use bargee::domain::runtime::health::Health;
-use bargee::domain::status::workload::PullProgress;
+use bargee::domain::protocol::ContainerAction::{self, Died, OutOfMemory, Removed, Started};
+use bargee::domain::protocol::{ContainerEvent, NewContainer};
+use bargee::domain::runtime::{
+    ContainerDetails, ContainerState, ContainerSummary, EngineError, EngineErrorKind, Health,
+    PullErrorReason,
+};
+use bargee::domain::status::PullProgress;
 use bargee::engine::LogOptions;
 use bargee::os::cancel::Cancel;
 

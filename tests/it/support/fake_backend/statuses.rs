@@ -5,15 +5,11 @@ use std::sync::Arc;
 
 use bargee::domain::ids::{BootId, ContainerId, DnsLabel, Source, Uid, WorkloadKey};
 use bargee::domain::message::Message;
-use bargee::domain::record::Desired;
-use bargee::domain::record::container::{Exit, ExitReason};
-use bargee::domain::spec::workload::{Spec, WorkloadManifest};
-use bargee::domain::status::reason::{Pull, PullStage, StatusReason};
-use bargee::domain::status::state::{RuntimeState, State};
-use bargee::domain::status::transition::{Transition, TransitionReason};
-use bargee::domain::status::workload::{
-    ContainerStatus, FailureStatus, PullStatus, RolloutPhase, RolloutStatus, WaitStatus,
-    WorkloadStatus,
+use bargee::domain::record::{Desired, Exit, ExitReason};
+use bargee::domain::spec::{Spec, WorkloadManifest};
+use bargee::domain::status::{
+    ContainerStatus, FailureStatus, Pull, PullStage, PullStatus, RolloutPhase, RolloutStatus,
+    RuntimeState, State, StatusReason, Transition, TransitionReason, WaitStatus, WorkloadStatus,
 };
 use bargee::domain::time::BootInstant;
 
@@ -60,7 +56,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
             exit_code: None,
             exit_error: String::new(),
         },
-        pull: PullStatus { progress: None, progress_at: None, error_reason: None },
+        pull: PullStatus::default(),
         waits: WaitStatus {
             awaits_resume: false,
             unmet_dependencies: Vec::new(),

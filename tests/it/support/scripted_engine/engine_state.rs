@@ -5,10 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bargee::domain::protocol::event::ContainerAction;
-use bargee::domain::runtime::container::{ContainerState, NETWORK_PREFIX};
-use bargee::domain::runtime::error::{EngineError, EngineErrorKind};
-use bargee::domain::runtime::health::Health;
+use bargee::domain::protocol::ContainerAction;
+use bargee::domain::runtime::container::NETWORK_PREFIX;
+use bargee::domain::runtime::{ContainerState, EngineError, EngineErrorKind, Health};
 use bargee::os::clock;
 use bargee::testkit::{FakeEngine, StartOutcome};
 use serde_json::{Value, json};

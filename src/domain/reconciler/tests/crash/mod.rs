@@ -5,7 +5,7 @@
 //! acknowledged generation, and no other containers may remain.
 
 use super::*;
-use crate::domain::record::journal_entry::Intent;
+use crate::domain::record::Intent;
 use world::{Completion, CrashPoint, CrashTiming, FaultMode, InjectedFault, Interleaving};
 
 mod invariants;

@@ -5,7 +5,7 @@ use super::super::*;
 use super::invariants::find_violations;
 use super::scenario::{ExpectedState, Scenario, ScenarioStep, orphan, scenario_manifest};
 use crate::domain::ids::{RequestId, Uid};
-use crate::domain::protocol::response::Response;
+use crate::domain::protocol::Response;
 use world::{ConcurrentEvent, CrashPoint, CrashTiming, InjectedFault, Interleaving};
 
 /// The time allowed for convergence, long enough for every backoff, orphan sweep and late create.

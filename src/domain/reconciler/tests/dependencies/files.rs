@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::domain::reconciler::tests::directory::valid_file;
-use crate::domain::status::condition::ConditionType;
+use crate::domain::status::ConditionType;
 
 use Condition::Running;
 

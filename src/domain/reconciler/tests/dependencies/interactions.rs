@@ -3,8 +3,8 @@
 use super::*;
 use crate::domain::reconciler::tests::engine::kill_engine;
 use crate::domain::reconciler::tests::states::replace_engine_of;
-use crate::domain::runtime::health::Health;
-use crate::domain::spec::health_check::{Check, HealthCheck, Test};
+use crate::domain::runtime::Health;
+use crate::domain::spec::{Check, HealthCheck, Test};
 
 use Condition::{Healthy, Running, Succeeded};
 

@@ -1,7 +1,7 @@
 //! Tests how dependencies between workloads order their starts, updates and removals.
 
 use super::*;
-use crate::domain::spec::dependency::{Condition, Dependency, OnUpdate};
+use crate::domain::spec::{Condition, Dependency, OnUpdate};
 
 mod files;
 mod interactions;

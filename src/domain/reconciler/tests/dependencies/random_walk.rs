@@ -3,7 +3,7 @@
 
 use super::interactions::assert_no_dependency_waits;
 use super::*;
-use crate::domain::spec::dependency::OnUpdate;
+use crate::domain::spec::OnUpdate;
 
 use Condition::Running;
 

@@ -1,7 +1,7 @@
 //! Tests that a workload is removed or stopped only after the workloads that depend on it.
 
 use super::*;
-use crate::domain::protocol::response::Rejection;
+use crate::domain::protocol::Rejection;
 use crate::domain::reconciler::tests::world::initial_state;
 
 use Condition::{Running, Succeeded};

@@ -1,10 +1,9 @@
 //! Tests that a workload starts only when all its dependency conditions are met.
 
 use super::*;
-use crate::domain::protocol::response::Rejection;
-use crate::domain::runtime::health::Health;
-use crate::domain::spec::health_check::{Check, HealthCheck, Test};
-use crate::domain::spec::workload::Rerun;
+use crate::domain::protocol::Rejection;
+use crate::domain::runtime::Health;
+use crate::domain::spec::{Check, HealthCheck, Rerun, Test};
 use crate::limits;
 
 use Condition::{Failed, Healthy, Running, Succeeded};

@@ -2,8 +2,8 @@
 //! turns unhealthy.
 
 use super::*;
-use crate::domain::runtime::health::Health;
-use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
+use crate::domain::runtime::Health;
+use crate::domain::spec::{Check, HealthCheck, OnUnhealthy, Test};
 use Health::{Healthy, Starting, Unhealthy};
 use world::{CrashPoint, CrashTiming, Interleaving};
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::domain::record::Retry;
-use crate::domain::spec::workload::{Port, Protocol};
+use crate::domain::spec::{Port, Protocol};
 
 #[test]
 fn b106_failed_update_retries_after_5_10_20_40_then_60_minutes() {

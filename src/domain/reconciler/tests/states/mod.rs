@@ -2,7 +2,7 @@
 //! reproduced in a test world, and the generated table must equal the documented one.
 
 use super::*;
-use crate::domain::spec::workload::CrashLoopPolicy;
+use crate::domain::spec::CrashLoopPolicy;
 pub(super) use situations::replace_engine as replace_engine_of;
 use situations::*;
 

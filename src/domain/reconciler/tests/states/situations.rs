@@ -3,10 +3,10 @@
 
 use super::*;
 use crate::domain::ids::EngineId;
-use crate::domain::runtime::health::Health;
-use crate::domain::spec::dependency::{Condition, Dependency};
-use crate::domain::spec::health_check::{Check, HealthCheck, OnUnhealthy, Test};
-use crate::domain::spec::workload::RestartSpec;
+use crate::domain::runtime::Health;
+use crate::domain::spec::{
+    Check, Condition, Dependency, HealthCheck, OnUnhealthy, RestartSpec, Test,
+};
 
 pub(super) fn base_manifest(
     policy: RestartPolicy,

@@ -5,18 +5,13 @@ use std::sync::Arc;
 
 use super::{FaultPoint, World};
 use crate::domain::ids::{ContainerId, RequestId, Source, TaskId, Uid};
-use crate::domain::protocol::event::{ContainerAction, ContainerEvent, Event};
-use crate::domain::protocol::request::{Apply, Request, WorkloadAction};
-use crate::domain::protocol::response::{Change, Response};
+use crate::domain::protocol::{
+    Apply, Change, ContainerAction, ContainerEvent, Event, Request, Response, WorkloadAction,
+};
 use crate::domain::record::WorkloadRecord;
-use crate::domain::runtime::capabilities::{Capabilities, EngineInfo};
-use crate::domain::runtime::container::ContainerState;
-use crate::domain::runtime::error::EngineErrorKind;
-use crate::domain::runtime::health::Health;
-use crate::domain::spec::workload::WorkloadManifest;
-use crate::domain::status::state::State;
-use crate::domain::status::task::TaskState;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::runtime::{Capabilities, ContainerState, EngineErrorKind, EngineInfo, Health};
+use crate::domain::spec::WorkloadManifest;
+use crate::domain::status::{State, TaskState, WorkloadStatus};
 
 impl World {
     /// Returns the event that reports an open event stream, with the fake engine's capabilities.

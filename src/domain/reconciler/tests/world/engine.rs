@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::faults::{DeferredOperation, FaultPoint, ScheduledCompletion};
 use crate::domain::ids::{ContainerId, EngineId};
-use crate::domain::protocol::event::{ContainerEvent, Event};
-use crate::domain::protocol::operation::{NewContainer, OperationKind, OperationResult};
-use crate::domain::record::resources::ResourceUpdate;
-use crate::domain::runtime::container::{
-    ContainerDetails, ContainerState, ContainerSummary, OwnerLabels,
+use crate::domain::protocol::{
+    ContainerEvent, Event, NewContainer, OperationKind, OperationResult,
 };
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::spec::workload::{Port, WorkloadManifest};
+use crate::domain::record::ResourceUpdate;
+use crate::domain::runtime::{
+    ContainerDetails, ContainerState, ContainerSummary, EngineError, EngineErrorKind, OwnerLabels,
+};
+use crate::domain::spec::{Port, WorkloadManifest};
 use crate::testkit::{FakeContainer, FakeEngine, StartOutcome};
 
 /// The contents of an engine's data root: its containers and its engine ID.

@@ -2,9 +2,8 @@
 //! events, and the order in which concurrent work completes.
 
 use crate::domain::ids::OperationId;
-use crate::domain::protocol::event::Event;
-use crate::domain::protocol::operation::OperationKind;
-use crate::domain::runtime::error::EngineErrorKind;
+use crate::domain::protocol::{Event, OperationKind};
+use crate::domain::runtime::EngineErrorKind;
 
 /// Where the fake engine consumes a queued error. Most variants fail the call of that name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

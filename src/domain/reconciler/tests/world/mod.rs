@@ -9,22 +9,14 @@ use super::super::{InitialState, Reconciler};
 use crate::domain::ids::{
     BootId, CommitId, EngineKind, ListId, OperationId, PullId, RequestId, StoreId, TaskId, Uid,
 };
-use crate::domain::protocol::commit::{Commit, CommitError};
-use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::event::Event;
-use crate::domain::protocol::operation::{Operation, OperationKind, OperationResult};
-use crate::domain::protocol::response::Response;
-use crate::domain::protocol::scan::ManifestDirPath;
-use crate::domain::record::journal_entry::{Entry, Seq};
-use crate::domain::record::managed_images::ManagedImages;
+use crate::domain::protocol::{
+    Commit, CommitError, Effect, Event, ManifestDirPath, Operation, OperationKind, OperationResult,
+    Response,
+};
+use crate::domain::record::{Entry, ManagedImages, Seq};
 use crate::domain::resources::Capacity;
-use crate::domain::runtime::error::{EngineError, EngineErrorKind};
-use crate::domain::runtime::probe::ProbeTarget;
-use crate::domain::status::node::NodeStatus;
-use crate::domain::status::state::State;
-use crate::domain::status::task::Task;
-use crate::domain::status::transition::Transition;
-use crate::domain::status::workload::WorkloadStatus;
+use crate::domain::runtime::{EngineError, EngineErrorKind, ProbeTarget};
+use crate::domain::status::{NodeStatus, State, Task, Transition, WorkloadStatus};
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Timing;
 

@@ -5,13 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerName, EngineId, EngineKind, Uid};
-use crate::domain::protocol::commit::{Commit, Write};
-use crate::domain::record::WorkloadRecord;
-use crate::domain::record::journal_entry::{Entry, Intent, Seq};
-use crate::domain::record::managed_images::ManagedImages;
-use crate::domain::record::migration::EngineMigration;
-use crate::domain::record::quiesce::Quiesce;
-use crate::domain::spec::registry::Registries;
+use crate::domain::protocol::{Commit, Write};
+use crate::domain::record::{
+    EngineMigration, Entry, Intent, ManagedImages, Quiesce, Seq, WorkloadRecord,
+};
+use crate::domain::spec::Registries;
 
 /// The contents of the fake store that survive an agent crash.
 #[derive(Clone, Debug, Default, PartialEq)]

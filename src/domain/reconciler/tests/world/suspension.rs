@@ -1,8 +1,7 @@
 //! Checks that the reconciler emits no forbidden engine calls while it is quiesced or draining.
 
 use super::World;
-use crate::domain::protocol::effect::Effect;
-use crate::domain::protocol::operation::OperationKind;
+use crate::domain::protocol::{Effect, OperationKind};
 
 impl World {
     /// Panics if `effects` contain an engine call that is forbidden while the reconciler is

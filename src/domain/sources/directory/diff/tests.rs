@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::domain::ids::DnsLabel;
-use crate::domain::spec::workload::Spec;
+use crate::domain::spec::Spec;
 
 const DISK: &str = "/dev/sda1 (ext4)";
 
