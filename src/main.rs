@@ -28,11 +28,13 @@ fn main() -> ExitCode {
     ExitCode::from(exit.code())
 }
 
-/// Runs any CLI command except the agent, for which it returns the parsed flags.
+/// Parses the command line and runs the CLI command. For the command that starts the agent, only
+/// returns its parsed flags.
 fn run_command() -> Outcome {
     let stdout_size = if io::stdout().is_terminal() { terminal::size() } else { None };
     let mut io = Io {
-        // Not locked, because the agent's threads log to stderr after this function returns.
+        // The standard streams are not locked, because the agent's threads log to stderr after
+        // command line handling returns.
         stdin: &mut io::stdin(),
         stdout: &mut io::stdout(),
         stderr: &mut io::stderr(),
@@ -81,8 +83,8 @@ fn run_agent(flags: &AgentFlags) -> Exit {
         }
         Err(error) => {
             log::error!(target: sentry::FATAL, "{error}");
-            // Also print the error to standard error, because a user who started the agent by hand
-            // looks there and not in the log file.
+            // Also print the agent's fatal error to standard error, because a user who started the
+            // agent by hand looks there and not in the log file.
             if config.log_file.value.is_some() {
                 fail(vec![error.to_string()])
             } else {

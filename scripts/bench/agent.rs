@@ -103,7 +103,7 @@ impl Agent {
         parse_response(self.http.get(format!("http://agent{path}")).call()?)
     }
 
-    /// Applies the workloads in the YAML text `manifests`.
+    /// Sends the workload manifests in the YAML text `manifests` to the agent's apply endpoint.
     pub fn apply(&self, manifests: &str) -> Result<Value> {
         let url = "http://agent/v1/deploy/microservices:apply";
         parse_response(self.http.post(url).content_type("application/yaml").send(manifests)?)
@@ -183,7 +183,7 @@ impl Transitions {
                         .into(),
                 );
             }
-            // The agent sends empty lines as keep-alives.
+            // The agent sends empty lines as keep-alives in its stream of state transitions.
             if !line.trim().is_empty() {
                 return Ok(serde_json::from_str(&line)?);
             }

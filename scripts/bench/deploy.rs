@@ -26,10 +26,10 @@ use crate::stopwatch::{now, seconds_since};
 const WORKLOADS: usize = 50;
 const NETWORK: &str = "bench-bare";
 
-/// The method used to get 50 containers running.
+/// How the deploy benchmark gets its 50 containers running.
 #[derive(Clone, Copy)]
 enum Method {
-    /// Manifests are applied through the agent.
+    /// The benchmark starts the containers by applying manifests through the agent.
     Agent,
     /// The benchmark calls the engine's create and start directly.
     Direct,
@@ -60,7 +60,8 @@ pub fn measure(
                 Method::DirectWithInspect => deploy_directly(&engine, true)?,
             });
         }
-        // Rotate the order of the methods so that none of them always runs first.
+        // Rotate the order of the benchmarked deploy methods so that none of them always runs
+        // first.
         methods.rotate_left(1);
         let last = durations.each_ref().map(|all| all[round - 1]);
         let [via_agent, direct, with_inspect] = last;

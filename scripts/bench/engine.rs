@@ -54,14 +54,15 @@ pub fn measure(
     let launcher =
         AgentLauncher::new(program, &TargetEngine { socket: proxy.socket(), ..target.clone() })?;
     let agent = launcher.start()?;
-    // Wait until the agent has taken its first stats sample.
+    // Wait until the agent has taken its first sample of workload CPU and memory usage.
     pause(Duration::from_secs(if quick { 2 } else { 12 }));
     report_memory(report, "0 workloads", &agent, None)?;
 
     agent.apply(&manifests("idle", WORKLOADS))?;
     agent.wait_for("Running", WORKLOADS as u64)?;
     // Once a container has run long enough to count as stable, the agent writes that to the store
-    // after a short delay. Wait for these writes so that they do not fall into the idle minute.
+    // after a short delay. Wait for these writes so that they do not fall into the minute in which
+    // the agent's idle cost is measured.
     let stable_written_ms = limits::MIN_STABLE_MS + limits::ROW_WRITE_INTERVAL_MS + 2_000;
     pause(Duration::from_millis(if quick { 2_000 } else { stable_written_ms }));
     if quick {
@@ -90,8 +91,8 @@ fn report_memory(report: &mut Report, what: &str, agent: &Agent, goal: Option<f6
     Ok(())
 }
 
-/// Measures the agent during one idle minute, which contains one full compare (a listing of all
-/// containers) and six stats samples.
+/// Measures the agent during one idle minute, in which it lists all containers once and samples
+/// their resource usage six times.
 fn measure_idle_minute(report: &mut Report, agent: &Agent, proxy: &Proxy) -> Result<()> {
     proxy.clear();
     let (started, before) = (now(), process::usage(agent.pid())?);
@@ -137,7 +138,8 @@ fn measure_event_latency(
     let mut transitions = agent.transitions()?;
     let (mut total_ms, mut agent_ms) = (Vec::new(), Vec::new());
     let exit_marker = match engine.kind() {
-        // Some Podman versions send `died`, so only the prefix is matched.
+        // Some Podman versions name the container exit event `died` instead of `die`, so only the
+        // prefix is matched.
         EngineKind::Docker | EngineKind::Podman => r#""Action":"die"#,
         EngineKind::Containerd => "/tasks/exit",
     };

@@ -27,7 +27,7 @@ mod stopwatch;
 /// The result type of the benchmarks. Any error aborts the run.
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-/// Command-line options.
+/// The command-line options of the benchmark runner.
 #[derive(Parser)]
 struct Options {
     /// Release binary to measure
@@ -36,13 +36,13 @@ struct Options {
     /// Engine to measure, as KIND=SOCKET (repeatable)
     #[arg(long = "engine", value_parser = TargetEngine::parse)]
     engines: Vec<TargetEngine>,
-    /// Run fewer rounds
+    /// Run fewer benchmark rounds
     #[arg(long)]
     quick: bool,
-    /// Run one part: size, step, scripted, engine or deploy
+    /// Run one benchmark: size, step, scripted, engine or deploy
     #[arg(long)]
     only: Option<String>,
-    /// Passed by `cargo bench` and ignored
+    /// A flag that `cargo bench` passes and the benchmark runner ignores
     #[arg(long = "bench", hide = true)]
     _bench: bool,
 }

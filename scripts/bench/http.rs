@@ -1,5 +1,5 @@
 //! A minimal HTTP/1.1 implementation for the benchmark proxy and fake engine. Request bodies must
-//! have a `Content-BodyLength`.
+//! have a `Content-Length`.
 
 use std::io::{self, BufRead, Write};
 
@@ -11,12 +11,12 @@ pub struct Request {
     pub target: String,
     /// The unmodified request head and body, for forwarding.
     pub bytes: Vec<u8>,
-    /// Offset of the body in `bytes`.
+    /// The offset at which the body starts in the raw bytes of the HTTP request.
     pub body_offset: usize,
 }
 
 impl Request {
-    /// Reads one request. Returns `None` if the client has disconnected.
+    /// Reads one HTTP request. Returns `None` if the client has disconnected.
     pub fn read(reader: &mut impl BufRead) -> io::Result<Option<Self>> {
         let mut bytes = Vec::new();
         let mut length = 0;

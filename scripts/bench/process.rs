@@ -27,7 +27,7 @@ pub struct Usage {
     pub cpu_ns: BTreeMap<String, u64>,
     /// Number of wakeups (voluntary context switches), by thread name.
     pub wakeups: BTreeMap<String, u64>,
-    /// Bytes written to storage.
+    /// The number of bytes that the process has written to storage.
     pub bytes_written: u64,
 }
 
@@ -62,7 +62,8 @@ pub fn usage(pid: u32) -> Result<Usage> {
 }
 
 impl Usage {
-    /// Returns the usage accumulated since the sample `before`.
+    /// Returns the CPU time, wakeups and written bytes accumulated since the earlier sample
+    /// `before`.
     pub fn since(&self, before: &Self) -> Self {
         Self {
             cpu_ns: subtract(&self.cpu_ns, &before.cpu_ns),

@@ -32,7 +32,8 @@ pub struct Proxy {
 /// One request to the engine, with its timing.
 #[derive(Clone, Debug)]
 pub struct Exchange {
-    /// The method and path, such as `GET /containers/json`, or [`HTTP2_CALL`].
+    /// The request's method and path, such as `GET /containers/json`, or [`HTTP2_CALL`] for an
+    /// HTTP/2 request.
     pub line: String,
     /// When the proxy received the request from the agent.
     pub requested_at: Instant,
@@ -43,14 +44,15 @@ pub struct Exchange {
 #[derive(Default)]
 struct Recording {
     exchanges: Mutex<BTreeMap<u64, Exchange>>,
-    /// Sequence number of the latest exchange, starting at 1.
+    /// Sequence number of the latest request that the proxy recorded, starting at 1.
     last: AtomicU64,
     /// Chunks of the event streams, each with the time just before it was forwarded to the agent.
     events: Mutex<Vec<(Instant, String)>>,
 }
 
 impl Proxy {
-    /// Starts listening on a new socket and forwards all connections to `engine`.
+    /// Starts the recording proxy, which listens on a new socket and forwards all connections to
+    /// `engine`.
     pub fn start(engine: &TargetEngine) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let listener = UnixListener::bind(directory.path().join("s"))?;
@@ -75,18 +77,19 @@ impl Proxy {
         self.directory.path().join("s")
     }
 
-    /// Clears the recorded requests and events.
+    /// Clears the engine requests and events that the proxy has recorded.
     pub fn clear(&self) {
         self.record.exchanges.lock().clear();
         self.record.events.lock().clear();
     }
 
-    /// Returns the requests recorded since the last call to `clear`.
+    /// Returns the engine requests that the proxy has recorded since the last call to `clear`.
     pub fn exchanges(&self) -> Vec<Exchange> {
         self.record.exchanges.lock().values().cloned().collect()
     }
 
-    /// Returns when the first event that contains all of `needles` was forwarded to the agent.
+    /// Returns when the proxy forwarded to the agent the first engine event that contains all the
+    /// strings in `needles`.
     pub fn event_forwarded_at(&self, needles: &[&str]) -> Option<Instant> {
         let events = self.record.events.lock();
         let matches = |text: &str| needles.iter().all(|needle| text.contains(needle));

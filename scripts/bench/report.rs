@@ -3,14 +3,14 @@
 /// Prints benchmark results and counts how many missed their goal.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// Text printed before the name of each following result, such as the engine's name.
+    /// Text printed before the name of each following benchmark result, such as the engine's name.
     pub prefix: String,
     figures: usize,
     missed_goals: usize,
 }
 
 impl Report {
-    /// Prints one result. `goal` is the highest acceptable value, if there is one.
+    /// Prints one benchmark result. `goal` is the highest acceptable value, if there is one.
     pub fn figure(&mut self, name: &str, value: f64, unit: &str, goal: Option<f64>) {
         let ok = goal.is_none_or(|goal| value <= goal);
         let status = match goal {
@@ -28,19 +28,19 @@ impl Report {
         self.missed_goals += usize::from(!ok);
     }
 
-    /// Prints a remark that helps to interpret the results.
+    /// Prints a remark that helps to interpret the benchmark results.
     pub fn note(&self, text: &str) {
         println!("note   {text}");
     }
 
-    /// Prints the number of results and of missed goals.
+    /// Prints the number of benchmark results and how many of them missed their goal.
     pub fn print_summary(&self) {
         println!("total  {} results, {} over their goal", self.figures, self.missed_goals);
     }
 }
 
-/// Formats a value with about three significant digits, which is enough to print every goal without
-/// rounding.
+/// Formats a benchmark value with about three significant digits, which is enough to print every
+/// target value without rounding.
 fn format_value(value: f64) -> String {
     let digits = match value.abs() {
         v if v >= 100.0 || v == 0.0 => 0,

@@ -39,7 +39,7 @@ struct Container {
 }
 
 impl ScriptedEngine {
-    /// Starts listening on a new Unix socket.
+    /// Starts the fake Docker engine on a new Unix socket.
     pub fn start() -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let listener = UnixListener::bind(directory.path().join("s"))?;
@@ -49,7 +49,8 @@ impl ScriptedEngine {
             while let Ok((stream, _)) = listener.accept() {
                 let shared = Arc::clone(&shared);
                 let spawned = Builder::new().spawn(move || {
-                    // Ignore errors: the agent may disconnect at any time.
+                    // Ignore connection errors: the agent may disconnect from the fake engine at
+                    // any time.
                     let _ = serve_connection(stream, &shared);
                 });
                 drop(spawned);
@@ -64,7 +65,7 @@ impl ScriptedEngine {
         self.directory.path().join("s")
     }
 
-    /// Returns the number of calls of each kind, and resets the counts.
+    /// Returns how many calls of each kind the fake engine has received, and resets the counts.
     pub fn take_calls(&self) -> BTreeMap<String, usize> {
         std::mem::take(&mut self.state.lock().calls)
     }
@@ -132,8 +133,8 @@ impl State {
         let c = &self.containers[id];
         let started_at =
             if c.status == "created" { "0001-01-01T00:00:00Z" } else { "2026-01-01T00:00:00Z" };
-        // No process has this PID, so the agent concludes that container PIDs are not visible to
-        // it.
+        // The fake engine reports a PID that no process has, so the agent concludes that container
+        // PIDs are not visible to it.
         let pid = if c.status == "running" { i32::MAX } else { 0 };
         json!({
             "Id": id, "Image": format!("sha256:{:064x}", 1),

@@ -23,12 +23,12 @@ pub fn measure(report: &mut Report, program: &Path) -> Result<()> {
     let launcher = AgentLauncher::new(program, &target)?;
     let agent = launcher.start()?;
     let started = now();
-    // Apply in four parts, because a request body is limited to one megabyte.
+    // Apply the manifests in four requests, because a request body is limited to one megabyte.
     for part in 0..4 {
         agent.apply(&manifests(&format!("app-{part}"), WORKLOADS / 4))?;
     }
-    // Poll the state counts instead of following transitions: the agent does not retain all
-    // transitions when this many happen at once.
+    // Poll the number of running workloads instead of following the stream of state transitions:
+    // the agent does not retain all transitions when 1,000 workloads start at once.
     agent.wait_for("Running", WORKLOADS as u64)?;
     report.figure("scripted engine: 1000 to RUNNING", seconds_since(started), "s", None);
     report_memory(report, "1000 workloads, after deploy", &agent)?;
@@ -50,7 +50,8 @@ pub fn measure(report: &mut Report, program: &Path) -> Result<()> {
     let inspects = (calls("GET json") - EVENTS as f64).max(0.0);
     report.figure(&name("inspects of running ones"), inspects, "calls", Some(0.0));
     report.figure(&name("starts"), calls("POST start"), "calls", Some(0.0));
-    // Wait for one stats sample and one more pass over the stored workload records.
+    // Before measuring memory, wait until the agent has sampled resource usage and made one more
+    // pass over the stored workload records.
     pause(Duration::from_secs(12));
     report_memory(report, "1000 workloads, after agent restart", &agent)
 }

@@ -30,10 +30,11 @@ use crate::stopwatch::thread_cpu_time;
 
 const SIZES: [usize; 3] = [100, 1_000, 10_000];
 const STORE: &str = "0123456789abcdef0123456789abcdef";
-/// Number of workloads that receive an event in each round.
+/// Number of workloads that receive a container exit event in each benchmark round.
 const EVENTS_PER_ROUND: usize = 1_000;
 const ROUNDS: usize = 15;
-/// The numbers of workloads that wait for one shared dependency; each is measured separately.
+/// The benchmark sizes for dependency handling: how many workloads wait for one shared dependency
+/// in each measurement.
 const DEPENDENTS: [usize; 3] = [10, 100, 1_000];
 
 /// A reconciler whose workloads are all running, and the state that the agent's I/O code would keep
@@ -121,14 +122,14 @@ fn measure_unblocking(count: usize) -> Result<f64> {
     Ok(median(&costs))
 }
 
-/// Median CPU costs in microseconds, per event or per workload.
+/// The reconciler's median CPU costs in microseconds, per event or per workload.
 struct Cost {
     event: f64,
     inspect_result: f64,
     exit: f64,
     compare: f64,
-    /// The lower bound for a full compare, per workload: only looking up the workload's container
-    /// in a hash map of the container list.
+    /// The lower bound, per workload, for checking all workloads against the engine's container
+    /// list: only looking up the workload's container in a hash map.
     baseline: f64,
 }
 
@@ -161,7 +162,8 @@ fn measure_costs(size: usize) -> Result<Cost> {
 /// Returns distinct workload indices in a scattered order that defeats CPU caches, starting at a
 /// different offset in each round.
 fn pick_workloads(size: usize, round: usize) -> Vec<usize> {
-    // The stride is coprime to every benchmark size, so no workload is picked twice.
+    // The stride between picked workload indices is coprime to every benchmarked workload count, so
+    // no workload is picked twice.
     const STRIDE: usize = 7_919;
     (0..EVENTS_PER_ROUND.min(size)).map(|n| (round * 37 + n * STRIDE) % size).collect()
 }
@@ -234,8 +236,8 @@ impl Harness {
         Ok(took)
     }
 
-    /// Advances the clock by a minute to trigger a full compare, and returns its CPU seconds per
-    /// workload.
+    /// Advances the clock by a minute, so that the reconciler checks all workloads against the
+    /// container list. Returns the CPU seconds per workload.
     fn compare(&mut self) -> Result<f64> {
         self.now.instant = self.now.instant + Millis::seconds(60);
         let effects = self.reconciler.step(self.now, Event::Deadline);
@@ -243,8 +245,9 @@ impl Harness {
         Ok(self.list_all()? / self.containers.len() as f64)
     }
 
-    /// Returns the CPU seconds per workload of the minimum work in any full compare: indexing the
-    /// container list, one lookup per workload, and freeing the list.
+    /// Returns the CPU seconds per workload of the minimum work needed to check all workloads
+    /// against the container list: indexing the list, one lookup per workload, and freeing the
+    /// list.
     fn measure_baseline(&self) -> Result<f64> {
         let items: Vec<ContainerSummary> = self.containers.iter().map(deep_copy).collect();
         let started = thread_cpu_time();
@@ -275,8 +278,8 @@ impl Harness {
         took
     }
 
-    /// Completes all pending inspects with the given container state, and returns the CPU seconds
-    /// per result.
+    /// Answers all of the reconciler's pending inspect calls with the given container state, and
+    /// returns the CPU seconds spent per answer.
     fn complete_inspects(&mut self, phase: ContainerState) -> Result<f64> {
         if self.pending_inspects.is_empty() {
             return Err("the reconciler did not request an inspect".into());

@@ -24,7 +24,7 @@ use crate::os::thread;
 pub struct AgentContext {
     pub engine: Arc<EngineHandle>,
     pub status_cache: Arc<StatusCache>,
-    /// The monitor thread's inbox.
+    /// The inbox of the monitor thread, which runs the reconciler.
     pub inbox: Sender<Message>,
     pub store: StoreId,
     pub secrets: Arc<Secrets>,
@@ -35,7 +35,7 @@ pub struct AgentContext {
 }
 
 impl AgentContext {
-    /// Spawns a named thread that has its own copy of this context.
+    /// Spawns a named thread that has its own copy of the agent's shared handles.
     pub fn spawn(
         &self,
         name: &str,
@@ -45,8 +45,9 @@ impl AgentContext {
         thread::spawn(name, move || run(context))
     }
 
-    /// Spawns `size` threads, `name-1` and so on, and adds them to `threads`. They `run` the jobs
-    /// from the returned channel, send each result to the reconciler, and exit when it closes.
+    /// Spawns a pool of `size` threads, `name-1` and so on, and adds them to `threads`. Each thread
+    /// calls `run` on jobs from the returned channel, sends the results to the reconciler, and
+    /// exits when the channel closes.
     pub fn spawn_pool<Job: Send + 'static>(
         &self,
         name: &str,

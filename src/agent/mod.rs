@@ -45,9 +45,9 @@ pub enum AgentError {
          write to, or set a different `dataDir`"
     )]
     DataDir {
-        /// The configured `dataDir`.
+        /// The path of the agent's data directory, from the `dataDir` setting.
         path: PathBuf,
-        /// The failure to create the directory or to restrict its permissions.
+        /// The failure to create the data directory or to restrict its permissions.
         cause: io::Error,
     },
     /// The data directory cannot be locked, usually because another agent is using it.
@@ -62,9 +62,9 @@ pub enum AgentError {
     /// The API's Unix socket could not be bound.
     #[error("failed to listen on {path}: {cause}")]
     Socket {
-        /// The configured `api.socket`.
+        /// The path of the API's Unix socket, from the `api.socket` setting.
         path: PathBuf,
-        /// The failure, with a hint for the user.
+        /// Why the API socket could not be bound, with a hint for the user.
         cause: io::Error,
     },
     /// A basic system resource is unavailable, such as a new thread, `/proc` or `/dev`.
@@ -108,7 +108,8 @@ pub fn run(config: &Config, load_config: ConfigLoader) -> Result<ExitReason, Age
         let outcome = signals.wait(config, reload);
         let is_everything_written = stop(agent);
         match outcome? {
-            // The outstanding writes describe the old engine, so they must not follow the switch.
+            // Do not switch container engines while store writes are outstanding: those writes
+            // describe the old engine and must not land after the switch.
             ExitReason::EngineMigrated if !is_everything_written => Ok(ExitReason::MigrationFailed),
             exit_reason => Ok(exit_reason),
         }

@@ -37,7 +37,8 @@ fn apply(
     if is_reloadable(&new.access.read_token_file.origin) {
         next.access.read_token_file = new.access.read_token_file.clone();
     }
-    // Do the fallible steps first, so that a failure leaves everything unchanged.
+    // Do the fallible steps of the configuration reload first, so that a failure leaves all
+    // settings unchanged.
     let has_moved = next.manifests_dir.value != before.manifests_dir.value;
     let new_watch = has_moved.then(|| Watcher::prepare(&next)).transpose();
     let new_watch = new_watch.map_err(|error| format!("failed to watch manifestsDir: {error}"))?;

@@ -40,7 +40,7 @@ use crate::{api, limits, manifest};
 
 /// The container engine that the agent uses, and the work pending on other engines.
 pub struct EnginePlan {
-    /// The engine to use, or `None` if it has to be detected.
+    /// The container engine to use, or `None` if it has to be detected.
     pub active: Option<EngineKind>,
     /// The pending migration to another engine, if any.
     pub switch: Option<EngineSwitch>,
@@ -60,7 +60,7 @@ pub struct Agent {
     _liveness: Option<LivenessSocket>,
 }
 
-/// Starts all threads, the API server last.
+/// Starts all of the agent's threads, the API server last.
 pub fn start(
     config: &Config,
     mut opened: OpenedStore,
@@ -90,15 +90,17 @@ pub fn start(
     context.credentials.set_registries(opened.registries.clone());
     let _liveness = announce_store_in_use(&context.store);
 
-    // These two read the records, so they come before the reconciler takes them.
+    // The engine detector and the pending migration read the stored workload records, so they are
+    // created before the reconciler takes those records.
     let detector = EngineDetector::new(config, &opened, plan.active);
     let migration =
         plan.switch.map(|switch| PendingMigration::new(config, &opened, switch, timing));
     let (reconciler, effects) = create_reconciler(config, timing, plan.active, &mut opened)?;
-    // Publish the stored workloads and the journal replay status before the API serves any request.
+    // Publish the stored workloads, and the progress of replaying the journal of unfinished
+    // container operations, to the status cache before the API serves any request.
     let effects =
         effects.into_iter().filter_map(|e| context.status_cache.apply_effect(e)).collect();
-    // Workloads loaded from the store do not count as deploys.
+    // Workloads loaded from the store at startup do not count toward the deploys metric.
     context.status_cache.update_counters(|counters| counters.deploys = 0);
 
     let (batches, writer) = store_writer::start(&context, opened.store, checks)?;
@@ -176,7 +178,8 @@ pub fn open_store(config: &Config) -> Result<OpenedStore, AgentError> {
     Ok(store::open(settings)?)
 }
 
-/// Returns the policy periods. Only a debug build for tests reads them from the environment.
+/// Returns the agent's intervals and timeouts. Only a debug build for tests can override them from
+/// the environment.
 fn timing() -> Result<Timing, String> {
     #[cfg(all(feature = "testkit", debug_assertions))]
     if let Ok(text) = std::env::var(crate::testkit::timing::VARIABLE) {
@@ -185,8 +188,8 @@ fn timing() -> Result<Timing, String> {
     Ok(Timing::DEFAULT)
 }
 
-/// Opens a liveness socket that shows other agents on this host that this store is in use, so that
-/// they leave its containers alone.
+/// Opens a liveness socket that shows other agents on this host that this agent's state store is in
+/// use, so that they leave its containers alone.
 fn announce_store_in_use(store: &StoreId) -> Option<LivenessSocket> {
     let log_failure = |error: io::Error| {
         log::warn!(

@@ -31,7 +31,7 @@ pub struct StatusCache {
     /// Notifies the store writer of new state transitions. The writer needs a channel instead of
     /// the condition variable because it also waits for other inputs.
     transition_signal: (Sender<()>, Receiver<()>),
-    /// Shows whether the monitor thread still keeps this cache up to date.
+    /// Shows whether the monitor thread is still responsive and keeps the status cache up to date.
     pub heartbeat: Heartbeat,
     stopping: AtomicBool,
 }
@@ -41,7 +41,8 @@ struct Published {
     workloads: BTreeMap<Uid, Arc<WorkloadStatus>>,
     status: Arc<NodeStatus>,
     tasks: BTreeMap<TaskId, Arc<Task>>,
-    /// The journal entries, each with the time at which it was first published.
+    /// The entries of the journal of unfinished container operations, each with the time at which
+    /// it was first published.
     entries: BTreeMap<Seq, (Arc<Entry>, BootInstant)>,
 }
 
@@ -52,8 +53,8 @@ struct TransitionBuffer {
 }
 
 impl StatusCache {
-    /// Creates a cache that holds only the state transitions recovered from the store. New
-    /// transitions are numbered after `last`.
+    /// Creates a status cache that holds only the workload state transitions recovered from the
+    /// store. New transitions are numbered after `last`.
     pub fn new(transitions: Vec<NumberedTransition>, last: u64) -> Self {
         Self {
             published: RwLock::default(),
@@ -67,7 +68,8 @@ impl StatusCache {
         }
     }
 
-    /// Applies `effect` if it publishes status. Returns any other effect unchanged.
+    /// Applies the reconciler's `effect` to the status cache if it is a status update. Returns any
+    /// other effect unchanged.
     pub fn apply_effect(&self, effect: Effect) -> Option<Effect> {
         match effect {
             Effect::Publish(uid, Some(status)) => self.set_workload(uid, status),
@@ -123,16 +125,17 @@ impl StatusCache {
         change(&mut self.counters.lock());
     }
 
-    /// Publishes the store's revision number. The revision is set before the change is published,
-    /// which happens before the API responds. A read after the response therefore sees at least
-    /// this revision.
+    /// Publishes the store's revision, which counts the committed changes to the desired state. The
+    /// revision is set before the change is published, which happens before the API responds. A
+    /// read after the response therefore sees at least this revision.
     pub fn set_revision(&self, revision: u64) {
         self.revision.store(revision, Ordering::Release);
     }
 
     /// Marks the agent as stopping, so that streaming responses end and blocking reads return.
     pub fn begin_shutdown(&self) {
-        // Hold the lock, so that no reader is between checking the flag and starting to wait.
+        // Hold the lock on the state transitions while setting the shutdown flag, so that no reader
+        // is between checking the flag and starting to wait.
         let _ring = self.transitions.lock();
         self.stopping.store(true, Ordering::Release);
         self.transition_added.notify_all();
@@ -175,7 +178,7 @@ impl StatusCache {
         self.published.read().tasks.get(&id).cloned()
     }
 
-    /// Returns the journal entries in sequence order.
+    /// Returns the entries of the journal of unfinished container operations, in sequence order.
     pub fn entries(&self) -> Vec<Arc<Entry>> {
         self.published.read().entries.values().map(|(entry, _)| entry.clone()).collect()
     }
@@ -194,8 +197,8 @@ impl StatusCache {
     /// `wait` for the first.
     pub fn transitions(&self, since: u64, wait: Duration) -> Vec<NumberedTransition> {
         let mut ring = self.transitions.lock();
-        // Compare with the newest stored transition instead of `last`, which is ahead of the stored
-        // transitions after a crash.
+        // Check for new state transitions against the newest buffered one instead of the `last`
+        // counter, which is ahead of the buffer after a crash.
         let is_caught_up = ring.items.back().is_none_or(|(number, _)| *number <= since);
         if is_caught_up && !wait.is_zero() && !self.is_stopping() {
             let _ = self.transition_added.wait_for(&mut ring, wait);

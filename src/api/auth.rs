@@ -18,7 +18,7 @@ use super::route::{InventoryRoute, Route, StreamingRoute, UnaryRoute};
 /// The listening socket on which an API connection arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Listener {
-    /// The Unix socket. Its file permissions have already decided who may connect.
+    /// The API's Unix socket. Its file permissions have already decided who may connect.
     Unix,
     /// The optional TCP port, where clients authenticate with a bearer token.
     Tcp,
@@ -62,7 +62,7 @@ pub(super) struct ActiveRequest<'a> {
 }
 
 impl AccessControl {
-    /// Creates an access control that knows no tokens yet.
+    /// Creates the API's access control, initially without any bearer tokens.
     pub fn new(hosts: Vec<String>, public: Vec<&'static str>) -> Self {
         Self { hosts, public, state: Mutex::default() }
     }
@@ -146,7 +146,8 @@ impl AccessControl {
             None => host.split(':').next(),
         };
         let name = name.unwrap_or_default();
-        // An attacker cannot register a host name that has no dot.
+        // A `Host` header without a dot is safe from DNS rebinding, because an attacker cannot
+        // register such a name.
         let is_allowed_host = !name.contains('.')
             || name.parse::<IpAddr>().is_ok()
             || self.hosts.iter().any(|known| known.eq_ignore_ascii_case(name));

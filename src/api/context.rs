@@ -102,7 +102,8 @@ impl BodyWriter<'_> {
     }
 
     fn write(&self, bytes: &[u8]) -> io::Result<()> {
-        // A local reader may be a pager, which can pause for any length of time.
+        // Writes to a client on the Unix socket have no timeout: its output may go to a pager,
+        // which can pause for any length of time.
         let is_local = self.context.principal.listener == Listener::Unix;
         let timeout_ms = if is_local { u64::MAX } else { limits::WRITE_TIMEOUT_MS };
         self.context.connection.send_with_timeout(bytes, timeout_ms)

@@ -59,7 +59,8 @@ pub fn streaming(
     mut body: BodyReader<TimedReader>,
 ) -> ApiResult<()> {
     use StreamingRoute::*;
-    // A client may close its side of the connection after it has sent an image archive.
+    // Do not watch image and volume requests for a disconnect: a client may close its side of the
+    // connection after it has sent an image archive.
     if !matches!(route, Inventory(_)) {
         context.state.acceptor.watch_for_disconnect(context.number, context.connection);
     }
@@ -72,7 +73,7 @@ pub fn streaming(
         Threads => debug::threads(context)?,
         Profile { seconds } => debug::profile(context, seconds)?,
     };
-    // A send failure means that the client is gone and needs no response.
+    // A failure to send the API response means that the client is gone and needs none.
     let _ = context.connection.send(&reply.into_final_bytes());
     Ok(())
 }

@@ -33,7 +33,7 @@ pub enum Code {
     NotFound,
     /// The route does not support this HTTP method.
     MethodNotAllowed,
-    /// The request conflicts with the current state.
+    /// The API request conflicts with the current state of the agent or of a workload.
     Conflict,
     /// The request body exceeds the size limit.
     TooLarge,
@@ -43,7 +43,8 @@ pub enum Code {
     Internal,
     /// Something that the request needs, such as the engine or the store, is unavailable.
     Unavailable,
-    /// The agent is replaying its journal after a restart and will accept the request soon.
+    /// After a restart, the agent is still replaying its journal of unfinished container
+    /// operations. It will accept the request soon.
     Recovering,
     /// The agent or the engine did not respond in time.
     DeadlineExceeded,
@@ -52,7 +53,7 @@ pub enum Code {
 }
 
 impl Code {
-    /// Returns the HTTP status code.
+    /// Returns the HTTP status code for this kind of API error.
     pub fn status(self) -> u16 {
         self.status_and_name().0
     }
@@ -96,7 +97,7 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    /// Creates an error without details.
+    /// Creates an API error that has a code and a message but no machine-readable details.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), details: Value::Null, allow: "" }
     }
@@ -128,8 +129,8 @@ impl ApiError {
         Self::new(Code::Internal, message)
     }
 
-    /// Creates the error returned while the journal is being replayed, with `done` of `total`
-    /// entries finished.
+    /// Creates the API error returned while the agent replays its journal of unfinished container
+    /// operations at startup, with `done` of `total` entries finished.
     pub fn recovering(done: usize, total: usize) -> Self {
         let progress = wire::RecoveryProgress { done, total };
         let message = format!(

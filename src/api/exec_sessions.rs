@@ -20,7 +20,7 @@ pub struct OpenSession {
     pub connection: Arc<Connection>,
 }
 
-/// Removes an exec session from the list when dropped.
+/// Removes an exec session from the table of sessions in progress when dropped.
 pub struct SessionGuard<'a> {
     sessions: &'a Sessions,
     id: u64,
@@ -39,8 +39,8 @@ impl Sessions {
         matching.map(|session| session.description.clone()).collect()
     }
 
-    /// Terminates a session and all processes that it started. Returns false if the workload has no
-    /// such session.
+    /// Terminates an exec session and all processes that it started. Returns false if the workload
+    /// has no such session.
     pub fn terminate(&self, workload: &Uid, id: u64) -> bool {
         let all = self.0.lock();
         let session = all.get(&id).filter(|session| session.workload == *workload);

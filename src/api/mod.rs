@@ -45,7 +45,7 @@ use crate::os::{clock, thread};
 /// The listeners and access settings with which the API is served.
 #[derive(Debug)]
 pub struct ServerOptions {
-    /// The listener on the Unix socket.
+    /// The listener on the API's Unix socket.
     pub local: UnixListener,
     /// The TCP listener, if one is configured.
     pub network: Option<TcpListener>,
@@ -80,8 +80,8 @@ pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Se
     };
     let (front_end_guard, front_end_exited) = new_guard();
     let (worker_guard, workers_exited) = new_guard();
-    // Create the server before spawning threads, so that it can stop those already running if a
-    // spawn fails.
+    // Create the API's `Server` value before spawning its threads, so that it can stop those
+    // already running if a spawn fails.
     let server = Server { state, front_end_exited, workers_exited };
     let started = (1..=limits::API_THREADS).try_for_each(move |number| {
         let guard = worker_guard.clone();
@@ -99,8 +99,8 @@ impl Server {
     /// after one second if some are still waiting for the engine.
     pub fn stop(self) {
         let deadline_ms = clock::boot_ms() + limits::API_STOP_MS;
-        // Nothing is ever sent on these channels: the receive ends when the last thread drops its
-        // sender or the deadline passes.
+        // Nothing is ever sent on the channels that signal the exit of API threads: a receive ends
+        // when the last thread drops its sender or the deadline passes.
         let times_out = |ended: &Receiver<()>| {
             let remaining = Duration::from_millis(deadline_ms.saturating_sub(clock::boot_ms()));
             ended.recv_timeout(remaining).is_err_and(|error| error.is_timeout())

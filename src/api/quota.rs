@@ -18,9 +18,9 @@ use crate::limits::{
 struct Quota {
     in_use: Arc<AtomicUsize>,
     limit: usize,
-    /// The kind of request that the quota counts, for the error message.
+    /// The kind of API request that the concurrency quota counts, as named in the error message.
     description: &'static str,
-    /// Advice for the client when the quota is exhausted.
+    /// Advice for the API client when the quota of concurrent requests is exhausted.
     hint: &'static str,
 }
 
@@ -28,8 +28,8 @@ struct Quota {
 #[derive(Debug)]
 pub struct Permit(Arc<AtomicUsize>);
 
-/// The permits of one request. Every thread spawned for the request holds a reference, so they are
-/// released when the last one exits.
+/// The concurrency quota permits of one API request. Every thread spawned for the request holds a
+/// reference, so they are released when the last thread exits.
 pub type Permits = Arc<[Permit]>;
 
 impl Quota {

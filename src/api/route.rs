@@ -29,7 +29,8 @@ pub enum UnaryRoute {
     Metrics,
     ListWorkloads(Filter),
     ShowWorkload(String),
-    /// Start, stop, ... a workload and, with `cascade`, first the workloads that depend on it.
+    /// Start, stop, restart, signal, rebuild or remove a workload. With `cascade`, first stop or
+    /// remove the workloads that depend on it.
     ChangeWorkload {
         name: String,
         action: WorkloadAction,
@@ -43,7 +44,7 @@ pub enum UnaryRoute {
     },
     ShowTask(TaskId),
     Apply(ApplyOptions),
-    /// Create a one-off run. The `id` makes retries idempotent.
+    /// Create a workload that runs once, for `bargee run`. The `id` makes retries idempotent.
     Run {
         one_off: OneOffRun,
         id: Option<u128>,
@@ -53,17 +54,19 @@ pub enum UnaryRoute {
     PullImage(String),
     ListRegistries,
     RemoveRegistry(String),
-    /// Report the node's resources, and containers whose limits have drifted.
+    /// Report the node's resources, and containers whose actual limits differ from their spec.
     ShowNodeResources,
-    /// Report the node's resources, and reapply the limits that have drifted.
+    /// Report the node's resources, and reapply the container limits that differ from their spec.
     FixNodeResources,
     Status,
     Version,
     Config,
-    /// Adopt containers created under another store, for one workload or, if `None`, for all.
+    /// Take over containers that are labeled with another store's ID, for one workload or, if
+    /// `None`, for all.
     Adopt(Option<String>),
     RotateToken(Role),
-    /// A request that goes to the reconciler as it is, such as quiesce or resume.
+    /// An API request that is passed to the reconciler unchanged, such as pausing or resuming
+    /// reconciliation.
     Submit(Request),
 }
 
@@ -74,7 +77,7 @@ pub enum StreamingRoute {
     Logs(LogsQuery),
     Exec(String),
     /// Stream a workload's output until it finishes, then its exit code. With `one_off_only`, stop
-    /// early if a deploy turns the one-off run into a regular workload.
+    /// early if a deploy turns the workload created by `bargee run` into a regular workload.
     Output {
         name: String,
         one_off_only: bool,
@@ -107,8 +110,8 @@ pub enum InventoryRoute {
 }
 
 impl Route {
-    /// Returns true if the route can be served while the journal is being replayed, because it only
-    /// reads state that is already known.
+    /// Returns true if the route can be served while the agent replays its journal of unfinished
+    /// container operations at startup, because the route only reads state that is already known.
     pub fn is_allowed_during_recovery(&self) -> bool {
         matches!(
             self,
@@ -130,7 +133,7 @@ pub struct Filter {
     /// The source of the workload's manifest, such as `local` or `directory`.
     pub source: Option<String>,
     pub application: Option<String>,
-    /// The workload's state without its substate, in lower case.
+    /// The workload state to filter by, such as `running`: in lower case and without a substate.
     pub state: Option<String>,
 }
 
@@ -152,17 +155,18 @@ pub struct LogsQuery {
 /// The parameters of a request for workload state transitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EventsQuery {
-    /// Send only transitions with a sequence number above this one.
+    /// Send only workload state transitions whose sequence number is above this value.
     pub since: u64,
-    /// Whether to keep streaming new transitions.
+    /// Whether to keep streaming new workload state transitions.
     pub follow: bool,
 }
 
-/// Accepted values of the `source` filter, including sources that only future versions of the agent
-/// will have.
+/// Accepted values of the filter that lists workloads by the source of their manifest. Includes
+/// sources that only future versions of the agent will have.
 const SOURCES: [&str; 4] = ["managed", "local", "directory", "controlplane"];
 
-/// The states of a workload, without substates. The order defines the `workload_state` metric.
+/// The states of a workload, without substates. A state's index is its value in the
+/// `workload_state` metric.
 pub const STATE_NAMES: [&str; 6] =
     ["Pending", "Running", "Stopping", "Stopped", "Succeeded", "Failed"];
 
@@ -264,7 +268,8 @@ fn number(label: &str, text: &str) -> ApiResult<u64> {
     text.parse().map_err(|_| ApiError::invalid(format!("{label} '{text}': must be a whole number")))
 }
 
-/// Parses a journal entry's sequence number. Leading zeros, as in the entry's key, are accepted.
+/// Parses a journal entry's sequence number from a URL path. Accepts leading zeros, because the
+/// entry's key in the store has them.
 fn seq(text: &str) -> ApiResult<Seq> {
     number("entry", text).map(Seq)
 }

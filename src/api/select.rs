@@ -11,7 +11,8 @@ use crate::domain::status::WorkloadStatus;
 /// Minimum number of hex digits in a UID prefix that selects a workload.
 const MIN_PREFIX_DIGITS: usize = 4;
 
-/// Looks up `name` among the agent's current workloads, as [`select`] does.
+/// Finds the agent's workload that `name` refers to, by name, `application/name`, UID or UID
+/// prefix. See [`select`].
 pub fn find(backend: &dyn StatusReader, name: &str) -> ApiResult<Arc<WorkloadStatus>> {
     select(&backend.workloads(), name).cloned()
 }
@@ -53,7 +54,8 @@ const MATCHERS: [Matcher; 4] = [
 
 fn matches_key(workload: &WorkloadStatus, name: &str) -> bool {
     let key = &workload.manifest.key;
-    // Application and workload names cannot contain '/' or '.', so the first one is the separator.
+    // Application and workload names cannot contain '/' or '.', so the first such character
+    // separates the two names.
     name.split_once(['/', '.']) == Some((key.application.as_str(), key.name.as_str()))
 }
 

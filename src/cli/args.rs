@@ -1,4 +1,5 @@
-//! The list of commands. Each command's arguments and help text are in its file in `commands`.
+//! The list of CLI commands. Each command's arguments and help text are in its own file in the
+//! `commands` module.
 
 use std::ffi::OsString;
 
@@ -133,7 +134,8 @@ impl ClientCommand {
     }
 }
 
-/// Parses `args`, which exclude the program name. Help is wrapped to `terminal_width`.
+/// Parses the command-line arguments `args`, which exclude the program name. Help is wrapped to
+/// `terminal_width`.
 pub(crate) fn parse(
     args: Vec<OsString>,
     terminal_width: Option<u16>,
@@ -153,7 +155,7 @@ pub(crate) fn parse(
     Ok((global, command))
 }
 
-/// Checks the rules that clap's attributes cannot express.
+/// Checks the rules for command-line arguments that clap's attributes cannot express.
 fn validate(command: &Command, format: Option<Format>) -> Result<(), String> {
     match command {
         Command::Client(ClientCommand::Deploy(args)) => args.validate()?,

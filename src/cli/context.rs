@@ -16,13 +16,14 @@ use crate::api::wire::{List, MessageResponse, Status};
 use crate::domain::time::Millis;
 use crate::limits;
 
-/// Passed to each command's `run`. Requests made through it are retried while the agent replays
-/// its journal; requests made directly on `client` are not.
+/// The API client, output format and I/O passed to each CLI command. Requests made through this
+/// context are retried while a starting agent replays its journal of unfinished operations;
+/// requests made directly on `client` are not.
 pub(crate) struct Context<'a, 'io> {
     pub(crate) client: Client,
     pub(crate) format: Format,
     pub(crate) io: &'a mut Io<'io>,
-    /// When the agent first rejected a request because of the current journal replay.
+    /// The time of the first request that the agent rejected during its current startup recovery.
     recovering_since_ms: Option<u64>,
     recovery_reported: bool,
 }
@@ -53,8 +54,9 @@ impl<'a, 'io> Context<'a, 'io> {
         self.with_retry(|client| client.stream(request))
     }
 
-    /// Retries while the agent replays its journal, which is safe because a rejected request has no
-    /// effect. Consecutive requests that hit the same replay share one timeout.
+    /// Sends an API request, and retries it while the agent is recovering at startup. This is safe
+    /// because a rejected request has no effect. Consecutive requests during one recovery share one
+    /// timeout.
     pub(crate) fn with_retry<T>(
         &mut self,
         send: impl Fn(&Client) -> Result<T, ApiError>,
@@ -81,7 +83,8 @@ impl<'a, 'io> Context<'a, 'io> {
         }
     }
 
-    /// Deletes `<collection>/<name>` for each name and prints the results. Continues after errors.
+    /// Sends `DELETE <collection>/<name>` to the API for each name and prints the results.
+    /// Continues after errors.
     pub(crate) fn delete_each(
         &mut self,
         collection: &str,
@@ -124,13 +127,13 @@ impl<'a, 'io> Context<'a, 'io> {
         if self.format.is_structured() { self.print_data(data) } else { self.io.println(summary) }
     }
 
-    /// Posts an empty body and prints the agent's message.
+    /// Sends an empty POST request to the agent's API and prints the message in the response.
     pub(crate) fn post_and_print(&mut self, path: &str) -> Result {
         let done: MessageResponse = self.post(path, b"")?;
         self.print_data_or(&done, &done.message)
     }
 
-    /// Deletes `path` and prints the agent's message.
+    /// Sends a DELETE request to the agent's API and prints the message in the response.
     pub(crate) fn delete_and_print(&mut self, path: &str, not_found_hint: &str) -> Result {
         let done: MessageResponse =
             self.delete(path).map_err(|error| error.with_not_found_hint(not_found_hint))?;

@@ -9,7 +9,7 @@ pub(crate) type Result<T = (), E = CliError> = std::result::Result<T, E>;
 /// The exit status of a command. Scripts depend on the numeric codes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Exit {
-    /// Exit code 0.
+    /// Exit code 0: the command succeeded.
     Success,
     /// Exit code 1: any failure without a more specific code.
     Failure,
@@ -56,7 +56,7 @@ impl Exit {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CliError {
     pub(crate) exit: Exit,
-    /// Empty if the error has been printed already.
+    /// The error message, or empty if the error has been printed already.
     pub(crate) message: String,
     pub(crate) hint: Option<String>,
 }
@@ -80,13 +80,13 @@ impl CliError {
         Self { hint: Some(hint.into()), ..self }
     }
 
-    /// Replaces the hint of a "not found" error.
+    /// Sets the hint shown to the user if this is a "not found" error. Other errors are unchanged.
     pub(crate) fn with_not_found_hint(self, hint: &str) -> Self {
         if self.exit == Exit::NotFound { self.with_hint(hint) } else { self }
     }
 
-    /// Prints the message and the hint. Write errors are ignored: the exit code still signals the
-    /// failure.
+    /// Prints the error's message and hint to stderr. Write errors are ignored: the exit code still
+    /// signals the failure.
     pub fn report(&self, stderr: &mut dyn Write) {
         if !self.message.is_empty() {
             let _ = writeln!(stderr, "error: {}", sanitize(&self.message));

@@ -11,21 +11,21 @@ use crate::os::clock;
 
 /// Everything a command uses from the process that runs it.
 pub struct Io<'a> {
-    /// Source of manifests, image archives and answers to prompts.
+    /// Standard input, from which the CLI reads manifests, image archives and answers to prompts.
     pub stdin: &'a mut dyn Read,
-    /// Receives data only.
+    /// Standard output, which receives only a command's results, never errors or progress.
     pub stdout: &'a mut dyn Write,
-    /// Receives errors, warnings and progress.
+    /// Standard error, which receives errors, warnings and progress.
     pub stderr: &'a mut dyn Write,
-    /// Whether a user can answer prompts.
+    /// Whether stdin is a terminal, so that a user can answer prompts.
     pub stdin_is_terminal: bool,
     /// The terminal's width in columns, or `None` if stdout is not a terminal.
     pub stdout_width: Option<u16>,
-    /// Whether progress bars can be drawn.
+    /// Whether stderr is a terminal, so that progress bars can be drawn.
     pub stderr_is_terminal: bool,
     /// The `BARGEE_*` environment variables.
     pub env: Vec<(String, String)>,
-    /// Used for all timeouts and polling.
+    /// The clock for all of the CLI's timeouts and polling.
     pub clock: &'a dyn Clock,
     /// Loads the given or the default config file, or returns every error in it.
     pub load_config: &'a LoadConfig<'a>,
@@ -40,18 +40,19 @@ impl Io<'_> {
         Some(value)
     }
 
-    /// Writes `text` to stdout without sanitizing it.
+    /// Writes `text` to stdout as is, without replacing control characters.
     pub(crate) fn print(&mut self, text: &str) -> Result {
         self.stdout.write_all(text.as_bytes())?;
         Ok(self.stdout.flush()?)
     }
 
-    /// Writes one sanitized line to stdout.
+    /// Writes one line to stdout, with control characters replaced.
     pub(crate) fn println(&mut self, line: &str) -> Result {
         self.print(&(sanitize(line) + "\n"))
     }
 
-    /// Writes one sanitized line to stderr. A write error does not fail the command.
+    /// Writes one line to stderr, with control characters replaced. A write error does not fail the
+    /// command.
     pub(crate) fn note(&mut self, line: &str) {
         let _ = writeln!(self.stderr, "{}", sanitize(line));
     }
@@ -79,22 +80,22 @@ impl Io<'_> {
 /// The agent's configuration, after applying environment variables and defaults.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LoadedConfig {
-    /// The path on which the agent listens.
+    /// The path of the Unix socket on which the agent serves its API.
     pub socket: PathBuf,
-    /// All settings, in the order of the documentation.
+    /// All configuration settings, in the order in which the documentation lists them.
     pub settings: Vec<Setting>,
-    /// Problems that do not prevent the agent from starting.
+    /// Configuration problems that do not prevent the agent from starting.
     pub warnings: Vec<String>,
 }
 
 /// One row of `bargee config show`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setting {
-    /// The dotted path in the config file, such as `api.socket`.
+    /// The setting's dotted path in the config file, such as `api.socket`.
     pub key: String,
-    /// The effective value.
+    /// The setting's effective value, after applying overrides and defaults.
     pub value: String,
-    /// The file, variable, flag or default that set the value.
+    /// The config file, environment variable, flag or default that provided the setting's value.
     pub source: String,
 }
 
@@ -104,11 +105,11 @@ pub trait Clock {
     fn now_ms(&self) -> u64;
     /// Returns Unix time in milliseconds.
     fn wall_ms(&self) -> u64;
-    /// Blocks the calling thread.
+    /// Blocks the calling thread for `ms` milliseconds.
     fn sleep_ms(&self, ms: u64);
 }
 
-/// The real clock.
+/// The operating system's clock, which the CLI uses outside of tests.
 #[derive(Clone, Copy, Debug)]
 pub struct SystemClock;
 

@@ -8,7 +8,8 @@ use super::error::{CliError, Exit, Result};
 use crate::api::wire::{ApplyBody, ApplyFile};
 use crate::limits::BODY_BYTES;
 
-/// Reads files, directories and `-` (stdin), up to the API's size limit in total.
+/// Reads manifests from files, directories and `-` (stdin). Their total size must fit in one API
+/// request.
 pub(crate) fn read(paths: &[PathBuf], stdin: &mut dyn Read) -> Result<ApplyBody> {
     let mut files = Vec::new();
     let mut remaining = BODY_BYTES;
@@ -25,7 +26,8 @@ pub(crate) fn read(paths: &[PathBuf], stdin: &mut dyn Read) -> Result<ApplyBody>
     Ok(ApplyBody { files })
 }
 
-/// Encodes `body` as JSON. Escaping can push it over the size limit.
+/// Encodes the manifests as a JSON request body. Fails if JSON escaping pushes the body over the
+/// API's size limit.
 pub(crate) fn encode(body: &ApplyBody) -> Result<Vec<u8>> {
     let json = serde_json::to_vec(body).map_err(io::Error::from)?;
     if json.len() > BODY_BYTES { Err(too_large("failed to send the request")) } else { Ok(json) }

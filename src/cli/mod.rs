@@ -34,7 +34,7 @@ use self::global::GlobalArgs;
 /// The next step for `main` after [`run`] returns.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// Exit the process.
+    /// Exit the process with the given exit status.
     Exit(Exit),
     /// Run the agent, as requested by `bargee agent`.
     Agent(Box<AgentFlags>),

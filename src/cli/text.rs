@@ -42,7 +42,7 @@ pub(crate) fn count(count: usize, singular: &str, plural: &str) -> String {
     format!("{count} {}", if count == 1 { singular } else { plural })
 }
 
-/// Joins the parts that are not empty.
+/// Joins the non-empty strings in `parts` with `separator`.
 pub(crate) fn join_nonempty(parts: &[&str], separator: &str) -> String {
     let parts: Vec<_> = parts.iter().copied().filter(|part| !part.is_empty()).collect();
     parts.join(separator)

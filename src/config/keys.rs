@@ -34,7 +34,7 @@ pub(super) const SHUTDOWN: Schema = Schema { path: "shutdown", keys: &["policy",
 pub(super) struct Key {
     pub name: &'static str,
     pub variable: &'static str,
-    /// The command-line flag, or empty if the key has none.
+    /// The command-line flag that sets this configuration key, or empty if there is none.
     pub flag: &'static str,
 }
 

@@ -87,7 +87,7 @@ pub struct Config {
     pub engine: Setting<EngineSetting>,
     /// The sockets from `engineUrl` at which to look for the engine, in order of preference.
     pub engine_sockets: Setting<Vec<PathBuf>>,
-    /// The directory that holds the store.
+    /// The directory that holds the agent's state database.
     pub data_dir: Setting<PathBuf>,
     /// A directory of manifests that the agent keeps applied for as long as their files exist.
     pub manifests_dir: Setting<PathBuf>,
@@ -120,9 +120,10 @@ pub struct Config {
 /// A configuration value and where it came from.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setting<T> {
-    /// The effective value.
+    /// The setting's effective value, after applying overrides and defaults.
     pub value: T,
-    /// The source with the highest precedence that set the value.
+    /// The source of the setting's effective value: a flag, an environment variable, the config
+    /// file or the default.
     pub origin: Origin,
 }
 
@@ -130,17 +131,17 @@ pub struct Setting<T> {
 /// or `default`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Origin {
-    /// A command-line flag, including its leading dashes.
+    /// The setting comes from this command-line flag, given with its leading dashes.
     Flag(&'static str),
-    /// An environment variable.
+    /// The setting comes from this environment variable.
     Environment(&'static str),
-    /// A configuration file and line number.
+    /// The setting comes from this configuration file and line number.
     File(PathBuf, usize),
-    /// The built-in default.
+    /// The setting has its built-in default value.
     Default,
 }
 
-/// The value of the `engine` setting.
+/// The container engine selected by the `engine` configuration setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EngineSetting {
     /// Detect the container engine automatically.
@@ -154,7 +155,7 @@ pub enum EngineSetting {
 }
 
 impl EngineSetting {
-    /// Returns the name used in the configuration file.
+    /// Returns the container engine's name as written in the configuration file.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Auto => "auto",
@@ -164,7 +165,7 @@ impl EngineSetting {
         }
     }
 
-    /// Returns the sockets to probe when `engineUrl` is not set.
+    /// Returns the container engine sockets to probe when the `engineUrl` setting is absent.
     fn default_sockets(self) -> Vec<PathBuf> {
         let [docker, podman, containerd] = DEFAULT_SOCKETS.map(PathBuf::from);
         match self {
@@ -181,12 +182,12 @@ impl EngineSetting {
 pub enum ShutdownPolicy {
     /// Workloads keep running after the agent exits.
     LeaveRunning,
-    /// Workloads are stopped, and are started again when the agent next starts.
+    /// Workloads are stopped when the agent shuts down, and are started again when it next starts.
     Drain,
 }
 
 impl ShutdownPolicy {
-    /// Returns the name used in the configuration file.
+    /// Returns the shutdown policy's name as written in the configuration file.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::LeaveRunning => "leave-running",
@@ -205,7 +206,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A key, its formatted value and its formatted origin.
+/// A configuration key, its value and the source of that value, formatted for display.
 type Entry = (&'static str, String, String);
 
 impl<T> Setting<T> {
@@ -337,7 +338,8 @@ impl ConfigBuilder {
     }
 
     fn add_flags(&mut self, flags: &Flags) {
-        // In the order of `KEYS`.
+        // The flags must be listed in the same order as the configuration keys in `KEYS`, because
+        // the two are zipped.
         let Flags { node, engine, engine_url, data_dir, manifests_dir, api_socket, .. } = flags;
         let Flags { workers, log_level, log_file, log_max_size, reconcile_every, .. } = flags;
         let values = [node, engine, engine_url, data_dir, manifests_dir, api_socket].into_iter();
@@ -386,8 +388,9 @@ impl ConfigBuilder {
         if self.errors.is_empty() { Ok((config, self.warnings)) } else { Err(self.errors) }
     }
 
-    /// Returns the value of `key` from the source with the highest precedence. Overridden values
-    /// are validated too, so that removing an override later does not reveal a surprise error.
+    /// Returns the value of the configuration key `key` from the source with the highest
+    /// precedence. Overridden values are validated too, so that removing an override later does not
+    /// reveal a surprise error.
     fn resolve<T>(
         &mut self,
         key: &str,
@@ -422,7 +425,8 @@ impl ConfigBuilder {
     }
 }
 
-/// Reads a file, up to one byte more than the size limit.
+/// Reads the config file, up to one byte more than its size limit, so that an oversized file can be
+/// detected.
 fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
 

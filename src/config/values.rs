@@ -23,7 +23,7 @@ const MAX_ENGINE_SOCKETS: usize = 8;
 /// The `log.file` value that selects standard error instead of a file.
 pub const STDERR: &str = "stderr";
 
-/// Parses the `node` setting.
+/// Parses the `node` setting, the name of this device.
 pub fn node(text: &str) -> Result<String, String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if text.is_empty() || text.len() > NODE_BYTES || !text.bytes().all(is_allowed) {
@@ -33,7 +33,7 @@ pub fn node(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// Parses the `engine` setting.
+/// Parses the `engine` setting, which selects the container engine.
 pub fn engine(text: &str) -> Result<EngineSetting, String> {
     use EngineSetting::{Auto, Containerd, Docker, Podman};
     let found = [Auto, Docker, Podman, Containerd].into_iter().find(|kind| kind.as_str() == text);
@@ -82,7 +82,7 @@ pub fn socket(text: &str) -> Result<PathBuf, String> {
     }
 }
 
-/// Parses the `workers` setting.
+/// Parses the `workers` setting, the maximum number of concurrent container engine operations.
 pub fn workers(text: &str) -> Result<usize, String> {
     number_in(1..=WORKERS_MAX, text)
 }
@@ -116,7 +116,8 @@ pub fn log_max_size(text: &str) -> Result<u64, String> {
     Err(format!("must be from {min}Ki to {max}, found {}", quoted(text)))
 }
 
-/// Parses the `log.reconcileEvery` setting.
+/// Parses the `log.reconcileEvery` setting, the number of reconcile passes summarized in one log
+/// line.
 pub fn reconcile_every(text: &str) -> Result<u64, String> {
     number_in(0..=RECONCILE_EVERY_MAX, text)
 }
@@ -135,14 +136,16 @@ pub fn format_memory(value: Option<u64>) -> String {
     value.map_or_else(|| DEFAULT_MEMORY_SHARE.to_owned(), format_size)
 }
 
-/// Parses the `shutdown.policy` setting.
+/// Parses the `shutdown.policy` setting, which decides whether workloads are stopped when the agent
+/// exits.
 pub fn shutdown_policy(text: &str) -> Result<ShutdownPolicy, String> {
     let mut known = [ShutdownPolicy::LeaveRunning, ShutdownPolicy::Drain].into_iter();
     let found = known.find(|policy| policy.as_str() == text);
     found.ok_or_else(|| must_be("leave-running or drain", text))
 }
 
-/// The `shutdown.perContainer` value that selects each manifest's own grace period.
+/// The value of the `shutdown.perContainer` setting that gives each container the stop grace period
+/// from its own manifest.
 const MANIFEST_GRACE: &str = "stop.grace";
 
 /// Parses the `shutdown.perContainer` setting. Returns `None` if each manifest's own grace period
@@ -165,20 +168,20 @@ pub fn format_per_container(value: Option<Duration>) -> String {
     ms.map_or_else(|| MANIFEST_GRACE.to_owned(), duration::format_ms)
 }
 
-/// The value that stands for an unset optional key or an empty list.
+/// The configuration value that stands for an unset optional setting or an empty list.
 const NONE: &str = "none";
 
-/// Parses a value with `parse`, or `none` as `None`.
+/// Parses an optional configuration value with `parse`. The word `none` yields `None`.
 pub fn optional<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
     if text == NONE { Ok(None) } else { parse(text).map(Some) }
 }
 
-/// Parses a comma-separated list, or `none` as the empty list.
+/// Parses a comma-separated configuration value. The word `none` yields an empty list.
 pub fn list<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<Vec<T>, String> {
     text.split(',').map(str::trim).filter(|_| text != NONE).map(parse).collect()
 }
 
-/// Formats a list or an optional value. An empty one is `none`.
+/// Formats a list or optional configuration value for display, as `none` if it is empty.
 pub fn or_none(items: &[impl Display]) -> String {
     if items.is_empty() { NONE.to_owned() } else { join_limited(items, items.len()) }
 }

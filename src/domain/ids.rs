@@ -32,7 +32,7 @@ impl DnsLabel {
         Self("".into())
     }
 
-    /// Returns the text as it is stored and displayed.
+    /// Returns the DNS label as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -44,7 +44,7 @@ impl fmt::Display for DnsLabel {
     }
 }
 
-/// A workload's full name, `application/name`. Only one workload has a given key at a time.
+/// A workload's full name, `application/name`. Only one workload has a given name at a time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct WorkloadKey {
     /// The application: a group of workloads that share a network.
@@ -66,12 +66,12 @@ macro_rules! string_ids {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Wraps `text` without validating it.
+            /// Creates the ID from `text` without validating it.
             pub fn new(text: impl Into<Arc<str>>) -> Self {
                 Self(text.into())
             }
 
-            /// Returns the text as it is stored and displayed.
+            /// Returns the ID as a string, as it is stored and displayed.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -94,7 +94,8 @@ string_ids! {
     ContainerName,
     /// The ID that the engine assigned to an image, such as `sha256:<hex>`.
     ImageId,
-    /// The unique ID of a store. Every container created with that store carries it as a label.
+    /// The unique ID of an agent's state database. Every container that the agent creates carries
+    /// it as a label.
     StoreId,
     /// The kernel's ID of one boot of the device.
     BootId,
@@ -118,15 +119,15 @@ impl Uid {
 pub struct NameGenerator(u64);
 
 impl NameGenerator {
-    /// Creates a generator. The same seed always gives the same sequence of names.
+    /// Creates a container name generator. The same seed always gives the same sequence of names.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
     /// Returns a new container name for the workload called `name`.
     pub fn next_name(&mut self, name: &DnsLabel) -> ContainerName {
-        // SplitMix64 is good enough to make names distinct. The agent seeds it differently on each
-        // start, so names also differ across restarts.
+        // SplitMix64 is good enough to make container names distinct. The agent seeds it
+        // differently on each start, so names also differ across restarts.
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -143,12 +144,13 @@ pub enum Source {
     /// The manifest was applied through the API, as with `bargee deploy`.
     Local,
     /// The manifest is a file in the manifests directory. Such workloads have the same reconcile
-    /// priority as local ones.
+    /// priority as those deployed through the API.
     Directory,
 }
 
 impl Source {
-    /// Returns the name used in the API and in container labels.
+    /// Returns the manifest source's name, `local` or `directory`, as used in the API and in
+    /// container labels.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Local => "local",
@@ -156,15 +158,15 @@ impl Source {
         }
     }
 
-    /// Returns the source's order within a reconcile pass, lowest first. A remote controller would
-    /// come before the local sources.
+    /// Returns the position of this manifest source's workloads within a reconcile pass, lowest
+    /// first. A remote controller would come before the local sources.
     pub fn reconcile_order(self) -> u8 {
         match self {
             Self::Local | Self::Directory => 0,
         }
     }
 
-    /// Parses a name produced by [`Source::as_str`].
+    /// Parses the name of a manifest source: `local` or `directory`.
     pub fn parse(text: &str) -> Option<Self> {
         [Self::Local, Self::Directory].into_iter().find(|source| source.as_str() == text)
     }
@@ -185,7 +187,7 @@ impl EngineKind {
     /// All engines, in the order that the documentation uses.
     pub const ALL: [Self; 3] = [Self::Docker, Self::Podman, Self::Containerd];
 
-    /// Returns the name used in the config and in the API.
+    /// Returns the container engine's name as used in the config and in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Docker => "docker",
@@ -194,7 +196,7 @@ impl EngineKind {
         }
     }
 
-    /// Parses a name produced by [`EngineKind::as_str`].
+    /// Parses the name of a container engine: `docker`, `podman` or `containerd`.
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|engine| engine.as_str() == text)
     }
@@ -220,16 +222,18 @@ pub struct ListId(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RequestId(pub u64);
 
-/// The ID of a task, unique within one agent process.
+/// The ID of a background task, such as a requested stop or image pull. Unique within one agent
+/// process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct TaskId(pub u64);
 
 /// The file in the manifests directory that defines a workload or registry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Origin {
-    /// The file's name within the manifests directory.
+    /// The manifest file's name within the manifests directory.
     pub file: Arc<str>,
-    /// The source of the mount that held the manifests directory. Empty if unknown.
+    /// The device and filesystem type of the mount that held the manifests directory. Empty if
+    /// unknown.
     pub mount: Arc<str>,
 }
 

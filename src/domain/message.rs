@@ -7,21 +7,23 @@ use std::ops::Range;
 
 use crate::util::text::truncate;
 
-/// The label that precedes probe output in a message. Part of the stored format: see
-/// [`Message::from_stored`].
+/// The label that precedes health probe output in a status message. Must not change, because
+/// [`Message::from_stored`] searches stored messages for it.
 const OUTPUT_LABEL: &str = " output=";
 
-/// One line of text, in which any probe output is marked as sensitive.
+/// A one-line status message in which any health probe output is marked as sensitive, so that it
+/// can be redacted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Message {
     text: String,
-    /// The parts of `text` that are probe output, including their labels, in ascending order.
+    /// The byte ranges of the message that hold health probe output, including its `output=` label,
+    /// in ascending order.
     sensitive: Vec<Range<usize>>,
 }
 
 impl Message {
-    /// Restores a message from its [`full`](Self::full) text. The store does not record where probe
-    /// output ends, so everything from its start counts as sensitive.
+    /// Restores a status message from its stored text. The store does not record where health probe
+    /// output ends, so everything from the start of that output counts as sensitive.
     pub fn from_stored(text: String) -> Self {
         let sensitive = text.find(OUTPUT_LABEL).map(|start| start..text.len());
         Self { text, sensitive: sensitive.into_iter().collect() }
@@ -37,7 +39,7 @@ impl Message {
         self
     }
 
-    /// Appends `next`, whose sensitive parts stay sensitive.
+    /// Appends the message `next`. Any health probe output in it stays marked as sensitive.
     pub fn then(mut self, next: impl Into<Self>) -> Self {
         let (next, offset) = (next.into(), self.text.len());
         self.text.push_str(&next.text);
@@ -46,14 +48,14 @@ impl Message {
         self
     }
 
-    /// Appends `next` after a semicolon, which is left out if either side is empty.
+    /// Appends the message `next` after a semicolon, which is left out if either message is empty.
     pub fn and(self, next: impl Into<Self>) -> Self {
         let next = next.into();
         let separator = if self.is_empty() || next.is_empty() { "" } else { "; " };
         self.then(separator).then(next)
     }
 
-    /// Keeps at most the first `max_bytes` bytes.
+    /// Truncates the message to at most `max_bytes` bytes.
     pub fn truncated(mut self, max_bytes: usize) -> Self {
         let end = truncate(&self.text, max_bytes).len();
         self.text.truncate(end);
@@ -63,17 +65,18 @@ impl Message {
         self
     }
 
-    /// Returns true if there is no text.
+    /// Returns true if the message has no text.
     pub fn is_empty(&self) -> bool {
         self.text.is_empty()
     }
 
-    /// Returns the text with probe output, for administrators, the log and the store.
+    /// Returns the message including any health probe output, for administrators, the log and the
+    /// store.
     pub fn full(&self) -> &str {
         &self.text
     }
 
-    /// Returns the text without probe output.
+    /// Returns the message without health probe output, which may contain secrets.
     pub fn redacted(&self) -> String {
         let mut text = self.text.clone();
         for part in self.sensitive.iter().rev() {

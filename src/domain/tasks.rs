@@ -25,9 +25,10 @@ pub(crate) struct Tasks {
 #[derive(Debug)]
 struct OpenTask {
     task: Task,
-    /// The workload's failure count when the task was opened.
+    /// The workload's failure count when the task was opened. A higher count later fails the task.
     failures: u64,
-    /// For a restart or a rebuild, the value that the workload's completed counter must reach.
+    /// For a restart or rebuild task, the number of completed restarts or rebuilds that the
+    /// workload must reach before the task is done.
     target_count: u64,
     /// The task's message on success, if there is no more specific one.
     done_message: String,
@@ -84,7 +85,8 @@ impl Tasks {
         id
     }
 
-    /// Opens a task. `key` names its subject: the workload `uid`, or the image of a pull.
+    /// Opens a background task and returns its ID. `key` names its subject: the workload with ID
+    /// `uid`, or the image to pull.
     pub fn open(
         &mut self,
         cx: &mut Cx,
@@ -130,8 +132,8 @@ impl Tasks {
     /// Marks the workload's pending tasks as running, because an engine operation was sent for it.
     pub fn start(&mut self, cx: &mut Cx, uid: &Uid) {
         if cx.env.suspended {
-            // While reconciliation is suspended the operation is only an inspect, which does not
-            // advance any task.
+            // While reconciliation is suspended, the only engine operation sent is a container
+            // inspect, which does not advance any task.
             return;
         }
         for open in self.open.values_mut() {
@@ -163,7 +165,8 @@ impl Tasks {
         }
     }
 
-    /// Finishes the workload's open tasks that its published status completes or fails.
+    /// Finishes each open task of the workload that has succeeded or failed according to the
+    /// workload's published status.
     pub fn end_completed(&mut self, cx: &mut Cx, uid: &Uid) {
         for id in self.of(uid) {
             let Some(workload) = cx.workloads.get(uid) else { return };
@@ -214,8 +217,8 @@ fn task_outcome(
             State::FailedExecFailed | State::FailedLost | State::FailedUnknown => {
                 Some((TaskState::Failed, status.reason.message(None)))
             }
-            // An attempt failed after the task was opened, so fail the task. Retries continue in
-            // the background.
+            // An attempt to start the workload failed after the task was opened, so fail the task.
+            // Retries continue in the background.
             _ if workload.restart_state().failures > open.failures => {
                 Some((TaskState::Failed, status.failures.message.clone()))
             }

@@ -1,10 +1,10 @@
-//! The policy periods that tests need to change, as one value.
+//! [`Timing`] groups the agent's intervals and grace periods that tests need to change.
 //!
 //! The agent always runs with [`Timing::DEFAULT`]. Only debug builds with the `testkit` feature
 //! accept other values, so that a test of a 2-minute grace period does not take 2 minutes.
 //!
-//! Timeouts for I/O are not part of this value, because the engine and the disk are no faster in a
-//! test. Neither are periods that are only tested with a simulated clock. Both are in `limits`.
+//! Timeouts for I/O are not included, because the engine and the disk are no faster in a test.
+//! Neither are periods that are only tested with a simulated clock. Both are in `limits`.
 
 use super::time::Millis;
 use crate::domain::ids::BootId;
@@ -17,13 +17,14 @@ use crate::limits;
 pub struct Timing {
     /// How long a container must run, or be healthy, to complete an update and reset its backoff.
     pub stable: Millis,
-    /// Interval between two full compares of all workloads with the engine's container list.
+    /// Interval between two comparisons of all workloads with the engine's container list.
     pub full_compare: Millis,
     /// Interval between attempts while the engine, its event stream or the store is failing.
     pub retry: Millis,
     /// Grace period before the agent removes a container that it created and no workload owns.
     pub orphan: Millis,
-    /// Delay before the agent checks once more whether an interrupted create has completed.
+    /// Delay before the agent checks once more whether the engine has completed an interrupted
+    /// container create.
     pub late_create: Millis,
     /// Minimum interval between writes of observed state. Desired state is written immediately.
     pub row_write: Millis,
@@ -33,7 +34,7 @@ pub struct Timing {
     pub stats: Millis,
     /// Interval between two sends of the metrics to statsd.
     pub statsd: Millis,
-    /// How long a pull may make no progress before it is canceled for the first time.
+    /// How long an image pull may make no progress before it is canceled for the first time.
     pub pull_stall: Millis,
     /// How long an engine migration waits for the old engine when that is unreachable.
     pub old_engine_wait: Millis,
@@ -44,7 +45,7 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// The periods of a shipped binary.
+    /// The intervals and timeouts that a release build of the agent uses.
     pub const DEFAULT: Self = Self {
         stable: Millis(limits::MIN_STABLE_MS),
         full_compare: Millis(limits::FULL_COMPARE_MS),
@@ -68,7 +69,8 @@ impl Timing {
     }
 }
 
-/// The inputs that every state transition may read: the time, the boot, periods and capabilities.
+/// The inputs that every state transition may read: the time, the boot ID, the configured intervals
+/// and the engine's capabilities.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// The boot clock and wall clock, read before the current batch of events.

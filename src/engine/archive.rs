@@ -10,15 +10,16 @@ use crate::limits::MAX_ARCHIVE_METADATA_BYTES;
 /// The type of an archive entry.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Kind {
-    /// A regular file, with its size in bytes.
+    /// A tar entry that is a regular file, with its size in bytes.
     File(u64),
     /// A hard or symbolic link, with its target as a path from the root of the archive.
     Link(String),
-    /// A directory or special file.
+    /// A tar entry that is a directory or special file.
     Other,
 }
 
-/// Calls `visit` with the normalized path, type and content of each entry.
+/// Calls `visit` with the normalized path, type and content of each entry of the tar archive
+/// `source`.
 ///
 /// `to_error` converts a read failure: `InvalidData` if `source` is not a tar archive,
 /// `UnexpectedEof` if it is truncated, or an error of `source` itself.
@@ -54,9 +55,10 @@ pub(super) fn for_each_entry<E>(
 /// limit, and accepts an archive that is cut off between two entries.
 struct BoundedReader<'a> {
     source: &'a mut dyn Read,
-    /// The number of bytes within which the next entry must begin.
+    /// The number of bytes that may still be read before the next tar entry must begin.
     budget: &'a Cell<u64>,
-    /// Set if `source` failed or ended, to tell that apart from a format error.
+    /// Set if reading the underlying stream failed or reached its end, to tell that apart from a
+    /// tar format error.
     failed: &'a Cell<bool>,
 }
 
@@ -115,7 +117,8 @@ mod tests {
         bytes
     }
 
-    /// Lists the entries, and reads the content of only every second one.
+    /// Lists the entries of a tar archive, and reads the content of only every second one, so that
+    /// skipping is tested too.
     fn all(mut bytes: &[u8]) -> io::Result<Vec<(String, Kind, String)>> {
         let mut all = Vec::new();
         for_each_entry(
@@ -169,7 +172,8 @@ mod tests {
             assert_eq!(kind(&whole[..length]), io::ErrorKind::UnexpectedEof, "{length}");
         }
         assert_eq!(kind(&[b'x'; BLOCK]), io::ErrorKind::InvalidData);
-        // Sizes that overflow when they are rounded up to a block.
+        // A tar entry whose size overflows when it is rounded up to a whole block is rejected as
+        // invalid.
         let absurd = [[0x80, 0, 0, 0].as_slice(), &[0xff; 8]].concat();
         assert_eq!(kind(&head("a", b'0', &absurd, "")), io::ErrorKind::InvalidData);
         let absurd = file("@", b'x', &format!("29 size={}\n", u64::MAX));

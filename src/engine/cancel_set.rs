@@ -57,13 +57,13 @@ pub enum EventSlot {
     #[default]
     Empty,
     Open(Arc<dyn Cancelable>),
-    /// The client has shut down, and no new event stream may be opened.
+    /// The engine client has shut down, and no new event stream may be opened.
     ShutDown,
 }
 
 impl EventSlot {
-    /// Closes the current event stream and stores `next`. Returns false, and changes nothing, if
-    /// the client has shut down.
+    /// Closes the engine's current event stream and stores `next` in its place. Returns false, and
+    /// changes nothing, if the engine client has shut down.
     pub fn replace(&mut self, next: Self) -> bool {
         if matches!(self, Self::ShutDown) {
             return false;

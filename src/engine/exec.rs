@@ -26,19 +26,19 @@ pub type ExecInput = Box<dyn FnMut(Input) -> io::Result<()> + Send>;
 /// A command running in a container. Dropping it before it exits kills the command and all
 /// processes that it started.
 pub trait Exec: Send {
-    /// Returns the command's next output chunk or its exit code, or `None` if nothing arrives
+    /// Returns the exec command's next output chunk or its exit code, or `None` if nothing arrives
     /// within `wait`. The exit code is always the last item.
     ///
     /// Fails if the connection to the engine fails. The state of the command is then unknown.
     fn next(&mut self, wait: Duration) -> EngineResult<Option<Output>>;
 
-    /// Kills the command and all processes that it started, unless it has already exited.
+    /// Kills the exec command and all processes that it started, unless it has already exited.
     ///
     /// Fails if the process cannot be killed, or the engine cannot report the command's state.
     fn kill(&mut self) -> EngineResult<()>;
 
-    /// Takes the writer for the command's stdin and terminal size. Call this only once. Returns
-    /// `None` if the command has neither stdin nor a terminal.
+    /// Takes the writer for the exec command's stdin and terminal size. Call this only once.
+    /// Returns `None` if the command has neither stdin nor a terminal.
     fn take_input(&mut self) -> Option<ExecInput> {
         None
     }
@@ -49,13 +49,13 @@ pub trait Exec: Send {
 pub(super) struct OutputPipes(pub [Option<File>; 2]);
 
 impl OutputPipes {
-    /// Returns true if both stdout and stderr are closed.
+    /// Returns true if the exec command's stdout and stderr pipes are both closed.
     pub fn is_closed(&self) -> bool {
         self.0.iter().all(Option::is_none)
     }
 
-    /// Reads the next chunk from stdout or stderr. Returns `None` if nothing arrives within `wait`
-    /// or both pipes are closed.
+    /// Reads the next chunk from the exec command's stdout or stderr. Returns `None` if nothing
+    /// arrives within `wait` or both pipes are closed.
     pub fn read(&mut self, wait: Duration) -> io::Result<Option<Output>> {
         let deadline_ms = clock::boot_ms_after(wait);
         while !self.is_closed() {
@@ -111,8 +111,8 @@ pub(super) fn start_timeout(container: &ContainerId) -> EngineError {
 /// the command has its own session in `container`. No engine API can do this; at most they signal
 /// the one process.
 pub(super) fn kill_session(container: &ContainerId, pid: u32) -> EngineResult<()> {
-    // The command may have exited and its PID been reused, so check that the process is in the
-    // container's cgroup.
+    // The exec command may have exited and its PID been reused, so check before killing that the
+    // process is in the container's cgroup.
     if !cgroup::is_in_container(Path::new("/proc"), pid, container.as_str()) {
         return Ok(());
     }

@@ -48,9 +48,9 @@ pub(crate) mod trust;
 /// points out every operation to implement.
 #[derive(Debug)]
 pub enum Engine {
-    /// Docker, or Podman through its Docker-compatible API.
+    /// The client for Docker, or for Podman through its Docker-compatible API.
     Docker(Docker),
-    /// containerd, through the CRI.
+    /// The client for containerd, which uses its CRI API.
     Containerd(Containerd),
 }
 
@@ -119,7 +119,7 @@ pub trait EventStream: Send {
     fn next(&mut self) -> EngineResult<ContainerEvent>;
 }
 
-/// Evaluates the same expression for whichever client the engine holds.
+/// Evaluates the same expression for whichever client an `Engine` holds: Docker or containerd.
 macro_rules! dispatch {
     ($engine:expr, $client:ident => $call:expr) => {
         match $engine {
@@ -368,8 +368,8 @@ impl Engine {
     ///
     /// Disk errors are reported as `Transient`.
     pub fn sync_images(&self) -> EngineResult<()> {
-        // The engine may see different mounts, for example if it runs in a container, so the path
-        // that it reports can mean something else to this process.
+        // The engine may see different mounts, for example if it runs in a container, so the image
+        // directory that it reports can be a different directory for the agent.
         let is_visible = |root: &String| root.starts_with('/') && File::open(root).is_ok();
         let Some(root) = dispatch!(self, client => client.image_root()).filter(is_visible) else {
             sync::sync_all();

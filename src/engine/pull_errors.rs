@@ -12,14 +12,14 @@ use crate::domain::spec::image_ref::{host_of, path_of};
 const PATTERNS: &[(&str, PullErrorReason)] = &[
     ("no space left on device", PullErrorReason::DiskFull),
     ("disk quota exceeded", PullErrorReason::DiskFull),
-    // Go's certificate error compares the current time with the validity period. A time before that
-    // period means that the device's clock is wrong, whereas a time after it may just mean an
-    // expired certificate.
+    // Go's x509 error compares the current time with the certificate's validity period. A time
+    // before that period means that the device's clock is wrong, whereas a time after it may just
+    // mean an expired certificate.
     ("Z is before ", PullErrorReason::ClockSkew),
     ("x509: ", PullErrorReason::Tls),
     ("tls: ", PullErrorReason::Tls),
     ("server gave HTTP response to HTTPS client", PullErrorReason::Tls),
-    // Every DNS failure has this prefix, whatever its cause.
+    // Go reports every DNS failure with the prefix `dial tcp: lookup`, whatever its cause.
     ("dial tcp: lookup ", PullErrorReason::Dns),
     ("no such host", PullErrorReason::Dns),
     ("dial tcp ", PullErrorReason::Connect),
@@ -43,7 +43,8 @@ const PATTERNS: &[(&str, PullErrorReason)] = &[
     ("name unknown", PullErrorReason::NotFound),
     ("not found", PullErrorReason::NotFound),
     ("no matching manifest", PullErrorReason::NotFound),
-    // `EOF` is checked last, because it also appears in messages that have a more specific cause.
+    // The pattern `EOF` is checked last, because it also appears in pull error messages that have a
+    // more specific cause.
     ("EOF", PullErrorReason::Connect),
 ];
 
@@ -69,8 +70,9 @@ pub(super) fn classify(error: EngineError) -> EngineError {
     if error.kind != EngineErrorKind::Transient {
         return error;
     }
-    // Remove text that could match a pattern by accident: the image's own name, and `permission
-    // denied`, which is about a local file and not the registry.
+    // Before classifying a pull error message, remove text that could match a pattern by accident:
+    // the image's own name, and `permission denied`, which is about a local file and not the
+    // registry.
     let text = without_references(&error.message, &error.object).replace("permission denied", "");
     let known = PATTERNS.iter().find(|(part, _)| text.contains(part)).map(|(_, cause)| *cause);
     let kind =

@@ -18,18 +18,20 @@ const REGISTRY_PROBE_TIMEOUT_MS: u64 = 3_000;
 pub enum Trust<'a> {
     /// Verify the registry with this PEM-encoded CA certificate.
     Ca(&'a str),
-    /// Do not verify the registry, and allow plain HTTP.
+    /// Do not verify the registry's TLS certificate, and allow plain HTTP.
     Insecure,
 }
 
 /// An engine configuration file that holds the trust settings for one registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TrustFile {
-    /// The path at which the engine expects the file.
+    /// The path at which the engine expects the registry's CA certificate or `hosts.toml`.
     pub path: PathBuf,
-    /// The file's contents. Comment lines that start with `#` may be written before them.
+    /// The contents of the registry's CA certificate file or `hosts.toml`. Comment lines that start
+    /// with `#` may be written before them.
     pub text: String,
-    /// Another file that takes precedence: while it exists, the engine ignores this trust file.
+    /// A configuration file that takes precedence: while it exists, the engine ignores the registry
+    /// CA certificate that bargee writes.
     pub overridden_by: Option<PathBuf>,
 }
 
@@ -56,8 +58,9 @@ pub(super) fn certificate_file(roots: &[&str], host: &str, trust: Trust<'_>) -> 
     Some(TrustFile { path, text: format!("{text}\n"), overridden_by: None })
 }
 
-/// Returns the trust file for a containerd with the given registry `config_path`. If containerd
-/// does not report that setting, pass `None` to use the default directory.
+/// Returns the CA certificate file or `hosts.toml` that makes containerd trust a registry.
+/// `config_path` is containerd's setting of that name. If containerd does not report it, pass
+/// `None` to use the default directory.
 ///
 /// Fails if `config_path` names no directory, because containerd then reads no registry
 /// configuration.
@@ -77,8 +80,8 @@ pub(super) fn containerd_file(
         );
         return Err(EngineError::pull(PullErrorReason::Tls, host, text));
     }
-    // containerd accepts both `host:port` and `host_port_` as the directory name, and tries them in
-    // that order.
+    // containerd accepts both `host:port` and `host_port_` as the name of a registry's
+    // configuration directory, and tries them in that order.
     let escaped_name = host.rsplit_once(':').map(|(name, port)| format!("{name}_{port}_"));
     let names: Vec<&str> = [host].into_iter().chain(escaped_name.as_deref()).collect();
     let dir = registry_dir(&roots, &names);
@@ -90,8 +93,9 @@ pub(super) fn containerd_file(
             let (text, path, overridden_by) = (format!("{text}\n"), dir.join(CA_FILE), Some(path));
             return Ok(TrustFile { path, text, overridden_by });
         }
-        // Probe for HTTP or HTTPS here. containerd could try both, but would only report the first
-        // error. The `host` section is needed because some versions ignore `server` on its own.
+        // Probe whether the insecure registry uses HTTP or HTTPS. containerd could try both, but
+        // would only report the first error. `hosts.toml` needs a `host` section because some
+        // containerd versions ignore `server` on its own.
         Trust::Insecure => {
             let is_plain = serves_plain_http(address).map_err(|error| {
                 EngineError::pull(PullErrorReason::Connect, host, error.to_string())
@@ -152,8 +156,9 @@ fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// Returns the configuration directory for a registry: the first candidate that exists, or else the
-/// first candidate. Engines read only the first directory that exists.
+/// Returns the configuration directory for a registry: the first of `names` under `roots` that
+/// exists, or else the first name under the first root. Engines read only the first directory that
+/// exists.
 fn registry_dir(roots: &[PathBuf], names: &[&str]) -> PathBuf {
     let candidates = || roots.iter().flat_map(|root| names.iter().map(|name| root.join(name)));
     candidates().find(|path| Path::is_dir(path)).or_else(|| candidates().next()).unwrap_or_default()
@@ -175,7 +180,8 @@ mod tests {
         let roots: Vec<&str> = roots.iter().map(String::as_str).collect();
         let file = || certificate_file(&roots, "r:5000", CA).unwrap();
         assert_eq!(file().path, home.path().join("a/r:5000/bargee.crt"));
-        // If only the second root has a directory for the registry, the certificate must go there.
+        // If only the second of the engine's `certs.d` directories has a subdirectory for the
+        // registry, the CA certificate must go there.
         fs::create_dir_all(home.path().join("b/r:5000")).unwrap();
         assert_eq!(file().path, home.path().join("b/r:5000/bargee.crt"));
         assert_eq!(file().text, "PEM\n");

@@ -8,24 +8,25 @@ use super::FULL_COMPARE_MS;
 pub const THREAD_STACK_BYTES: usize = if cfg!(debug_assertions) { 1 << 20 } else { 256 << 10 };
 /// Default number of worker threads that run engine operations.
 pub const WORKERS: usize = 4;
-/// Number of workers that never run signals or removals, because such a call can hang for as long
-/// as the process it is meant to end.
+/// Number of worker threads that never signal or remove a container, because such an engine call
+/// can hang for as long as the process it is meant to end.
 pub const RESERVED_WORKERS: usize = 1;
 /// Maximum number of worker threads that the config may set.
 pub const WORKERS_MAX: usize = 32;
 /// Maximum number of concurrent image pulls.
 pub const PULLERS: usize = 2;
-/// Maximum number of concurrent pulls from one registry, so that a hanging registry leaves a slot
-/// for the others.
+/// Maximum number of concurrent image pulls from one registry, so that a hanging registry cannot
+/// block pulls from the others.
 pub const MAX_PULLS_PER_REGISTRY: usize = PULLERS - 1;
 /// The open file limit that the agent requests from the system.
 pub const OPEN_FILES: u64 = 65_536;
 /// Capacity of the message queue of the monitor thread, which runs the reconciler.
 pub const INBOX_CAPACITY: usize = 4_096;
-/// Maximum number of messages that the monitor thread handles before it dispatches the resulting
-/// effects.
+/// Maximum number of messages that the reconciler's thread handles before it dispatches the
+/// resulting work, such as engine calls and store writes.
 pub const MAX_MESSAGES_PER_BATCH: usize = 256;
-/// A warning is logged if the monitor thread takes this long to handle one batch of messages.
+/// A warning is logged if the monitor thread, which runs the reconciler, takes this long to handle
+/// one batch of messages.
 pub const SLOW_BATCH_WARN_MS: u64 = 100;
 /// How long engine operations in flight may take to finish when the agent shuts down.
 pub const SHUTDOWN_OPERATIONS_TIMEOUT_MS: u64 = 2_000;
@@ -35,8 +36,8 @@ pub const PROBES_STOP_MS: u64 = 1_000;
 pub const SHUTDOWN_TIMEOUT_MS: u64 = 4_000;
 /// Interval between samples of the workloads' CPU and memory usage.
 pub const STATS_INTERVAL_MS: u64 = 10_000;
-/// Number of usage samples between checks that the processes of all running workloads still exist.
-/// A process that is not found is checked again at the next sample.
+/// Number of CPU and memory usage samples between checks that the processes of all running
+/// workloads still exist. A process that is not found is checked again at the next sample.
 pub const SAMPLES_PER_PID_CHECK: u64 = FULL_COMPARE_MS / STATS_INTERVAL_MS;
 /// Number of workloads whose two cgroup files stay open between usage samples. The files of the
 /// others are opened each time, so that a thousand workloads do not exhaust the file descriptors.

@@ -7,7 +7,8 @@ pub const MAX_IDLE_UNIX_CONNECTIONS: usize = 128;
 pub const MAX_IDLE_TCP_CONNECTIONS: usize = 64;
 /// Maximum number of connections accepted from one listener before other sockets are served.
 pub const MAX_ACCEPTS_PER_POLL: usize = 16;
-/// How long the server stops accepting after a connection could be neither accepted nor rejected.
+/// How long the API server stops accepting connections after one could be neither accepted nor
+/// rejected.
 pub const ACCEPT_BACKOFF_MS: u64 = 50;
 /// Maximum number of concurrent requests on the Unix socket, not counting streams. TCP clients
 /// cannot use up this quota.
@@ -16,7 +17,7 @@ pub const MAX_LOCAL_REQUESTS: usize = 64;
 pub const MAX_ADMIN_REQUESTS: usize = 16;
 /// Maximum number of concurrent TCP requests with a read-only token.
 pub const MAX_READ_ONLY_REQUESTS: usize = 8;
-/// Maximum number of concurrent TCP requests without a token.
+/// Maximum number of concurrent API requests over TCP that carry no authentication token.
 pub const MAX_ANONYMOUS_REQUESTS: usize = 4;
 /// Maximum size of a request line and its headers together.
 pub const HEAD_BYTES: usize = 8 << 10;
@@ -39,13 +40,14 @@ pub const CHUNK_LINE_BYTES: usize = 128;
 /// A client that reads nothing of a response for this long is disconnected. Streams on the Unix
 /// socket are exempt, because the reader may be a pager.
 pub const WRITE_TIMEOUT_MS: u64 = 60_000;
-/// Interval at which a thread that is blocked on a client checks whether it should give up.
+/// Interval at which an API server thread that is blocked on a client's socket checks whether it
+/// should give up.
 pub const CLIENT_POLL_INTERVAL_MS: u64 = 200;
 /// Idle time in seconds before the first TCP keepalive probe, and the interval between the three
 /// probes.
 pub const KEEP_ALIVE_PROBE_S: u32 = 30;
-/// How long the HTTP front end waits for the response to a request that it proxied to the internal
-/// server.
+/// How long the API's HTTP front end, which accepts client connections, waits for the response to a
+/// request that it proxied to the agent's internal HTTP server.
 pub const PROXY_TIMEOUT_MS: u64 = 45_000;
 /// Number of threads that handle API requests.
 pub const API_THREADS: usize = 4;
@@ -53,7 +55,8 @@ pub const API_THREADS: usize = 4;
 pub const RETRY_AFTER_S: u64 = 1;
 /// How long open requests and streams may take to finish when the agent shuts down.
 pub const API_STOP_MS: u64 = 1_000;
-/// How long a message or deadline may wait for the monitor thread before `/health/live` fails.
+/// How long a message or expired timer may wait for the reconciler's thread before `/health/live`
+/// fails.
 pub const MONITOR_STALL_MS: u64 = 30_000;
 
 /// Number of random bytes in an API token that the agent generates.
@@ -68,8 +71,9 @@ pub const TOKEN_FILE_BYTES: u64 = 16 << 10;
 pub const MAX_STREAMS: usize = 16;
 /// Maximum number of concurrent streaming requests from clients with a read-only token.
 pub const MAX_READ_ONLY_STREAMS: usize = 4;
-/// Maximum number of clients that wait for a workload to finish, in addition to the other streams.
-/// The limit is higher because each needs little more than a thread.
+/// Maximum number of API clients that wait for a workload to finish. They are counted separately
+/// from other streaming requests, with a higher limit, because each needs little more than a
+/// thread.
 pub const MAX_WAITING_CLIENTS: usize = 64;
 /// Interval for checking whether a client that is waiting for events has disconnected.
 pub const EVENT_POLL_INTERVAL_MS: u64 = 1_000;
@@ -91,20 +95,23 @@ pub const MAX_EXEC_ARGS: usize = 4_096;
 
 /// Number of state transitions kept for `GET /v1/events`.
 pub const TRANSITIONS_KEPT: usize = 1_024;
-/// Number of extra state transitions that the store may hold. Old ones are deleted in batches,
-/// because each delete writes a page.
+/// Number of workload state transitions that the store may hold beyond `TRANSITIONS_KEPT`. Old ones
+/// are deleted in batches, because each delete writes a database page.
 pub const TRANSITIONS_SPARE: usize = 64;
-/// Maximum length of the message stored with a state transition.
+/// Maximum length of the message stored with a workload's state transition.
 pub const TRANSITION_INFO_BYTES: usize = 512;
-/// Number of transition sequence numbers that the store reserves in advance. The unused ones are
-/// skipped after a crash.
+/// Number of sequence numbers for workload state transitions that the store reserves in advance.
+/// The unused ones are skipped after a crash.
 pub const TRANSITION_BLOCK: u64 = 100_000;
 
-/// Maximum number of unfinished tasks. Further requests get HTTP 429.
+/// Maximum number of unfinished tasks, which are asynchronous API operations such as stopping a
+/// workload. Further requests get HTTP 429.
 pub const TASK_QUEUE: usize = 100;
-/// Number of finished tasks that remain available through the API.
+/// Number of finished tasks (asynchronous operations such as stopping a workload) that remain
+/// available through the API.
 pub const TASKS_KEPT: usize = 200;
-/// Maximum number of change requests waiting for the store. Further requests get HTTP 429.
+/// Maximum number of API requests whose changes are waiting to be written to the store. Further
+/// requests get HTTP 429.
 pub const REQUEST_QUEUE: usize = 100;
 /// How long an API request waits for the reconciler and the store before it gets HTTP 504.
 pub const REQUEST_TIMEOUT_MS: u64 = 30_000;

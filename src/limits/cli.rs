@@ -11,11 +11,11 @@ pub const CLI_ENGINE_TIMEOUT_MS: u64 = 2 * ENGINE_WRITE_MS + CLI_RESPONSE_TIMEOU
 /// The CLI's timeout for slow image operations: loading an image archive, including stalls during
 /// the upload, and removing many images.
 pub const CLI_IMAGE_TIMEOUT_MS: u64 = SILENT_PULL_TIMEOUT_MS + CLI_ENGINE_TIMEOUT_MS;
-/// How long the CLI waits for an agent that is replaying its journal. This matches the longest time
-/// that a replay blocks changes.
+/// How long the CLI waits for an agent that is replaying its journal of unfinished operations at
+/// startup. This matches the longest time that a replay blocks changes.
 pub const CLI_RECOVERING_MS: u64 = 60_000;
-/// Interval at which the CLI retries during a journal replay. This matches the agent's
-/// `Retry-After` header.
+/// Interval at which the CLI retries a request while the agent replays its journal of unfinished
+/// operations. This matches the agent's `Retry-After` header.
 pub const CLI_RECOVERING_POLL_MS: u64 = RETRY_AFTER_S * 1_000;
 /// Number of bytes at the start of a log that `bargee run` compares to detect whether the log was
 /// rotated.
@@ -28,8 +28,8 @@ pub const MAX_PROMPT_REPLY_BYTES: u64 = 1 << 10;
 pub const MAX_CLI_RESPONSE_BYTES: u64 = 64 << 20;
 /// Interval at which `deploy --wait` polls the workload's status.
 pub const DEPLOY_POLL_MS: u64 = 400;
-/// How long `deploy --wait` waits for the output of a failed update before it reports the failure
-/// without it.
+/// How long `deploy --wait` waits for the container output of a failed update before it reports the
+/// failure without it.
 pub const DEPLOY_OUTPUT_MS: u64 = 2 * FAILED_OUTPUT_MS;
 /// Default timeout of `deploy --wait`. Leaves 90 s for the pull, the start and the first health
 /// check of an update, which is then verified for 30 s.
@@ -40,16 +40,18 @@ pub const DEPLOY_MIN_RUNNING_MS: u64 = 5_000;
 pub const MEMORY_PERCENT: u64 = 80;
 /// Interval at which `bargee set` checks whether the container has its new limits.
 pub const SET_POLL_MS: u64 = 50;
-/// Initial interval at which the CLI polls a task. The interval doubles after each poll.
+/// Initial interval at which the CLI polls a task, which is an asynchronous API operation. The
+/// interval doubles after each poll.
 pub const TASK_POLL_FIRST_MS: u64 = 20;
-/// Maximum interval at which the CLI polls a task.
+/// Maximum interval at which the CLI polls a task, which is an asynchronous API operation.
 pub const TASK_POLL_MS: u64 = 300;
-/// How long the CLI waits for a task before it prints what the task is waiting for.
+/// How long the CLI waits for a task (an asynchronous API operation) before it prints what the task
+/// is waiting for.
 pub const TASK_NOTICE_MS: u64 = 5_000;
 /// Interval between progress lines of `image pull` and `image load`. Printing every update would be
 /// too much on a slow connection.
 pub const PROGRESS_LINE_INTERVAL_MS: u64 = 5_000;
-/// How long a CLI command such as `stop` waits for its task to finish.
+/// How long a CLI command such as `stop` waits for the agent to finish the requested operation.
 pub const TASK_WAIT_MS: u64 = 120_000;
 
 const _: () =

@@ -8,16 +8,16 @@ pub const ENGINE_CONNECT_MS: u64 = 5_000;
 pub const ENGINE_READ_MS: u64 = 15_000;
 /// Timeout for engine calls that may wait for a slow disk: create, start and remove.
 pub const ENGINE_WRITE_MS: u64 = 120_000;
-/// An image pull that makes no progress for this long is canceled to free its slot, and retried
-/// later.
+/// An image pull that makes no progress for this long is canceled so that another pull can run, and
+/// is retried later.
 pub const PULL_STALL_MS: u64 = 60_000;
 /// Upper bound for the pull stall timeout, which doubles each time a workload's pull stalls. Docker
 /// reports progress every 512 KiB and containerd every 1 MiB, so a slow connection can look dead.
 pub const PULL_STALL_MAX_MS: u64 = 4 * PULL_STALL_MS;
 /// An image pull that makes no progress for this long is shown as stalled.
 pub const PULL_STALL_NOTICE_MS: u64 = 20_000;
-/// Read timeout of the engine's pull call, as a fallback if the stall timeout did not cancel the
-/// pull.
+/// Read timeout on the connection of an image pull, as a fallback if the agent did not cancel the
+/// stalled pull earlier.
 pub const ENGINE_PULL_MS: u64 = 2 * PULL_STALL_MAX_MS;
 /// How long a pull may be silent in phases that report no progress: while Podman or containerd
 /// unpacks the downloaded layers, and while Podman downloads from a source without progress
@@ -62,8 +62,8 @@ pub const UNIX_HTTP_IDLE: usize = WORKERS + MAX_CONCURRENT_STARTS;
 pub const SOCKET_PATH_BYTES: usize = 107;
 
 const _: () = assert!(PULL_PROGRESS_MS < PULL_STALL_MS && PULL_STALL_NOTICE_MS < PULL_STALL_MS);
-// Expected silence during a pull is reported as progress once per `ENGINE_READ_MS`, which must be
-// often enough that the pull is not shown as stalled.
+// While an image pull is in a phase without output, such as unpacking, progress is reported once
+// per `ENGINE_READ_MS`. That must be often enough that the pull is not shown as stalled.
 const _: () =
     assert!(ENGINE_READ_MS < PULL_STALL_NOTICE_MS && PULL_STALL_MAX_MS < SILENT_PULL_TIMEOUT_MS);
 const _: () = assert!(ENGINE_CONNECT_MS < ENGINE_READ_MS && ENGINE_READ_MS < ENGINE_WRITE_MS);

@@ -20,7 +20,7 @@ pub use self::{
     agent::*, api::*, cli::*, engine::*, manifest::*, reconciler::*, store::*, telemetry::*,
 };
 
-// Relations between the limits of different areas.
+// Compile-time checks between limits that are defined in different modules.
 const _: () =
     assert!(REQUEST_TIMEOUT_MS < PROXY_TIMEOUT_MS && PROXY_TIMEOUT_MS < CLI_RESPONSE_TIMEOUT_MS);
 const _: () = assert!(CLIENT_POLL_INTERVAL_MS < API_STOP_MS && EXEC_POLL_INTERVAL_MS < API_STOP_MS);

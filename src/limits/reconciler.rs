@@ -1,4 +1,5 @@
-//! Limits and periods of the reconciler and its journal.
+//! Limits and periods of the reconciler and of its journal, which records operations so that they
+//! can be finished after a crash.
 
 /// Interval between full compares, which check every workload against the engine's container list.
 pub const FULL_COMPARE_MS: u64 = 60_000;
@@ -15,9 +16,10 @@ pub const OLD_ENGINE_WAIT_MS: u64 = 60_000;
 pub const OLD_ENGINE_POLL_INTERVAL_MS: u64 = 60_000;
 /// Grace period before a container that still runs on the old engine after a migration is killed.
 pub const OLD_ENGINE_STOP_GRACE_MS: u64 = 10_000;
-/// Timeout for connecting to one socket during engine detection.
+/// Timeout for connecting to one candidate socket while detecting which container engine is
+/// running.
 pub const ENGINE_SEARCH_CONNECT_MS: u64 = 1_000;
-/// Timeout for one query to a socket during engine detection.
+/// Timeout for one query to a candidate socket while detecting which container engine is running.
 pub const ENGINE_SEARCH_READ_MS: u64 = 3_000;
 /// If a container start by the agent does not appear on the event stream within this time, the
 /// stream is considered unreliable.
@@ -33,7 +35,8 @@ pub const FAILED_OUTPUT_LINES: usize = 20;
 /// Maximum size of the output kept from the container of a failed update. It is stored in the
 /// workload's record.
 pub const FAILED_OUTPUT_BYTES: usize = 4 << 10;
-/// How long the removal of a failed update's container waits for its output to be read.
+/// After a failed workload update, how long the agent waits to read the failed container's output
+/// before it removes the container.
 pub const FAILED_OUTPUT_MS: u64 = 5_000;
 /// Default initial delay of the restart backoff.
 pub const RESTART_DELAY_MS: u64 = 10_000;
@@ -60,8 +63,8 @@ pub const ONE_OFF_REMOVAL_POLL_INTERVAL_MS: u64 = 1_000;
 pub const HOST_PATH_POLL_INTERVAL_MS: u64 = 5_000;
 /// Interval for inspecting a container that is in a transitional state (removing or stopping).
 pub const TRANSITIONAL_STATE_POLL_INTERVAL_MS: u64 = 5_000;
-/// A container whose external removal has taken this long is replaced. Its remains are removed once
-/// the engine is able to.
+/// A container whose removal, started outside bargee, has taken this long is replaced. Its remains
+/// are removed once the engine is able to.
 pub const EXTERNAL_REMOVAL_TIMEOUT_MS: u64 = 60_000;
 /// Interval for resending SIGKILL to a container that is still running.
 pub const KILL_RETRY_MS: u64 = 10_000;
@@ -69,17 +72,20 @@ pub const KILL_RETRY_MS: u64 = 10_000;
 pub const DEFAULT_QUIESCE_MS: u64 = 900_000;
 /// Maximum duration of `bargee quiesce`, so that a forgotten pause ends eventually.
 pub const QUIESCE_MAX_MS: u64 = 24 * 3_600_000;
-/// Total time that a drain may take before the remaining containers are killed.
+/// Total time that a drain, which stops all workloads, may take before the remaining containers are
+/// killed.
 pub const DRAIN_TIMEOUT_MS: u64 = 180_000;
-/// How long a drain that timed out waits for the killed containers to exit.
+/// How long a drain (stopping all workloads) waits for containers to exit after it has timed out
+/// and killed them.
 pub const DRAIN_KILL_MS: u64 = 5_000;
-/// A drain gives up after being unable to record or send a stop for this long.
+/// A drain, which stops all workloads, gives up if for this long it cannot record a container stop
+/// in the store or send it to the engine.
 pub const DRAIN_BLOCKED_MS: u64 = 10_000;
 /// A container exit at most this long before the agent is told to stop counts as part of a system
 /// shutdown.
 pub const SHUTDOWN_EXIT_MS: u64 = 5_000;
-/// How long a container start waits for its store commit before it proceeds anyway, so that stalled
-/// flash storage does not delay a restart after a crash.
+/// How long a container start waits to be recorded in the agent's database before it proceeds
+/// anyway, so that stalled flash storage does not delay a restart after a crash.
 pub const START_COMMIT_WAIT_MS: u64 = 2_000;
 /// The wall clock counts as having jumped if it drifts from the boot clock by this much.
 pub const CLOCK_JUMP_MS: u64 = 30_000;
@@ -93,7 +99,8 @@ pub const ENGINE_REPLACED_CONTAINERS: usize = 2;
 pub const DEFAULT_SCHEDULE: u32 = 100;
 /// Maximum number of concurrent container starts. Other engine calls are limited separately.
 pub const MAX_CONCURRENT_STARTS: usize = 4;
-/// How long one hanging create or inspect delays the starts of workloads with a higher `schedule`.
+/// How long one hanging container create or inspect delays the workloads that come later in the
+/// start order (`spec.schedule`).
 pub const START_ORDER_WAIT_MS: u64 = 5_000;
 /// Default interval between health probes, the same as in Docker.
 pub const HEALTH_INTERVAL_MS: u64 = 30_000;
@@ -116,8 +123,8 @@ pub const MAX_PROBE_CHUNKS_PER_POLL: u32 = 64;
 /// A health probe that takes this long to start counts as slow, because it delays the probes of
 /// other containers.
 pub const PROBE_SLOW_MS: u64 = 2_000;
-/// After a probe is slow to start, its container is skipped for this multiple of the delay. This
-/// limits it to 10% of the prober's time.
+/// After a health probe is slow to start, its container is not probed for this multiple of the
+/// delay. This limits one container to 10% of the probing thread's time.
 pub const PROBE_COOLDOWN_FACTOR: u64 = 9;
 /// Default maximum size of one container log file.
 pub const LOG_FILE_BYTES: u64 = 10 << 20;
@@ -126,31 +133,32 @@ pub const LOG_FILES_KEPT: u32 = 3;
 /// Default grace period between a container's stop signal and SIGKILL.
 pub const STOP_GRACE_MS: u64 = 10_000;
 
-/// Timeout for replaying one journal entry.
+/// Timeout for replaying one journal entry, that is, for finishing one operation that an agent
+/// restart interrupted.
 pub const REPLAY_ENTRY_MS: u64 = 32_000;
-/// Maximum time that the journal replay at startup may block changes. After that, changes are
-/// accepted anyway.
+/// Maximum time that replaying the journal of unfinished operations at startup may block API
+/// changes. After that, changes are accepted anyway.
 pub const REPLAY_TIMEOUT_MS: u64 = 60_000;
 /// Delay before the agent checks once more whether an interrupted create has produced a container.
 pub const LATE_CREATE_MS: u64 = 20_000;
 /// Maximum number of concurrent engine operations on containers that belong to no workload.
 pub const MAX_ORPHAN_OPERATIONS: usize = 2;
-/// Grace period before a container that was created with this store, but is in no workload's
-/// record, is removed.
+/// Grace period before an orphaned container is removed: one that is labeled with the ID of this
+/// agent's store, but belongs to no stored workload.
 pub const ORPHAN_GRACE_MS: u64 = 2 * FULL_COMPARE_MS;
 
 /// Maximum time that a workload stopped for a dependency's update waits before it starts again,
 /// whatever the result of the update.
 pub const DEPENDENTS_WAIT_MS: u64 = 60_000;
-/// A dependency's update waits for a dependent with `restart.policy: on-failure` only while that
-/// has run for less than this time. After that, the dependent is treated as a service and not as a
-/// job.
+/// The update of a workload waits for a dependent workload with `restart.policy: on-failure` only
+/// while the dependent has run for less than this time. After that, the dependent is treated as a
+/// service and not as a job.
 pub const MAX_JOB_RUNTIME_MS: u64 = 10 * 60_000;
 /// Average number of times each workload may be reconciled in one pass before the pass is assumed
 /// to be in an infinite loop.
 pub const MAX_PASS_ITERATIONS_PER_WORKLOAD: usize = 1_000;
-/// Number of decisions that may be executed for one workload in a row before planning is assumed to
-/// be in an infinite loop.
+/// Number of reconciler decisions, such as starting or stopping a container, that may be executed
+/// for one workload in a row before an infinite loop is assumed.
 pub const MAX_DECISIONS_PER_RECONCILE: usize = 8;
 /// Maximum number of workloads on one device.
 pub const MAX_WORKLOADS: usize = 10_000;

@@ -1,4 +1,4 @@
-//! Limits of the local store.
+//! Limits of the store, the agent's on-disk state: a SQLite database and `workloads.json`.
 
 use super::{MAX_REGISTRIES, MAX_WORKLOADS};
 
@@ -22,18 +22,18 @@ pub const MAX_STORE_SNAPSHOT_BYTES: u64 =
 pub const DAMAGED_FILES_KEPT: usize = 5;
 /// Number of damaged database rows that are kept. Older ones are deleted.
 pub const DAMAGED_ROWS_KEPT: usize = 1_000;
-/// Size of the reserve file, which is deleted when the disk is full so that journal entries can
-/// still be written.
+/// Size of the file that reserves disk space for the store. The file is deleted when the disk is
+/// full, so that journal entries can still be written.
 pub const STORE_RESERVE_BYTES: u64 = 1 << 20;
 /// Minimum interval between attempts to recreate the disk space reserve file after it was deleted.
 pub const STORE_RESERVE_POLL_INTERVAL_MS: u64 = 60_000;
-/// Number of journal sequence numbers that are reserved in advance each time `workloads.json` is
-/// written.
+/// Number of sequence numbers for the operation journal that are reserved in advance each time the
+/// desired state is written to `workloads.json`.
 pub const SEQ_BLOCK: u64 = 1_000;
-/// Maximum amount of an unreadable journal entry that is displayed. The store keeps the whole
-/// entry.
+/// Maximum number of bytes displayed of an unreadable entry in the operation journal. The store
+/// keeps the whole entry.
 pub const ENTRY_TEXT_BYTES: usize = 4 << 10;
 
 // SQLite's write-ahead log at checkpoint size, with 24 bytes of overhead per page, must fit in the
-// space freed by deleting the reserve file.
+// disk space that the store reserves for when the disk is full.
 const _: () = assert!(STORE_CHECKPOINT_PAGES as u64 * (4_096 + 24) < STORE_RESERVE_BYTES);

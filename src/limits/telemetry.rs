@@ -1,6 +1,6 @@
 //! Limits on the agent's own log, metrics, error reports and profiles.
 
-/// Upper bounds of the histogram buckets, in microseconds.
+/// Upper bounds of the buckets of the agent's duration histograms, in microseconds.
 pub const BUCKETS_US: [u64; 8] =
     [10, 100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000];
 /// Interval between sends of the metrics to statsd.

@@ -22,11 +22,13 @@ pub const RESTART_POLICY: &[(&str, RestartPolicy)] = &[
     ("never", RestartPolicy::Never),
 ];
 
-/// The allowed values of `spec.restart.stuck`.
+/// The allowed values of `spec.restart.stuck`, which says whether to keep restarting a container in
+/// a crash loop.
 pub const STUCK: &[(&str, CrashLoopPolicy)] =
     &[("retry", CrashLoopPolicy::Retry), ("hold", CrashLoopPolicy::GiveUp)];
 
-/// The allowed values of `spec.rerun`.
+/// The allowed values of `spec.rerun`, which says whether a finished workload runs again at each
+/// boot.
 pub const RERUN: &[(&str, Rerun)] = &[("never", Rerun::Never), ("boot", Rerun::Boot)];
 
 /// Parses `spec.pid` or `spec.ipc`. The result is true if the container shares the host's
@@ -59,8 +61,8 @@ pub fn network(field: &Field) -> Option<Network> {
         "bridge" => Ok(Network::Bridge),
         "host" => Ok(Network::Host),
         "none" => Ok(Network::None),
-        // Engines treat `default` as one of their built-in networks, so it cannot name an external
-        // one.
+        // Engines treat the network name `default` as one of their built-in networks, so it cannot
+        // refer to a network that the user created.
         "default" => Err(format!("must be {expected}, found \"default\"; use bridge instead")),
         _ if text.starts_with(NETWORK_PREFIX) => Err(format!(
             "{} is reserved for networks that bargee creates; use bridge",
@@ -86,7 +88,7 @@ pub fn name_of<T: PartialEq>(names: &[(&'static str, T)], value: &T) -> &'static
     found.expect("every value has a name in the table").0
 }
 
-/// Formats a network in manifest syntax.
+/// Formats a workload's network as the value of the manifest field `spec.network`.
 pub fn network_name(network: &Network) -> &str {
     match network {
         Network::Bridge => "bridge",

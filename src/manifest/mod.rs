@@ -30,22 +30,23 @@ mod tests;
 const STORED: Bounds = Bounds {
     bytes: STORED_MANIFEST_BYTES,
     nodes: 2 * MANIFEST_NODES,
-    // The text was already checked as input, and it cannot contain more indicator characters than
-    // bytes.
+    // A stored manifest was already checked when it was applied, so its YAML indicator characters,
+    // such as `,` and `[`, are only limited by its size in bytes.
     indicators: STORED_MANIFEST_BYTES,
 };
 
 /// The workloads and registries defined by a set of manifest files.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Documents {
-    /// The workloads. Their keys are unique.
+    /// The workloads defined in the manifest files. No two have the same application and name.
     pub workloads: Vec<WorkloadManifest>,
-    /// The registries. Their names are unique.
+    /// The image registries defined in the manifest files. No two have the same name.
     pub registries: Vec<Registry>,
 }
 
-/// Parses the files of one apply, given as `(name, text)`. Fields that `engine` does not support
-/// are rejected. With `None`, that check happens when the container is created.
+/// Parses manifest files that are applied together, given as `(name, text)`. Fields that `engine`
+/// does not support are rejected. If `engine` is `None`, that check happens when the container is
+/// created.
 ///
 /// # Errors
 /// Returns all errors in file order. Beyond [`MANIFEST_ERRORS`], a final entry says how many were
@@ -106,7 +107,8 @@ fn validation_error(file: &str, diagnostic: Diagnostic) -> ValidationError {
     ValidationError { file: file.to_owned(), line, field, message }
 }
 
-/// Collects the errors of one apply. The first ones are kept and the rest are only counted.
+/// Collects the validation errors of manifest files that are applied together. The first ones are
+/// kept and the rest are only counted.
 #[derive(Default)]
 struct ErrorList {
     kept: Vec<ValidationError>,
@@ -127,7 +129,7 @@ impl ErrorList {
         self.kept.push(validation_error(file, Diagnostic { line, field, message }));
     }
 
-    /// Returns the collected errors, or `None` if there are none.
+    /// Returns the collected manifest validation errors, or `None` if there are none.
     fn finish(mut self) -> Option<Vec<ValidationError>> {
         let file = self.kept.last()?.file.clone();
         if self.omitted > 0 {

@@ -9,12 +9,12 @@ use crate::util::{duration, signal, size};
 use crate::yaml::field::{Decoder, Field};
 use crate::yaml::nearest::nearest;
 
-/// Decodes a size into bytes.
+/// Decodes a manifest field that holds a size, such as a memory limit, into bytes.
 pub fn size(field: &Field) -> Option<u64> {
     field.parse(size::SIZE, size::size)
 }
 
-/// Returns a decoder for a duration of at least `min_ms`.
+/// Returns a decoder for a manifest field that holds a duration of at least `min_ms`.
 pub fn duration(min_ms: u64) -> impl Decoder<Millis> {
     let expected = "a duration such as 500ms, 10s, 2m or 1h30m";
     let max_hours = MAX_MANIFEST_DURATION_MS / 3_600_000;
@@ -28,7 +28,7 @@ pub fn duration(min_ms: u64) -> impl Decoder<Millis> {
     }
 }
 
-/// Returns a decoder for a whole number within `range`.
+/// Returns a decoder for a manifest field that holds a whole number within `range`.
 pub fn number(range: RangeInclusive<u32>) -> impl Decoder<u32> {
     move |field| field.parse("a number", |text| number_in(range, text))
 }

@@ -12,7 +12,8 @@ use crate::yaml::field::{Field, Members};
 /// Maximum length of a registry username or password. Some registries use tokens of 4 KiB.
 const MAX_REGISTRY_CREDENTIAL_BYTES: usize = 8 << 10;
 
-/// Decodes a `Registry` document. Returns `None` after reporting an error.
+/// Decodes a manifest document of kind `Registry`. If it is invalid, records a validation error and
+/// returns `None`.
 pub fn registry(document: &Members, context: &mut ParseContext) -> Option<Registry> {
     let name = document.required("metadata", |field| {
         field.members(&schema::REGISTRY_METADATA)?.required("name", label)
@@ -21,7 +22,8 @@ pub fn registry(document: &Members, context: &mut ParseContext) -> Option<Regist
     context.claim_registry(&document.get("metadata")?, &registry.name).then_some(registry)
 }
 
-/// Decodes the `spec` section. `name` is `None` if it was invalid.
+/// Decodes the `spec` section of a `Registry` manifest. `name` is `None` if `metadata.name` was
+/// invalid.
 fn spec(field: &Field, name: Option<DnsLabel>, engine: Option<EngineKind>) -> Option<Registry> {
     let members = field.members(&schema::REGISTRY)?;
     let host = members.required("url", host);
@@ -54,7 +56,8 @@ fn host(field: &Field) -> Option<String> {
         // Docker Hub's traditional URL ends in `/v1/`.
         let host = host.strip_suffix("/v1/").unwrap_or(host).trim_end_matches('/');
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte);
-        // Do not echo this URL in the error, because it may contain a password.
+        // Do not echo a registry URL with an `@` in the error message, because it may contain a
+        // password.
         if host.contains('@') {
             return Err("must not contain credentials; use the username and password fields".into());
         }
@@ -77,7 +80,8 @@ fn host(field: &Field) -> Option<String> {
     })
 }
 
-/// Returns `Some(None)` if there are no credentials, and `None` after reporting an error.
+/// Decodes the username and password of a `Registry` manifest. Returns `Some(None)` if neither is
+/// set, and `None` after recording a validation error.
 fn login(members: &Members) -> Option<Option<Login>> {
     let username = members.get("username").map(|field| field.parse("a username", username));
     let password = members.get("password").map(|field| password(&field));

@@ -55,7 +55,7 @@ pub const SPEC: Schema = Schema {
 /// The keys of a `spec.env` value that is given as a mapping.
 pub const ENV_VALUE: Schema = Schema { path: "spec.env.NAME", keys: &["file"] };
 
-/// The keys of `spec.resources`.
+/// The keys allowed under `spec.resources` in a workload manifest.
 pub const RESOURCES: Schema = Schema {
     path: "spec.resources",
     keys: &["cpus", "memory", "memoryReservation", "memorySwap", "cpuset", "cpuBind", "pids"],
@@ -64,14 +64,14 @@ pub const RESOURCES: Schema = Schema {
 /// The keys of a `spec.ulimits` value that is given as a mapping.
 pub const ULIMIT: Schema = Schema { path: "spec.ulimits.NAME", keys: &["soft", "hard"] };
 
-/// The keys of `spec.restart`.
+/// The keys allowed under `spec.restart` in a workload manifest.
 pub const RESTART: Schema =
     Schema { path: "spec.restart", keys: &["policy", "delay", "maxDelay", "stuck"] };
 
-/// The keys of `spec.stop`.
+/// The keys allowed under `spec.stop` in a workload manifest.
 pub const STOP: Schema = Schema { path: "spec.stop", keys: &["signal", "grace"] };
 
-/// The keys of `spec.healthCheck`.
+/// The keys allowed under `spec.healthCheck` in a workload manifest.
 pub const HEALTH_CHECK: Schema = Schema {
     path: "spec.healthCheck",
     keys: &["test", "interval", "timeout", "startPeriod", "retries", "onUnhealthy"],
@@ -81,13 +81,13 @@ pub const HEALTH_CHECK: Schema = Schema {
 pub const DEPENDENCY: Schema =
     Schema { path: "spec.dependsOn.NAME", keys: &["condition", "onUpdate"] };
 
-/// The keys of `spec.log`.
+/// The keys allowed under `spec.log` in a workload manifest.
 pub const LOG: Schema = Schema { path: "spec.log", keys: &["driver", "maxSize", "maxFiles"] };
 
-/// The keys of a registry's `metadata`.
+/// The keys allowed under `metadata` in a `Registry` manifest.
 pub const REGISTRY_METADATA: Schema = Schema { path: "metadata", keys: &["name"] };
 
-/// The keys of a registry's `spec`.
+/// The keys allowed under `spec` in a `Registry` manifest.
 pub const REGISTRY: Schema =
     Schema { path: "spec", keys: &["url", "username", "password", "ca", "insecure"] };
 

@@ -28,7 +28,8 @@ fn image_error(text: &str) -> Option<&'static str> {
         return Some("which is a URL");
     }
     let (name, digest) = text.split_once('@').unwrap_or((text, "sha256:"));
-    // A colon before the last slash separates the registry's port and is not a tag.
+    // In an image reference, a colon before the last slash introduces the registry's port and not a
+    // tag.
     let path_end = name.rfind('/').map_or(0, |slash| slash + 1);
     let (name, tag) = match name[path_end..].split_once(':') {
         Some((last, tag)) => (&name[..path_end + last.len()], tag),
@@ -37,7 +38,8 @@ fn image_error(text: &str) -> Option<&'static str> {
     if name.split('/').any(str::is_empty) || tag.is_empty() || !digest.contains(':') {
         return Some("which has an empty part");
     }
-    // The first of several path components may be a host name, which may contain uppercase letters.
+    // The first component of an image reference may be a registry host name, which may contain
+    // uppercase letters, unlike the repository.
     let repository = name.split_once('/').map_or(name, |(_, rest)| rest);
     if repository.bytes().any(|byte| byte.is_ascii_uppercase()) {
         return Some("which has uppercase letters in the repository");
@@ -82,8 +84,8 @@ pub fn entrypoint(field: &Field) -> Option<Vec<String>> {
     Some(parts)
 }
 
-/// Parses a list of arguments. A single string is rejected, because splitting it would require
-/// shell quoting rules.
+/// Parses a manifest field that holds a list of command arguments. A single string is rejected,
+/// because splitting it would require shell quoting rules.
 pub fn arguments(field: &Field) -> Option<Vec<String>> {
     let parts = list(field, "a list of strings such as [sh, -c, \"sleep 10\"]")?;
     if parts.is_empty() {
@@ -92,7 +94,8 @@ pub fn arguments(field: &Field) -> Option<Vec<String>> {
     Some(parts)
 }
 
-/// Parses a list of strings. All items are checked, even after an error.
+/// Parses a manifest field that holds a list of strings. All items are checked, even after an
+/// error.
 pub fn list(field: &Field, expected: &str) -> Option<Vec<String>> {
     field.list_of(expected, |_, item| item.text("a string").map(str::to_owned))
 }

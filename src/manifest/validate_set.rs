@@ -1,4 +1,5 @@
-//! Checks that span all documents and files of one apply: duplicate names and duplicate host ports.
+//! Checks that span all manifests that are applied together: duplicate names and duplicate host
+//! ports.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,16 +9,17 @@ use crate::domain::ids::{DnsLabel, EngineKind, WorkloadKey};
 use crate::domain::spec::{Port, Protocol};
 use crate::yaml::field::Field;
 
-/// State that is collected while the manifests of one apply are parsed.
+/// The names and host ports seen so far while parsing manifests that are applied together, used to
+/// detect duplicates.
 #[derive(Default)]
 pub struct ParseContext<'a> {
-    /// The engine whose supported fields are checked. `None` skips the check, because it was done
-    /// earlier or the engine is unknown.
+    /// The engine that must support every field in the manifests. `None` skips that check, because
+    /// it was done earlier or the engine is unknown.
     pub engine: Option<EngineKind>,
     file: &'a str,
     names: BTreeMap<WorkloadKey, Location<'a>>,
     registries: BTreeMap<DnsLabel, Location<'a>>,
-    /// The key of the workload being parsed, once it is known.
+    /// The application and name of the workload being parsed, once they are known.
     current_workload: Option<Rc<WorkloadKey>>,
     ports: BTreeMap<PortKey, PortClaim<'a>>,
 }
@@ -42,40 +44,43 @@ struct PortKey {
     scope: AddressScope,
 }
 
-/// The address scopes under which a published port is indexed, so that conflicts can be found by
-/// lookup. Comparing all ports with the same number would take quadratic time on a crafted file.
+/// The sets of host addresses under which a published port is indexed, so that port conflicts can
+/// be found by lookup. Comparing all ports with the same number would take quadratic time on a
+/// crafted manifest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum AddressScope {
-    /// A port bound to this one address.
+    /// A published port that is bound to one specific host address.
     One(IpAddr),
     /// A port bound to the wildcard address of one IP family. `true` means IPv6.
     Family(bool),
     /// A port bound to all addresses of both IP families.
     All,
-    /// Any binding that covers an address of this IP family. `true` means IPv6.
+    /// Index entry for every published port that is bound to any address of one IP family. `true`
+    /// means IPv6.
     AnyInFamily(bool),
-    /// Any binding of the port, on whatever address.
+    /// Index entry for every published port, whatever host address it is bound to.
     Any,
 }
 
 impl<'a> ParseContext<'a> {
-    /// Creates the parsing state for an apply whose manifests are checked against `engine`.
+    /// Creates the state for parsing a set of manifests, whose fields `engine` must support.
     pub fn new(engine: Option<EngineKind>) -> Self {
         Self { engine, ..Self::default() }
     }
 
-    /// Starts parsing the next file.
+    /// Records the name of the manifest file that is parsed next, for use in error messages.
     pub fn begin_file(&mut self, file: &'a str) {
         self.file = file;
     }
 
-    /// Starts parsing the next document, whose workload name is not known yet.
+    /// Starts parsing the next YAML document of a manifest file, whose workload name is not known
+    /// yet.
     pub fn begin_document(&mut self) {
         self.current_workload = None;
     }
 
-    /// Registers the key of the workload being parsed. Reports an error and returns false if the
-    /// apply already has that key.
+    /// Registers the application and name of the workload being parsed. Reports an error and
+    /// returns false if another manifest being applied already uses them.
     pub fn claim_name(&mut self, field: &Field, key: &WorkloadKey) -> bool {
         self.current_workload = Some(Rc::new(key.clone()));
         if let Some(Location { file, line }) = self.names.get(key) {
@@ -86,8 +91,8 @@ impl<'a> ParseContext<'a> {
         true
     }
 
-    /// Registers a registry name. Reports an error and returns false if the apply already has a
-    /// registry with that name.
+    /// Registers the name of an image registry. Reports an error and returns false if another
+    /// manifest being applied already defines a registry with that name.
     pub fn claim_registry(&mut self, metadata: &Field, name: &DnsLabel) -> bool {
         let location = Location { file: self.file, line: metadata.line() };
         let Some(first) = self.registries.insert(name.clone(), location) else { return true };
@@ -104,7 +109,7 @@ impl<'a> ParseContext<'a> {
     }
 
     /// Registers a published host port. Reports an error and returns false if it conflicts with
-    /// another port in the apply.
+    /// another port in the manifests being applied.
     pub fn claim_port(&mut self, field: &Field, port: &Port) -> bool {
         let Some(number) = port.host_port else { return true };
         let slot = |scope| PortKey { port: number, protocol: port.protocol, scope };
@@ -127,8 +132,8 @@ impl<'a> ParseContext<'a> {
     }
 }
 
-/// Returns the scopes that a port bound to `ip` occupies, and the scopes in which an existing port
-/// would conflict with it.
+/// Returns two lists of address scopes for a host port bound to `ip`: those under which to index
+/// the port, and those in which an already indexed port conflicts with it.
 fn scopes(ip: Option<IpAddr>) -> (Vec<AddressScope>, Vec<AddressScope>) {
     use AddressScope::{All, Any, AnyInFamily, Family, One};
     let Some(ip) = ip else {

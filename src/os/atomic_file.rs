@@ -26,8 +26,8 @@ pub fn replace(
     let written =
         write_temporary(&temporary, mode, fill).and_then(|()| fs::rename(&temporary, path));
     if let Err(error) = written {
-        // Report the write or rename error rather than a cleanup error. A leftover temporary file
-        // is removed by the next replacement.
+        // Report why writing or renaming the temporary file failed, not why removing it failed. A
+        // leftover temporary file is removed the next time the target file is replaced.
         let _ = remove_if_exists(&temporary);
         return Err(error);
     }

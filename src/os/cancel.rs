@@ -32,8 +32,9 @@ impl Cancel {
         matches!(*self.0.lock(), State::Cancelled)
     }
 
-    /// Registers `abort` as the callback that interrupts the call that is about to start. Returns
-    /// `false` if the token was already cancelled, in which case the call must not start.
+    /// Registers `abort` as the callback that interrupts the blocking call that is about to start.
+    /// Returns `false` if this cancellation token was already canceled, in which case the call must
+    /// not start.
     pub fn begin(&self, abort: impl FnOnce() + Send + 'static) -> bool {
         let mut state = self.0.lock();
         if matches!(*state, State::Cancelled) {

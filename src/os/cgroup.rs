@@ -44,11 +44,12 @@ pub struct Sampler {
 #[derive(Debug)]
 struct TrackedContainer {
     pid: u32,
-    /// The last sampling round that included this container.
+    /// The last round of CPU and memory sampling that included this container.
     round: u64,
     cpu: Option<Counter>,
     memory: Option<Counter>,
-    /// The previous sample, as total CPU time in nanoseconds and boot-clock time in milliseconds.
+    /// The container's previous CPU usage sample, as total CPU time in nanoseconds and boot-clock
+    /// time in milliseconds.
     last: Option<(u64, u64)>,
 }
 
@@ -65,7 +66,7 @@ struct Counter {
 /// The text format of a cgroup counter file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Format {
-    /// The file contains only the number.
+    /// A cgroup file that contains a single number, such as `memory.current`.
     Plain,
     /// A cgroup v2 `cpu.stat` file, whose `usage_usec` value is read and converted to nanoseconds.
     CpuStat,
@@ -78,13 +79,14 @@ pub fn is_alive_in_container(proc: &Path, pid: u32, id: &str) -> bool {
 }
 
 impl Sampler {
-    /// Creates a sampler that uses the proc file system mounted at `proc`.
+    /// Creates a sampler of container CPU and memory usage that uses the proc file system mounted
+    /// at `proc`.
     pub fn new(proc: impl Into<PathBuf>) -> Self {
         Self { proc: proc.into(), tracked: HashMap::new(), round: 0 }
     }
 
-    /// Samples each of `containers`, given as container ID and PID, and passes its usage to
-    /// `report`. `tick_ms` is the current boot-clock time in milliseconds.
+    /// Samples the CPU and memory usage of each of `containers`, given as container ID and PID, and
+    /// passes it to `report`. `tick_ms` is the current boot-clock time in milliseconds.
     ///
     /// A container is skipped if its process is gone or its PID has been reused. State kept for
     /// containers that are no longer in `containers` is dropped.
@@ -95,8 +97,8 @@ impl Sampler {
         report: &mut dyn FnMut(&'a str, Usage),
     ) {
         self.round += 1;
-        // The mount table is read at most once per sampling round, and only if there is a new
-        // container.
+        // The mount table, needed to find a container's cgroup, is read at most once per round of
+        // usage sampling, and only if there is a new container.
         let mut mounts = None;
         for (id, pid) in containers {
             match self.sample_container(id, pid, tick_ms, &mut mounts) {
@@ -139,8 +141,8 @@ impl TrackedContainer {
         Self { pid, round, cpu, memory, last: None }
     }
 
-    /// Reads the container's current usage. Returns `None` if none of its files is readable, which
-    /// means that the cgroup is gone.
+    /// Reads the container's current CPU and memory usage. Returns `None` if none of its cgroup
+    /// files is readable, which means that the cgroup is gone.
     fn sample(&mut self, tick_ms: u64) -> Option<Usage> {
         let cpu_ns = self.cpu.as_ref().and_then(Counter::read);
         let memory_bytes = self.memory.as_ref().and_then(Counter::read);
@@ -162,7 +164,8 @@ impl Counter {
     }
 
     fn read(&self) -> Option<u64> {
-        // 128 bytes are enough for a single number or for the first lines of `cpu.stat`.
+        // 128 bytes are enough for a cgroup file that holds a single number, or for the first lines
+        // of `cpu.stat`.
         let mut buffer = [0; 128];
         let length = match &self.file {
             Some(file) => file.read_at(&mut buffer, 0),
@@ -193,8 +196,8 @@ impl Format {
 fn percent(last: (u64, u64), now: (u64, u64)) -> Option<f64> {
     let used_ns = now.0.checked_sub(last.0)?;
     let elapsed_ms = now.1.checked_sub(last.1).filter(|ms| *ms > 0)?;
-    // The conversion to `f64` is exact below 2^53 ns, which is 104 days of one core's time between
-    // two samples.
+    // Converting the CPU time used between two samples to `f64` is exact below 2^53 ns, which is
+    // 104 days of one core's time.
     Some(used_ns as f64 / (elapsed_ms as f64 * 1e6) * 100.0)
 }
 

@@ -11,7 +11,8 @@ use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, InotifyEvent, WatchDe
 
 use super::clock;
 
-/// Maximum number of reads from the inotify queue before the manifests directory is scanned.
+/// Maximum number of reads from the inotify queue before the collected directory changes are
+/// returned.
 const MANIFEST_CHANGE_READS: usize = 64;
 
 const NEW_ENTRY: AddWatchFlags = AddWatchFlags::IN_CREATE.union(AddWatchFlags::IN_MOVED_TO);
@@ -32,9 +33,9 @@ pub struct DirectoryWatch {
 /// The reason why [`DirectoryWatch::wait`] returned.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WakeReason {
-    /// The watch was asked to stop: the write end of its stop pipe was closed.
+    /// The directory watch was asked to stop: the write end of its stop pipe was closed.
     Stopped,
-    /// The deadline passed without any change.
+    /// The deadline passed without any change in the watched directory.
     TimedOut,
     /// Files in the watched directory changed.
     Changed(Vec<Change>),
@@ -45,23 +46,23 @@ pub enum WakeReason {
 /// One change in a watched directory. The variants carry the name of the affected file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// A process wrote to the file and may still be writing.
+    /// A process wrote to a file in the watched directory and may still be writing.
     Written(String),
-    /// A process that had the file open for writing closed it, or another file was renamed to this
-    /// name.
+    /// A process closed a file in the watched directory that it had open for writing, or another
+    /// file was renamed to that file's name.
     Closed(String),
-    /// The file was deleted or renamed to another name.
+    /// A file in the watched directory was deleted or renamed to another name.
     Removed(String),
-    /// The file was created, or its attributes changed.
+    /// A file in the watched directory was created, or its attributes changed.
     Other(String),
-    /// The kernel's event queue overflowed or the directory itself changed, so any file may have
-    /// changed.
+    /// The inotify event queue overflowed or the watched directory itself changed, so any file in
+    /// it may have changed.
     Unknown,
 }
 
 impl DirectoryWatch {
-    /// Creates a watch and a stop handle. Dropping the handle makes current and future waits return
-    /// [`WakeReason::Stopped`]. Fails if the pipe behind the handle cannot be created.
+    /// Creates a directory watch and a stop handle. Dropping the handle makes current and future
+    /// waits return [`WakeReason::Stopped`]. Fails if the pipe behind the handle cannot be created.
     pub fn new() -> io::Result<(Self, PipeWriter)> {
         let (stop, stopper) = io::pipe()?;
         // Without inotify, the caller polls the directory periodically, which is slower but just as

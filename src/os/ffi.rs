@@ -59,8 +59,8 @@ pub(crate) fn load_bias() -> usize {
         // SAFETY: `info` is a valid record from the C library, and `to` points to the local
         // variable `bias`.
         unsafe { *to.cast::<usize>() = (*info).dlpi_addr as usize };
-        // The first object that `dl_iterate_phdr` visits is the executable, so stop the iteration
-        // here.
+        // The first object that `dl_iterate_phdr` visits is the executable, whose load offset is
+        // all that is needed, so stop iterating.
         1
     }
     let mut bias = 0_usize;
@@ -96,8 +96,8 @@ pub(crate) fn stack_of(id: i32) -> Option<Vec<usize>> {
     let deadline_ms = clock::boot_ms() + CAPTURE_TIMEOUT_MS;
     while TARGET_THREAD.load(Ordering::Acquire) != IDLE {
         if sent != 0 || clock::boot_ms() >= deadline_ms {
-            // Withdraw the stack request. If the signal handler is already running, it resets the
-            // state itself when it finishes.
+            // Withdraw the request for the thread's stack trace. If its signal handler is already
+            // running, the handler resets `TARGET_THREAD` itself when it finishes.
             let _ = TARGET_THREAD.compare_exchange(id, IDLE, Ordering::AcqRel, Ordering::Acquire);
             return None;
         }

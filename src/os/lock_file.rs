@@ -84,8 +84,8 @@ fn lock(mut file: File) -> Result<Flock<File>, (File, Errno)> {
 
 fn write_holder(held: &mut File, command: &str) -> io::Result<()> {
     held.set_len(0)?;
-    // Write the PID and the command in one call, so that another process reads either both or
-    // neither.
+    // Write the PID and the command to the lock file in one call, so that another process reads
+    // either both or neither.
     held.write_all(format!("{} {command}\n", std::process::id()).as_bytes())
 }
 
@@ -124,7 +124,8 @@ mod tests {
         let first = LockFile::acquire(&path, "killed").unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                // Nothing signals that another process has released a lock, so poll.
+                // Hold the lock for one retry interval, so that the second attempt to acquire it
+                // has to wait.
                 let _ = poll(&mut [], PollTimeout::from(LOCK_PAUSE_MS));
                 drop(first);
             });

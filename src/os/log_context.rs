@@ -3,7 +3,8 @@
 
 use std::cell::RefCell;
 
-/// The client and task that a thread is currently working for.
+/// The API client and the task that a thread is currently working for, as included in error
+/// reports.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LogContext {
     /// The API client that requested the current work. Empty if the agent itself initiated it.
@@ -22,7 +23,8 @@ pub fn set(caller: &str, task: String) {
     CONTEXT.set(LogContext { caller: caller.to_owned(), task });
 }
 
-/// Returns the client and task that the current thread is working for.
+/// Returns the API client and the task that error reports from the current thread are attributed
+/// to.
 pub fn current() -> LogContext {
     CONTEXT.try_with(|context| context.borrow().clone()).unwrap_or_default()
 }

@@ -9,10 +9,10 @@ use nix::time::{ClockId, clock_gettime};
 pub struct ProcessUsage {
     /// Total CPU time used by this process, in seconds.
     pub cpu_seconds: Option<f64>,
-    /// Resident memory in bytes.
+    /// The resident memory of this process, in bytes.
     pub resident_bytes: Option<u64>,
     pub threads: Option<u64>,
-    /// The number of open file descriptors.
+    /// The number of file descriptors that this process has open.
     pub descriptors: Option<u64>,
 }
 
@@ -24,7 +24,7 @@ pub fn usage() -> ProcessUsage {
         cpu_seconds: time.map(|time| std::time::Duration::from(time).as_secs_f64()),
         resident_bytes: status_field(&status, "VmRSS:").map(|kib| kib << 10),
         threads: status_field(&status, "Threads:"),
-        // Skip one entry, because reading `/proc/self/fd` itself opens a descriptor.
+        // Count one descriptor less, because listing `/proc/self/fd` itself opens one.
         descriptors: fs::read_dir("/proc/self/fd").ok().map(|all| all.skip(1).count() as u64),
     }
 }

@@ -19,7 +19,7 @@ const SESSION_REAP_POLLS: u32 = 30;
 /// waiting for them to exit.
 const MAX_SESSION_KILL_POLLS: u32 = 400;
 
-/// A process that belongs to the session being killed.
+/// A process that belongs to the Unix session being killed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Member {
     pid: i32,
@@ -38,8 +38,8 @@ fn session_of(proc: &Path, pid: u32) -> u32 {
         Some((fields.next()?.parse().ok()?, fields.nth(1)?.parse().ok()?))
     };
     let Some((parent, session)) = fields(pid) else { return pid };
-    // A session that the process shares with its parent was not created for it, and must not be
-    // killed.
+    // If the process to kill shares its Unix session with its parent, the session was not created
+    // for it and must not be killed as a whole.
     let is_own = session != 0 && fields(parent).is_none_or(|(_, other)| other != session);
     if is_own { session } else { pid }
 }
@@ -98,9 +98,10 @@ fn next_signal(
     round: u32,
 ) -> Option<Signal> {
     let mut children = members.iter().filter(|other| other.parent == process.pid);
-    // A parent is spared for a limited number of rounds so that it can reap its children. It gets
-    // longer for a zombie child, which it reaps as soon as it is scheduled, than for a live child,
-    // which a parent that forks in a loop always has.
+    // While a session is being killed, a parent process is spared for a limited number of polling
+    // rounds so that it can reap its children. It gets longer for a zombie child, which it reaps as
+    // soon as it is scheduled, than for a live child, which a parent that forks in a loop always
+    // has.
     let is_spared = children.any(|child| {
         let is_zombie = child.state == ProcessState::Zombie;
         round < if is_zombie { MAX_SESSION_KILL_POLLS / 4 } else { SESSION_REAP_POLLS }
@@ -110,8 +111,8 @@ fn next_signal(
         ProcessState::Live if is_spared => None,
         ProcessState::Live if round < SESSION_REAP_POLLS => Some(Signal::SIGSTOP),
         ProcessState::Stopped if is_spared => Some(Signal::SIGCONT),
-        // A child forked just before the process was stopped only shows up in the next scan of
-        // `/proc`, so wait one round before killing.
+        // A child forked just before its parent got SIGSTOP only shows up in the next scan of
+        // `/proc`, so wait one scan before killing the parent.
         ProcessState::Stopped if !is_unchanged => None,
         ProcessState::Live | ProcessState::Stopped => Some(Signal::SIGKILL),
     }

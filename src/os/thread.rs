@@ -21,8 +21,8 @@ pub fn spawn<T: Send + 'static>(
 /// Joins `thread`, waiting at most until `deadline_ms` on the boot clock. Returns the handle as the
 /// error if the thread is still running by then.
 pub fn join_until<T>(thread: JoinHandle<T>, deadline_ms: u64) -> Result<(), JoinHandle<T>> {
-    // The standard library has no join with a timeout. Polling is acceptable because this runs only
-    // once, at shutdown.
+    // The standard library cannot join a thread with a timeout. Polling is acceptable because
+    // threads are only joined this way at shutdown.
     while !thread.is_finished() {
         if clock::boot_ms() >= deadline_ms {
             return Err(thread);

@@ -29,7 +29,7 @@ pub fn connect(file: &Path) -> rusqlite::Result<Connection> {
     let connection = Connection::open_with_flags(file, flags)?;
     connection.busy_timeout(Duration::from_millis(STORE_BUSY_MS))?;
     connection.pragma_update(None, "cache_size", -STORE_CACHE_KIB)?;
-    // Detect a corrupt page when it is read, before it can be written back.
+    // Make SQLite detect a corrupt database page when it is read, before it can be written back.
     connection.pragma_update(None, "cell_size_check", true)?;
     connection.pragma_update(None, "trusted_schema", false)?;
     // Setting WAL mode writes nothing if the database is already in that mode.
@@ -59,7 +59,8 @@ pub fn header_number(connection: &Connection, pragma: &str) -> rusqlite::Result<
 /// intact.
 pub fn integrity_problem(connection: &Connection) -> rusqlite::Result<Option<String>> {
     let found: String = connection.query_row("PRAGMA integrity_check(1)", [], |row| row.get(0))?;
-    // Join the lines, because the message appears on a single line in the status and the log.
+    // Join the lines of SQLite's integrity check result, because it appears on a single line in the
+    // node status and the log.
     Ok((found != "ok").then(|| found.replace('\n', ": ")))
 }
 
@@ -93,14 +94,14 @@ fn meta_sum(meta: Meta, value: &str) -> String {
 /// verified.
 #[derive(Debug)]
 pub struct RawRow {
-    /// The SQLite rowid.
+    /// The SQLite rowid of the workload's row.
     pub id: i64,
     pub uid: String,
     /// The workload's generation, or `None` if the column is not a non-negative integer.
     pub generation: Option<u64>,
-    /// The rest of the workload's record, as JSON.
+    /// The workload's record as JSON, without its UID and generation.
     pub body: String,
-    /// The checksum stored with the row.
+    /// The checksum stored with the workload's database row.
     pub sum: String,
 }
 
@@ -140,13 +141,14 @@ pub fn text(row: &Row<'_>, column: usize) -> rusqlite::Result<String> {
 /// Stored data that could not be decoded as a workload, with the reason.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DamagedRow {
-    /// The rowid in the `workloads` table, or `None` if the data came from `workloads.json`.
+    /// The rowid of the damaged row in the `workloads` table, or `None` if the damaged data came
+    /// from `workloads.json`.
     pub row: Option<i64>,
     /// The workload's UID as stored, which may itself be corrupt.
     pub uid: String,
-    /// The stored text that could not be decoded.
+    /// The stored text that could not be decoded as a workload.
     pub body: String,
-    /// Why the stored data was rejected.
+    /// Why the stored data could not be decoded as a workload.
     pub reason: String,
 }
 
@@ -173,11 +175,12 @@ pub fn quarantine(
 #[derive(Debug)]
 pub enum WriteError {
     Sqlite(rusqlite::Error),
-    /// A row for this workload already exists.
+    /// The workload to insert already has a row in the database.
     Exists(Uid),
-    /// The workload's record cannot be encoded as a row.
+    /// The workload's record cannot be encoded as a database row.
     Row(Uid, String),
-    /// The journal entry's current state does not allow the write.
+    /// A journal entry cannot be written because it already exists, belongs to another process or
+    /// is unreadable.
     Entry(Seq, EntryProblem),
 }
 
@@ -187,7 +190,7 @@ impl From<rusqlite::Error> for WriteError {
     }
 }
 
-/// Executes writes within one transaction.
+/// Executes writes to the store's SQLite database within one transaction.
 #[derive(Debug)]
 pub struct Writer<'c> {
     connection: &'c Connection,
@@ -196,12 +199,13 @@ pub struct Writer<'c> {
 }
 
 impl<'c> Writer<'c> {
-    /// Creates a writer on `connection`. The caller owns the transaction.
+    /// Creates a database writer on `connection`. The caller begins and commits the transaction.
     pub fn new(connection: &'c Connection, journal: &'c Journal) -> Self {
         Self { connection, journal, uncertain: None }
     }
 
-    /// Creates a writer that first undoes the writes of earlier commits whose outcome is unknown.
+    /// Creates a database writer that first undoes the writes of earlier failed commits that may
+    /// have reached the disk anyway.
     pub fn undoing_uncertain(
         connection: &'c Connection,
         journal: &'c Journal,
@@ -212,7 +216,8 @@ impl<'c> Writer<'c> {
         Ok(writer)
     }
 
-    /// Executes one write in the current transaction.
+    /// Executes one change to a workload, the journal or the `meta` table in the current database
+    /// transaction.
     pub fn write(&self, write: &Write) -> Result<(), WriteError> {
         match write {
             Write::Insert(record) => self.insert(record),

@@ -17,7 +17,7 @@ pub enum StoreError {
     /// A SQLite operation failed, for example because the disk is full, read-only or failing.
     #[error("failed to {call} {}: {source}", file.display())]
     Sqlite {
-        /// The attempted operation, as a verb for the error message.
+        /// The SQLite operation that failed, as a verb for the error message, such as `open`.
         call: &'static str,
         file: PathBuf,
         source: rusqlite::Error,
@@ -25,7 +25,7 @@ pub enum StoreError {
     /// A file system operation on one of the store's files failed.
     #[error("failed to {call} {}: {source}", file.display())]
     File {
-        /// The attempted operation, as a verb for the error message.
+        /// The file operation that failed, as a verb for the error message, such as `read`.
         call: &'static str,
         file: PathBuf,
         source: io::Error,
@@ -43,13 +43,14 @@ pub enum StoreError {
         /// The newest schema version that this build supports.
         known: i64,
     },
-    /// The workload to insert already has a row.
+    /// The workload to insert already has a row in the database.
     #[error("workload {0} is already in the store")]
     Exists(Uid),
-    /// A workload's record cannot be encoded as a row.
+    /// A workload's record cannot be encoded as a database row.
     #[error("failed to store workload {uid}: {message}")]
     Row { uid: Uid, message: String },
-    /// A journal entry's current state does not allow the commit. Nothing was written.
+    /// The commit changes a journal entry that already exists, belongs to another process or is
+    /// unreadable. Nothing was written.
     #[error("journal entry {} {problem}", seq.0)]
     Entry { seq: Seq, problem: EntryProblem },
     /// The disk failed during the commit, and the database could not be read back to see whether
@@ -58,21 +59,22 @@ pub enum StoreError {
     #[error("outcome of a commit to {} is not known: {cause}", file.display())]
     Unknown {
         file: PathBuf,
-        /// The commit error, and why reading the database back failed.
+        /// The error of the failed database commit, and why reading the database back to learn its
+        /// outcome failed too.
         cause: String,
     },
 }
 
-/// The reason why a journal entry cannot be written or resolved.
+/// The reason why an entry in the journal of in-flight operations cannot be written or deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EntryProblem {
-    /// An entry with this sequence number already exists.
+    /// A journal entry with the same sequence number already exists.
     #[error("already exists")]
     Exists,
-    /// The entry carries the token of another agent process.
+    /// The journal entry is owned by another agent process.
     #[error("belongs to another process")]
     Foreign,
-    /// The entry cannot be parsed, so the store never rewrites it.
+    /// The journal entry cannot be parsed, so the store never rewrites it.
     #[error("is unreadable and was left unchanged")]
     Unreadable,
 }
@@ -121,13 +123,13 @@ impl From<StoreError> for CommitError {
 /// or failing disk and a permission error do not, because the data may be intact.
 pub(super) fn is_corruption(error: &rusqlite::Error) -> bool {
     let Some(cause) = error.sqlite_error() else {
-        // The error comes from rusqlite rather than SQLite, which indicates a value of the wrong
-        // type or a missing row.
+        // An error from rusqlite itself, rather than SQLite, indicates a value of the wrong type or
+        // a missing row. Both count as corruption.
         return !matches!(error, rusqlite::Error::InvalidPath(_));
     };
     match cause.code {
-        // `Unknown` is reported for a missing table or column, meaning that the schema is no longer
-        // bargee's.
+        // SQLite reports `Unknown` for a missing table or column, which means that the database no
+        // longer has bargee's schema.
         ErrorCode::DatabaseCorrupt
         | ErrorCode::NotADatabase
         | ErrorCode::TooBig

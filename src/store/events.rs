@@ -19,26 +19,27 @@ use crate::domain::time::BootInstant;
 use crate::limits::{TRANSITION_BLOCK, TRANSITIONS_KEPT, TRANSITIONS_SPARE};
 use crate::store::rows::meta::Meta;
 
-/// A state transition with its sequence number.
+/// A workload's state transition with its sequence number.
 pub type NumberedTransition = (u64, Arc<Transition>);
 
 /// State transitions that have not been written to the database yet.
 #[derive(Debug, Default)]
 pub(super) struct EventBuffer {
     pending: VecDeque<NumberedTransition>,
-    /// The highest sequence number assigned to a transition so far.
+    /// The highest sequence number assigned to a workload state transition so far.
     last: u64,
-    /// The persisted upper bound on transition sequence numbers.
+    /// The upper bound on the sequence numbers of workload state transitions, as stored in the
+    /// database.
     high_water_mark: u64,
-    /// Set after a failed write. Transitions are then left out of commits, so that the commits' own
-    /// data takes priority.
+    /// Set after writing workload state transitions failed. They are then left out of database
+    /// commits, so that the commits' own data takes priority.
     is_suspended: bool,
 }
 
 impl Store {
-    /// Loads the retained transitions, oldest first, and the sequence number after which to
-    /// continue. No client has ever seen a higher number, because numbers are reserved in blocks;
-    /// reserving the next block here costs one disk sync.
+    /// Loads the stored workload state transitions, oldest first, and the sequence number after
+    /// which to continue. No API client has ever seen a higher number, because numbers are reserved
+    /// in blocks. This call reserves the next block, which costs one disk sync.
     pub fn load_events(&mut self) -> (Vec<NumberedTransition>, u64) {
         let Some(connection) = &self.connection else { return (Vec::new(), 0) };
         let kept = read(connection).unwrap_or_default();
@@ -49,12 +50,12 @@ impl Store {
         (kept, self.events.last)
     }
 
-    /// Returns the sequence number of the latest transition passed to the store.
+    /// Returns the sequence number of the latest workload state transition passed to the store.
     pub fn last_event(&self) -> u64 {
         self.events.last
     }
 
-    /// Queues transitions to be written with the next commit.
+    /// Queues workload state transitions to be written with the next database commit.
     pub fn queue_events(&mut self, events: Vec<NumberedTransition>) {
         let EventBuffer { pending, last, .. } = &mut self.events;
         *last = events.last().map_or(*last, |(seq, _)| *seq);
@@ -62,20 +63,22 @@ impl Store {
         pending.drain(..pending.len().saturating_sub(TRANSITIONS_KEPT));
     }
 
-    /// Returns true if a queued transition justifies a disk sync of its own. Transitions that only
-    /// record the state found at agent startup do not.
+    /// Returns true if a queued workload state transition justifies a disk sync of its own.
+    /// Transitions that only record the state found at agent startup do not.
     pub fn has_events_to_flush(&self) -> bool {
         let mut pending = self.events.pending.iter();
         pending.any(|(_, transition)| transition.reason != TransitionReason::AgentStart)
     }
 
-    /// Writes the queued transitions, ignoring failures. Pass `is_final` at shutdown to release the
-    /// reserved sequence numbers, so that the next agent process continues without a gap.
+    /// Writes the queued workload state transitions to the database, ignoring failures. Pass
+    /// `is_final` at shutdown to release the sequence numbers reserved in advance, so that the next
+    /// agent process continues without a gap.
     pub fn flush_events(&mut self, is_final: bool) {
         let Some(connection) = &mut self.connection else { return };
         if !self.reserve.exists() {
-            // The disk is nearly full, so drop the transitions and leave the space for the journal.
-            // Updating the high-water mark needs no extra space.
+            // The disk is nearly full, so drop the queued state transitions and leave the space for
+            // the operation journal. Updating the stored bound on their sequence numbers needs no
+            // extra space.
             self.events.pending.clear();
         }
         let mark = if is_final { self.events.last } else { self.events.next_mark() };
@@ -88,8 +91,8 @@ impl Store {
 }
 
 impl EventBuffer {
-    /// Adds the queued transitions to another commit's transaction. Returns the new high-water mark
-    /// of sequence numbers if they were written.
+    /// Writes the queued workload state transitions as part of another commit's transaction.
+    /// Returns the new upper bound on their sequence numbers if they were written.
     pub(super) fn write_with_commit(
         &self,
         connection: &Connection,
@@ -100,15 +103,16 @@ impl EventBuffer {
         let mark = self.next_mark();
         match self.write(connection, mark) {
             Ok(()) => Ok(Some(mark)),
-            // SQLite has rolled back the whole transaction, so the commit must fail too.
+            // Writing the state transitions failed and SQLite rolled back the whole transaction, so
+            // the commit that shares it must fail too.
             Err(error) if connection.is_autocommit() => Err(error),
             Err(_) => Ok(None),
         }
     }
 
-    /// Records the outcome of writing the queued transitions: `Some` with the persisted high-water
-    /// mark, or `None` on failure. After a failure they are left out of commits until a separate
-    /// flush succeeds.
+    /// Records the outcome of writing the queued workload state transitions: `Some` with the stored
+    /// upper bound on their sequence numbers, or `None` on failure. After a failure they are left
+    /// out of commits until a separate flush succeeds.
     pub(super) fn on_write_finished(&mut self, mark: Option<u64>) {
         self.is_suspended = mark.is_none();
         if let Some(mark) = mark {
@@ -145,8 +149,8 @@ fn sum(seq: u64, body: &str) -> String {
     Checksum::of(&[&seq.to_be_bytes(), body.as_bytes()])
 }
 
-/// Reads the most recent transitions, oldest first, skipping rows that are corrupt or cannot be
-/// parsed.
+/// Reads the most recent workload state transitions, oldest first, skipping rows that are corrupt
+/// or cannot be parsed.
 fn read(connection: &Connection) -> rusqlite::Result<Vec<NumberedTransition>> {
     let sql =
         format!("SELECT seq, body, sum FROM events ORDER BY seq DESC LIMIT {TRANSITIONS_KEPT}");

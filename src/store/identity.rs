@@ -10,14 +10,14 @@ use super::checksum::{Checksum, DIGITS, hex};
 pub struct RandomId(String);
 
 impl RandomId {
-    /// Generates a new ID, using `random` to fill a buffer with random bytes.
+    /// Generates a new random ID for a store, using `random` to fill a buffer with random bytes.
     pub fn generate(random: &mut dyn FnMut(&mut [u8])) -> Self {
         let mut bytes = [0; DIGITS / 2];
         random(&mut bytes);
         Self(hex(&bytes))
     }
 
-    /// Parses an ID. Returns `None` unless `text` is exactly 32 lowercase hex digits.
+    /// Parses a store's random ID. Returns `None` unless `text` is exactly 32 lowercase hex digits.
     pub fn parse(text: &str) -> Option<Self> {
         let digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
         (text.len() == DIGITS && text.bytes().all(digit)).then(|| Self(text.to_owned()))

@@ -76,7 +76,8 @@ impl Journal {
     /// longer exists.
     pub fn claim(&self, connection: &Connection, entry: &Entry) -> Result<(), WriteError> {
         let Some(mut row) = self.find(connection, entry.seq)? else { return Ok(()) };
-        // Never rewrite an unreadable entry: a fresh checksum would make corrupt data look valid.
+        // Never rewrite an unreadable journal entry: a fresh checksum would make corrupt data look
+        // valid.
         if row.intent().is_err() {
             return Err(WriteError::Entry(entry.seq, EntryProblem::Unreadable));
         }
@@ -129,7 +130,8 @@ impl Journal {
         connection.query_row(&sql, [self.key(seq)], read_raw_entry).optional()
     }
 
-    /// Reads this node's journal entries, and counts those with a foreign or corrupt key.
+    /// Reads this node's journal entries, and counts the entries whose key is corrupt or names
+    /// another node.
     pub fn read(&self, connection: &Connection) -> rusqlite::Result<JournalContents> {
         let mut all = JournalContents::default();
         let sql = format!("SELECT {COLUMNS} FROM journal ORDER BY key");
@@ -161,7 +163,7 @@ fn split_key(key: &str) -> Option<(&str, Seq)> {
 /// The contents of the journal table.
 #[derive(Debug, Default)]
 pub struct JournalContents {
-    /// This node's entries, in sequence order.
+    /// This node's journal entries, in sequence order.
     pub entries: Vec<Entry>,
     /// Number of journal entries that belong to other node names.
     pub foreign_count: usize,
@@ -170,8 +172,8 @@ pub struct JournalContents {
 }
 
 impl JournalContents {
-    /// Returns the highest sequence number in use. Implausibly large numbers are ignored, because a
-    /// corrupt key could otherwise exhaust the sequence.
+    /// Returns the highest sequence number among the journal entries. Implausibly large numbers are
+    /// ignored, because a corrupt key could otherwise exhaust the sequence.
     pub fn last_seq(&self) -> u64 {
         let is_plausible = |seq: &u64| *seq < u64::MAX / 2;
         self.entries.iter().map(|entry| entry.seq.0).filter(is_plausible).max().unwrap_or(0)
@@ -201,8 +203,8 @@ pub fn highest_appended_seq(group: &[Commit]) -> Option<u64> {
     group.iter().flat_map(|commit| &commit.writes).filter_map(appended_seq).max()
 }
 
-/// Returns true if `commit` writes to the journal. Only such commits may use the reserved disk
-/// space.
+/// Returns true if `commit` writes to the operation journal. Only such commits may use the space
+/// that the store reserves for when the disk is full.
 pub fn touches_journal(commit: &Commit) -> bool {
     use Write::{JournalAppend, JournalClaim, JournalDrop, JournalResolve};
     commit.writes.iter().any(|write| {
@@ -213,11 +215,12 @@ pub fn touches_journal(commit: &Commit) -> bool {
 /// A row of the journal table as stored, which must not be trusted until its checksum is verified.
 #[derive(Debug)]
 struct RawEntry {
-    /// The entry's key, or `None` if the column is not valid text.
+    /// The journal entry's key, or `None` if the column is not valid text.
     key: Option<String>,
     kind: String,
     token: String,
-    /// `None` if the column is not a valid integer. The attempt count is handled in the same way.
+    /// The journal entry's timestamp in milliseconds, or `None` if the column is not a valid
+    /// integer. `attempts` is `None` in the same case.
     at_ms: Option<i64>,
     attempts: Option<u32>,
     error: String,
@@ -253,8 +256,8 @@ impl RawEntry {
         ])
     }
 
-    /// Verifies the entry's checksum and parses the operation that it records. The error says why
-    /// the entry is unreadable.
+    /// Verifies the journal entry's checksum and parses the operation that it records. The error
+    /// says why the entry is unreadable.
     fn intent(&self) -> Result<Intent, String> {
         if self.at_ms.is_none() || self.attempts.is_none() || self.sum != self.expected_sum() {
             return Err("checksum mismatch".to_owned());

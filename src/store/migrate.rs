@@ -47,25 +47,26 @@ const STEPS: &[&str] = &[
          body TEXT NOT NULL,
          sum TEXT NOT NULL
      ) WITHOUT ROWID;",
-    // Manifests gained `rerun` and `healthCheck`, and rows gained the container that an update
-    // rolls back to.
+    // Schema version 3: manifests gained `rerun` and `healthCheck`, and workload rows gained the
+    // container that a failed update rolls back to.
     "",
-    // Rows gained the manifest from which a container is recreated, when it differs from the
-    // workload's current manifest.
+    // Schema version 4: workload rows gained the manifest from which a container is recreated, when
+    // it differs from the workload's current manifest.
     "",
-    // Manifests gained security and device access settings, and rows gained digests of secret
-    // values.
+    // Schema version 5: manifests gained security and device access settings, and workload rows
+    // gained digests of secret values.
     "",
-    // Rows gained a flag for exits possibly caused by a shutdown, and the image of a container when
-    // it differs from the spec.
+    // Schema version 6: workload rows gained a flag for container exits possibly caused by a system
+    // shutdown, and the image of a container when it differs from the spec.
     "",
-    // The `meta` table gained registries, which an older agent would omit from `workloads.json`.
+    // Schema version 7: the `meta` table gained image registries, which an older agent would omit
+    // from `workloads.json`.
     "",
-    // Manifests gained `dependsOn`.
+    // Schema version 8: manifests gained the field `dependsOn`.
     "",
-    // Rows gained the options of one-off runs (`bargee run`).
+    // Schema version 9: workload rows gained the options of jobs started with `bargee run`.
     "",
-    // Adds the table of recent workload state transitions.
+    // Schema version 10 adds the table of recent workload state transitions.
     "CREATE TABLE IF NOT EXISTS events (
          seq INTEGER PRIMARY KEY,
          body TEXT NOT NULL,
@@ -89,8 +90,8 @@ pub fn run(connection: &Connection, version: i64) -> rusqlite::Result<()> {
     }
     connection.pragma_update(None, "application_id", APPLICATION_ID)?;
     connection.pragma_update(None, "user_version", latest_version())?;
-    // The SQLite header has no checksum. This checksummed copy of the version distinguishes a newer
-    // schema from a flipped bit.
+    // The SQLite header has no checksum, so also store a checksummed copy of the schema version.
+    // The copy distinguishes a newer schema from a flipped bit.
     put_meta(connection, Meta::Schema, &latest_version().to_string())
 }
 

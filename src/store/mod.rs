@@ -66,18 +66,19 @@ pub struct Settings<'a> {
 /// A newly opened store and the state loaded from it.
 #[derive(Debug)]
 pub struct OpenedStore {
-    /// The handle through which all later changes are committed.
+    /// The store handle through which all later changes are committed to the database.
     pub store: Store,
-    /// The workloads' records, in the order in which they were accepted.
+    /// The stored workload records, in the order in which the agent accepted the workloads.
     pub records: Vec<WorkloadRecord>,
     /// The store's ID, used in container labels.
     pub store_id: StoreId,
-    /// Whether the store knows every container it created. False for a new store, or after data
-    /// loss, until the reconciler marks it complete.
+    /// Whether the store has a record of every container that the agent created with it. False for
+    /// a new store, or after data loss, until the reconciler marks it complete.
     pub is_complete: bool,
     /// ID of the engine that holds the containers, if known.
     pub engine: Option<EngineId>,
-    /// The kind of engine that responded last, if known.
+    /// The kind of container engine (Docker, Podman or containerd) that the agent last reached, if
+    /// known.
     pub engine_kind: Option<EngineKind>,
     /// The persisted state of a deliberate migration to another engine.
     pub migration: EngineMigration,
@@ -112,7 +113,7 @@ pub struct Store {
     uncertain: UncertainWrites,
     events: EventBuffer,
     snapshot: Snapshot,
-    /// Whether `workloads.json` is older than the in-memory snapshot.
+    /// Whether `workloads.json` is older than the in-memory copy of the desired state.
     is_snapshot_stale: bool,
     /// Whether the last attempt to write `workloads.json` failed. Ensures that the failure is
     /// reported only once.
@@ -126,9 +127,9 @@ impl Store {
     /// fail the others.
     ///
     /// Changes to the desired state are also written to `workloads.json` before this returns. If
-    /// that write fails, the commits still succeed, a notice is queued, and the next change retries
-    /// it. `now_ms` is the boot-clock time, used to rate-limit attempts to recreate the reserve
-    /// file.
+    /// that write fails, the commits still succeed, a message for the operator is queued, and the
+    /// next change retries it. `now_ms` is the boot-clock time, used to rate-limit attempts to
+    /// recreate the file that reserves disk space.
     ///
     /// A failed commit wrote nothing, unless the error is [`StoreError::Unknown`].
     pub fn commit(&mut self, group: &[Commit], now_ms: u64) -> Vec<Result<(), StoreError>> {
@@ -158,7 +159,8 @@ impl Store {
     /// The next update of such a workload overwrites its row unconditionally. Fails if the database
     /// cannot be read.
     pub fn damaged_rows(&mut self) -> Result<Vec<Uid>, StoreError> {
-        // Without a connection the store is failing, which the node status already reports.
+        // Without a database connection, skip the scan for damaged rows: the store is failing,
+        // which the node status already reports.
         let Some(connection) = &self.connection else { return Ok(Vec::new()) };
         let mut damaged: BTreeSet<Uid> = self.snapshot.entries.keys().cloned().collect();
         let mut check_row = |row: database::RawRow| {
@@ -172,8 +174,8 @@ impl Store {
         Ok(damaged.into_iter().collect())
     }
 
-    /// Reserves the journal sequence numbers of `group` in `workloads.json`, so that a rebuilt
-    /// database never reuses them.
+    /// Reserves in `workloads.json` the sequence numbers of the journal entries that the commits in
+    /// `group` append, so that a rebuilt database never reuses them.
     fn reserve_seqs(&mut self, group: &[Commit]) {
         if let Some(seq) = journal::highest_appended_seq(group)
             && self.snapshot.needs_seq_reservation(seq)
@@ -186,7 +188,8 @@ impl Store {
         match (self.transact(group), group) {
             (Ok(()), _) => group.iter().map(|_| Ok(())).collect(),
             (Err(error), [commit]) => vec![self.retry_with_reserve(commit, error)],
-            // Do not retry the commits individually, because they may already be in the database.
+            // The transaction's outcome is unknown, so do not retry its commits individually: they
+            // may already be in the database.
             (Err(StoreError::Unknown { file, cause }), _) => {
                 let same = || StoreError::Unknown { file: file.clone(), cause: cause.clone() };
                 group.iter().map(|_| Err(same())).collect()
@@ -200,8 +203,8 @@ impl Store {
         result.or_else(|error| self.retry_with_reserve(commit, error))
     }
 
-    /// Retries a commit that failed on a full disk after deleting the reserve file. Only commits
-    /// that write to the journal qualify.
+    /// If a commit failed because the disk is full, deletes the file that reserves disk space and
+    /// retries the commit. Only commits that write to the operation journal qualify.
     fn retry_with_reserve(&mut self, commit: &Commit, error: StoreError) -> Result<(), StoreError> {
         if !(error.is_full() && journal::touches_journal(commit) && self.reserve.release()) {
             return Err(error);
@@ -253,9 +256,9 @@ impl Store {
         }
     }
 
-    /// Runs one transaction that undoes earlier uncertain writes, then writes all commits of
-    /// `group` and the changed counters. Returns the new high-water mark of event sequence numbers
-    /// if buffered events were written too.
+    /// Runs one transaction that undoes earlier writes whose outcome is unknown, then writes all
+    /// commits of `group` and the changed counters. If queued workload state transitions were
+    /// written too, returns the new upper bound on their sequence numbers.
     fn write_group(
         &self,
         connection: &mut Connection,
@@ -312,23 +315,26 @@ impl Store {
         let connection = if is_unwritten {
             connection
         } else {
-            // Reconnect, because the commit may be in the write-ahead log but not in this
-            // connection's index of it. Closing checkpoints the indexed frames and deletes the log.
-            // If that fails too, the new connection recovers the log as it would after a power cut.
+            // Reconnect to SQLite before checking whether the failed commit took effect, because it
+            // may be in the write-ahead log but not in this connection's index of the log. Closing
+            // checkpoints the indexed frames and deletes the log. If that fails too, the new
+            // connection recovers the log as it would after a power cut.
             drop(connection);
             database::connect(&self.files.database)?
         };
         let connection = self.connection.insert(connection);
         let is_present = expected.matches_database(connection, &self.journal)?;
         if is_present && !is_unwritten {
-            // After a failed sync the data may exist only in the page cache, so force it to disk.
+            // After a failed `fsync`, the committed data may exist only in the page cache, so force
+            // it to disk with a checkpoint.
             database::checkpoint(connection)?;
         }
         Ok(is_present)
     }
 
-    /// Rewrites `workloads.json`. The database already holds the data, so a failure only queues a
-    /// notice. `last_seq` is the highest journal sequence number in use.
+    /// Rewrites `workloads.json`, the backup of the desired state. The database already holds the
+    /// data, so a failure only queues a message for the operator. `last_seq` is the highest journal
+    /// sequence number in use.
     fn write_snapshot(&mut self, last_seq: u64) {
         let written = self.snapshot.write(&self.files.snapshot, last_seq);
         self.is_snapshot_stale &= written.is_err();
@@ -359,9 +365,9 @@ impl Drop for Store {
 /// unchanged.
 #[derive(Clone, Copy, Debug)]
 struct MetaCounters {
-    /// The new number of changes to the desired state.
+    /// The new value of the counter of changes to the desired state.
     revision: Option<u64>,
-    /// The new highest journal sequence number.
+    /// The new highest sequence number given to an entry in the operation journal.
     last_seq: Option<u64>,
 }
 

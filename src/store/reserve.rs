@@ -7,31 +7,33 @@ use std::{fs, io};
 use crate::limits::{STORE_RESERVE_BYTES, STORE_RESERVE_POLL_INTERVAL_MS};
 use crate::os::{atomic_file, disk};
 
-/// A file that reserves disk space for the journal.
+/// A file that reserves disk space. Deleting it lets the store still write its operation journal
+/// when the disk is full.
 #[derive(Debug)]
 pub struct ReserveFile {
     file: PathBuf,
     exists: bool,
     was_released: bool,
-    /// Earliest time for the next attempt to create the file, in boot-clock milliseconds.
+    /// Earliest time for the next attempt to create the file that reserves disk space, in
+    /// boot-clock milliseconds.
     next_attempt_ms: u64,
 }
 
 impl ReserveFile {
-    /// Checks the current state of the reserve file. A truncated file counts as missing.
+    /// Checks whether the file that reserves disk space exists. A truncated file counts as missing.
     pub fn inspect(file: &Path) -> Self {
         let exists = fs::metadata(file).is_ok_and(|found| found.len() == STORE_RESERVE_BYTES);
         Self { file: file.to_owned(), exists, was_released: false, next_attempt_ms: 0 }
     }
 
-    /// Returns true if the reserve file is absent although this process did not delete it to free
-    /// space.
+    /// Returns true if the file that reserves disk space is absent although this process did not
+    /// delete it to free the space.
     pub fn is_missing(&self) -> bool {
         !self.exists && !self.was_released
     }
 
-    /// Returns true if the reserve file exists. If it does not, the remaining disk space should be
-    /// left for the journal.
+    /// Returns true if the file that reserves disk space exists. If it does not, the remaining
+    /// space should be left for the operation journal.
     pub fn exists(&self) -> bool {
         self.exists
     }
@@ -40,12 +42,12 @@ impl ReserveFile {
         &self.file
     }
 
-    /// Creates the reserve file. Fails if the disk is full or failing, or if the file would use up
-    /// the last free space.
+    /// Creates the file that reserves disk space. Fails if the disk is full or failing, or if the
+    /// file would use up the last free space.
     pub fn create(&mut self) -> io::Result<()> {
         let directory = self.file.parent().unwrap_or(Path::new("."));
-        // Require twice the file's size, so that creating it cannot make other programs run out of
-        // disk space.
+        // Require twice as much free disk space as is to be reserved, so that reserving it cannot
+        // make other programs run out of space.
         if disk::free_bytes(directory)? < 2 * STORE_RESERVE_BYTES {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -54,14 +56,16 @@ impl ReserveFile {
         Ok(())
     }
 
-    /// Deletes the reserve file to free its space. Returns false if there was nothing to free.
+    /// Frees the reserved disk space by deleting the file that holds it. Returns false if there was
+    /// nothing to free.
     pub fn release(&mut self) -> bool {
         let is_freed = std::mem::take(&mut self.exists) && fs::remove_file(&self.file).is_ok();
         self.was_released |= is_freed;
         is_freed
     }
 
-    /// Returns the notice for the operator that the disk is full and the reserve file was deleted.
+    /// Returns the message that tells the operator that the disk is full and the store's reserved
+    /// disk space was released.
     pub fn release_notice(&self) -> String {
         let file = self.file.display();
         format!(
@@ -70,8 +74,8 @@ impl ReserveFile {
         )
     }
 
-    /// Recreates the reserve file if it is missing and enough time has passed since the last
-    /// attempt. Returns true if it was created. `now_ms` is the boot-clock time.
+    /// Recreates the file that reserves disk space if it is missing and enough time has passed
+    /// since the last attempt. Returns true if it was created. `now_ms` is the boot-clock time.
     pub fn recreate_if_due(&mut self, now_ms: u64) -> bool {
         if self.exists || now_ms < self.next_attempt_ms {
             return false;
@@ -81,8 +85,8 @@ impl ReserveFile {
     }
 }
 
-/// Writes the reserve file's contents as incompressible pseudo-random bytes, because flash file
-/// systems often compress data.
+/// Fills the file that reserves disk space with incompressible pseudo-random bytes, because flash
+/// file systems often compress data.
 fn fill(out: &mut dyn io::Write) -> io::Result<()> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     for _ in 0..STORE_RESERVE_BYTES / 8 {

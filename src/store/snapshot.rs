@@ -31,19 +31,19 @@ const CHECKSUM_SUFFIX: &str = "\"}\n";
 /// The desired state of all workloads and registries, as stored in `workloads.json`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Snapshot {
-    /// ID of the store to which the snapshot belongs.
+    /// ID of the store to which `workloads.json` belongs.
     pub id: RandomId,
     /// Number of changes to the desired state so far.
     pub revision: u64,
     /// Upper bound on the journal sequence numbers in use. It is reserved ahead of the actual
-    /// number, so the file need not be rewritten for every journal entry.
+    /// number, so `workloads.json` need not be rewritten for every journal entry.
     pub last_seq: u64,
     pub registries: Arc<Registries>,
     /// The desired state of each workload.
     pub entries: BTreeMap<Uid, Entry>,
 }
 
-/// The desired state of one workload in the snapshot.
+/// The desired state of one workload, as stored in `workloads.json`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Entry {
     /// The workload's manifest, as JSON.
@@ -56,7 +56,7 @@ pub struct Entry {
     pub source: Source,
     /// The file in the manifests directory that defines the workload, if any.
     pub origin: Option<Origin>,
-    /// The run options, if the workload is a one-off run.
+    /// The options of the job, if the workload was started with `bargee run`.
     pub one_off: Option<OneOffRun>,
     /// When the workload was first accepted, in Unix milliseconds.
     pub created_at_ms: u64,
@@ -93,15 +93,15 @@ impl Entry {
 }
 
 impl Snapshot {
-    /// Builds a snapshot of the desired state in `records`.
+    /// Builds the contents of `workloads.json` from the desired state in the workload `records`.
     pub fn from_records(id: RandomId, revision: u64, records: &[WorkloadRecord]) -> Self {
         let entries = records.iter().map(|record| (record.uid.clone(), Entry::from_record(record)));
         Self { id, revision, last_seq: 0, registries: Arc::default(), entries: entries.collect() }
     }
 
-    /// Returns true if `workloads.json` should be rewritten to reserve more journal sequence
-    /// numbers before `last_seq` is used. Triggers half a block early, so a few failed writes do no
-    /// harm.
+    /// Returns true if `workloads.json` should be rewritten to reserve another block of journal
+    /// sequence numbers before `last_seq` is used. Triggers when half a block is left, so a few
+    /// failed writes do no harm.
     pub fn needs_seq_reservation(&self, last_seq: u64) -> bool {
         self.last_seq < last_seq.saturating_add(SEQ_BLOCK / 2)
     }
@@ -112,9 +112,9 @@ impl Snapshot {
         commit.writes.iter().any(|write| match write {
             Write::Insert(_) => commit.changes_desired_state,
             Write::Update(record) => commit.changes_desired_state && self.is_updated_by(record),
-            // Finishing a removal does not change the desired state, and the snapshot may keep
-            // listing the workload as `deleted`. Any other deletion must reach the snapshot, or
-            // recovery would resurrect the row.
+            // Finishing a workload's removal does not change the desired state, and
+            // `workloads.json` may keep listing it as `deleted`. Any other deletion must reach that
+            // file, or a database repair would bring the workload back.
             Write::Delete(uid) => self
                 .entries
                 .get(uid)
@@ -124,7 +124,7 @@ impl Snapshot {
         })
     }
 
-    /// Applies a committed write to the in-memory snapshot.
+    /// Applies a committed database write to the in-memory copy of `workloads.json`.
     pub fn apply(&mut self, write: &Write) {
         match write {
             Write::Update(record) if !self.is_updated_by(record) => {}
@@ -137,8 +137,8 @@ impl Snapshot {
         }
     }
 
-    /// Returns true if updating to `record` changes its entry. As in the database, an update never
-    /// adds an entry or replaces one with a newer generation.
+    /// Returns true if updating a workload to `record` changes its entry in `workloads.json`. As in
+    /// the database, an update never adds an entry or replaces one that has a newer generation.
     fn is_updated_by(&self, record: &WorkloadRecord) -> bool {
         let old = self.entries.get(&record.uid).filter(|old| old.generation <= record.generation);
         old.is_some_and(|old| *old != Entry::from_record(record))
@@ -155,8 +155,8 @@ impl Snapshot {
             .inspect_err(|_| self.last_seq = before)
     }
 
-    /// Writes the snapshot with one line per workload and a trailing checksum, so that a truncated
-    /// file is detected.
+    /// Writes the contents of `workloads.json`, with one line per workload and a trailing checksum,
+    /// so that a truncated file is detected.
     fn write_to(&self, out: &mut dyn io::Write) -> io::Result<()> {
         let mut out = ChecksumWriter { out, sum: Checksum::default() };
         let (store, revision, last_seq) = (self.id.as_str(), self.revision, self.last_seq);
@@ -198,7 +198,8 @@ impl Snapshot {
 #[derive(Debug)]
 pub enum SnapshotFile {
     Missing,
-    /// The file is corrupt. Holds the reason, as a phrase that follows the file name.
+    /// `workloads.json` is corrupt. Holds the reason, worded to follow the file name in a message,
+    /// such as "is too large".
     Damaged(String),
     Valid(Snapshot),
 }
@@ -249,10 +250,11 @@ impl io::Write for ChecksumWriter<'_> {
 struct SnapshotJson<'a> {
     store: &'a str,
     revision: u64,
-    /// Absent in files written by versions of bargee that had no journal.
+    /// The upper bound on journal sequence numbers. Absent if `workloads.json` was written by a
+    /// version of bargee that had no journal.
     #[serde(default)]
     last_seq: u64,
-    /// Absent if no registries are configured.
+    /// The configured image registries. Absent from `workloads.json` if there are none.
     #[serde(default)]
     registries: Vec<RegistryRow>,
     #[serde(borrow)]

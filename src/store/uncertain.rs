@@ -34,15 +34,15 @@ impl UncertainWrites {
                 Write::Update(record) => drop(self.updated.insert(record.uid.clone())),
                 Write::JournalAppend(entry) => drop(self.appended_entries.insert(entry.seq)),
                 Write::Registries(_) => self.registries = Some(registries.clone()),
-                // Other writes need no undo: they are idempotent, and the agent retries them after
-                // a failure.
+                // The remaining kinds of database write need no undo: they are idempotent, and the
+                // agent retries them after a failure.
                 _ => {}
             }
         }
     }
 
-    /// Undoes the uncertain inserts, journal appends and registry changes. Must run before the
-    /// other writes of a transaction.
+    /// Undoes the inserts, journal appends and registry changes of commits whose outcome is
+    /// unknown. Must run before the other writes of a transaction.
     pub fn undo(&self, writer: &Writer<'_>) -> Result<(), WriteError> {
         for uid in &self.inserted {
             writer.delete(uid)?;
@@ -62,7 +62,8 @@ impl UncertainWrites {
         self.updated.contains(uid)
     }
 
-    /// Clears the uncertainty that was resolved by successfully committing `group`.
+    /// Stops tracking the possibly incorrect database rows that the successful commit of `group`
+    /// has undone or overwritten.
     pub fn on_committed(&mut self, group: &[Commit]) {
         self.inserted.clear();
         self.appended_entries.clear();

@@ -25,12 +25,12 @@ pub struct ExpectedState<'a> {
 /// The expected state of a workload's row after all writes in a group of commits.
 #[derive(Clone, Copy, Debug)]
 enum ExpectedRow<'a> {
-    /// The row exists and matches this record.
+    /// The workload's database row exists and matches the inserted record.
     Inserted(&'a WorkloadRecord),
-    /// The row matches this record, unless it is missing or has a newer generation, in which case
-    /// the update had no effect.
+    /// The workload's database row matches the updated record, unless the row is missing or has a
+    /// newer generation, in which case the update had no effect.
     Updated(&'a WorkloadRecord),
-    /// The row does not exist.
+    /// The workload's database row does not exist.
     Deleted,
 }
 

@@ -1,13 +1,15 @@
-//! Passes a [`Timing`] from a test to the agent process that it starts.
+//! Passes a [`Timing`] (the agent's intervals and timeouts) from a test to the agent process that
+//! the test starts.
 
 use crate::domain::time::Millis;
 use crate::domain::timing::Timing;
 
-/// The environment variable that holds the encoded value. The leading underscore keeps it apart
-/// from the `BARGEE_*` settings.
+/// The environment variable through which a test overrides the agent's intervals and timeouts. The
+/// leading underscore keeps it apart from the `BARGEE_*` settings.
 pub const VARIABLE: &str = "_BARGEE_TIMING";
 
-/// Returns every period with its name in the encoded form.
+/// Returns each interval and timeout in `timing`, with the name it has in the `_BARGEE_TIMING`
+/// environment variable.
 fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 13] {
     let Timing {
         stable,
@@ -46,7 +48,8 @@ pub fn encode(mut timing: Timing) -> String {
     periods(&mut timing).map(|(name, period)| format!("{name}={period}")).join(",")
 }
 
-/// Decodes a list such as `stable=2s,orphan=1h`. Periods that it omits keep their default.
+/// Decodes the agent's intervals and timeouts from a list such as `stable=2s,orphan=1h`. Omitted
+/// ones keep their default.
 ///
 /// # Errors
 /// An item has an unknown name, or its value is not a positive duration.
@@ -62,7 +65,8 @@ pub fn decode(text: &str) -> Result<Timing, String> {
     Ok(timing)
 }
 
-/// Returns `timing` with every period that is shorter than its default reset to the default.
+/// Returns `timing` with every interval or timeout that is shorter than its default reset to the
+/// default.
 pub fn without_shortened_periods(mut timing: Timing) -> Timing {
     let mut defaults = Timing::DEFAULT;
     for ((_, period), (_, default)) in periods(&mut timing).into_iter().zip(periods(&mut defaults))

@@ -2,7 +2,8 @@
 
 use super::text::{digits, number_and_unit};
 
-/// The units with their length in milliseconds, in the order in which they must be written.
+/// The duration units with their length in milliseconds, in the order in which they must be
+/// written, as in `1h30m`.
 const UNITS: &[(&str, u64)] = &[("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 /// Parses a duration such as `500ms` or `1h30m` into milliseconds. A bare number means seconds.

@@ -26,7 +26,7 @@ mod tests {
 
     #[test]
     fn parses_engine_timestamps() {
-        // Checked with `date -u -d TIME +%s%N`.
+        // The expected Unix times were checked with `date -u -d TIME +%s%N`.
         for (text, ns) in [
             ("1970-01-01T00:00:00Z", 0),
             ("2026-11-30T12:06:39.729876324Z", 1_796_040_399_729_876_324),

@@ -2,7 +2,7 @@
 
 use super::text::{digits, must_be, number_and_unit, quoted};
 
-/// Describes a valid size, for error messages.
+/// Describes the syntax of a valid byte size, for error messages.
 pub(crate) const SIZE: &str = "a size such as 64Mi, 1Gi, 500k or a number of bytes";
 const SIZE_UNITS: &[(&str, u64)] = &[
     ("Ki", 1 << 10),
@@ -24,7 +24,7 @@ pub(crate) fn size(text: &str) -> Result<u64, String> {
         _ => SIZE_UNITS.iter().find(|(known, _)| *known == unit).ok_or_else(invalid)?.1,
     };
     let number: u64 = digits(number).ok_or_else(invalid)?;
-    // Engines use signed 64-bit integers.
+    // The size must fit in an `i64`, because container engines use signed 64-bit integers.
     let bytes = number.checked_mul(factor).filter(|bytes| i64::try_from(*bytes).is_ok());
     match bytes {
         Some(0) => Err("must be greater than zero".to_owned()),

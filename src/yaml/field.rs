@@ -9,7 +9,7 @@ use super::nearest::nearest;
 use super::{Diagnostics, Entry, Node, Value};
 use crate::util::text::{must_be, quoted};
 
-/// A function that reads a field's value. Returns `None` after reporting an error.
+/// A function that reads a YAML field's value. Returns `None` after reporting an error.
 pub trait Decoder<T>: FnOnce(&Field) -> Option<T> {}
 
 impl<T, F: FnOnce(&Field) -> Option<T>> Decoder<T> for F {}
@@ -19,11 +19,11 @@ impl<T, F: FnOnce(&Field) -> Option<T>> Decoder<T> for F {}
 #[derive(Clone, Copy, Debug)]
 pub struct Field<'a> {
     pub node: &'a Node,
-    /// Line of the node's key, or of the node itself if it has no key.
+    /// The line of the YAML node's key, or of the node itself if it has no key.
     key_line: usize,
     segment: PathSegment<'a>,
     parent: Option<&'a Field<'a>>,
-    /// Receives the errors of the whole file.
+    /// Collects the errors of the whole YAML file.
     diagnostics: &'a RefCell<Diagnostics>,
 }
 
@@ -37,9 +37,10 @@ enum PathSegment<'a> {
 /// The keys that a YAML mapping may have.
 #[derive(Debug)]
 pub struct Schema {
-    /// Path of the mapping, such as `spec.log`. Empty for the top level of the document.
+    /// The field path of the YAML mapping, such as `spec.log`. Empty for the top level of the
+    /// document.
     pub path: &'static str,
-    /// The supported keys.
+    /// The keys that the YAML mapping allows.
     pub keys: &'static [&'static str],
 }
 
@@ -55,7 +56,7 @@ pub struct Members<'a> {
 }
 
 impl<'a> Field<'a> {
-    /// Returns the field for the root of a document.
+    /// Returns the field for the root of a YAML document.
     pub fn root(node: &'a Node, diagnostics: &'a RefCell<Diagnostics>) -> Self {
         Self { node, key_line: node.line, segment: PathSegment::Root, parent: None, diagnostics }
     }
@@ -64,7 +65,7 @@ impl<'a> Field<'a> {
         matches!(self.node.value, Value::Mapping(_))
     }
 
-    /// Returns the line of the field's value, starting at 1.
+    /// Returns the line number of the YAML field's value, starting at 1.
     pub fn line(&self) -> usize {
         self.node.line
     }
@@ -79,12 +80,12 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Reports an error for this field.
+    /// Reports a validation error at this YAML field's line and path.
     pub fn report(&self, message: impl Display) {
         self.diagnostics.borrow_mut().add(self.node.line, || self.path(), message);
     }
 
-    /// Reports an error on `line` for a key of this mapping, whether or not the key exists.
+    /// Reports an error on `line` for a key of this YAML mapping, whether or not the key exists.
     pub fn report_key(&self, key: &str, line: usize, message: impl Display) {
         self.diagnostics.borrow_mut().add(line, || join(self.path(), key), message);
     }
@@ -103,19 +104,19 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Reports an error for this field and returns `None`.
+    /// Reports a validation error for this YAML field and returns `None`.
     pub fn reject<T>(&self, message: impl Display) -> Option<T> {
         self.report(message);
         None
     }
 
-    /// Rejects this field because it has the wrong kind of value.
+    /// Reports that this YAML field has the wrong kind of value, and returns `None`.
     fn mismatch<T>(&self, expected: &str) -> Option<T> {
         self.reject(format!("must be {expected}, found {}", self.node.describe()))
     }
 
-    /// Returns the literal text of a scalar. For any other value, reports an error that says
-    /// `expected`.
+    /// Returns the literal text of a YAML scalar. For any other value, reports that the field must
+    /// be `expected`.
     pub fn text(&self, expected: &str) -> Option<&'a str> {
         match &self.node.value {
             // Neither the engines nor the kernel accept strings that contain NUL.
@@ -127,8 +128,8 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Parses a scalar with `parse`. An error from `parse` is reported for this field, and must be
-    /// phrased to follow the field's name.
+    /// Parses a YAML scalar with `parse`. An error from `parse` is reported for this field, and
+    /// must be phrased to follow the field's name.
     pub fn parse<T>(
         &self,
         expected: &str,
@@ -138,7 +139,7 @@ impl<'a> Field<'a> {
         parse(text).map_err(|message| self.report(message)).ok()
     }
 
-    /// Parses a scalar with `parse`. If that returns `None`, reports that the field must be
+    /// Parses a YAML scalar with `parse`. If that returns `None`, reports that the field must be
     /// `expected`.
     pub fn parse_opt<T>(&self, expected: &str, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
         self.parse(expected, |text| parse(text).ok_or_else(|| must_be(expected, text)))
@@ -186,7 +187,8 @@ impl<'a> Field<'a> {
     pub fn members<'s>(&'s self, schema: &Schema) -> Option<Members<'s>> {
         let members = self.mapping(&schema.expected())?;
         for (key, field) in members.all().filter(|(key, _)| !schema.keys.contains(key)) {
-            // Report the line of the key and not of its value, because the key is the error.
+            // Report the line of the unknown YAML key and not of its value, because the key is the
+            // error.
             self.report_key(key, field.key_line, schema.unknown_key_message(key));
         }
         Some(members)
@@ -194,7 +196,8 @@ impl<'a> Field<'a> {
 }
 
 impl Schema {
-    /// Describes the expected mapping for an error message, with one of its keys as an example.
+    /// Describes the expected YAML mapping for an error message, with one of its keys as an
+    /// example.
     fn expected(&self) -> String {
         match self.keys {
             [first, ..] if !self.path.is_empty() => format!("a mapping such as {{{first}: ...}}"),
@@ -214,7 +217,7 @@ impl Schema {
 }
 
 impl<'a> Members<'a> {
-    /// Returns all entries in file order.
+    /// Returns all entries of the YAML mapping in file order.
     pub fn all(&self) -> impl Iterator<Item = (&'a str, Field<'a>)> + use<'a> {
         let field = self.field;
         self.entries.iter().map(move |entry| (entry.key.as_str(), child(field, entry)))
@@ -225,7 +228,8 @@ impl<'a> Members<'a> {
         self.entries.iter().find(|entry| entry.key == key).map(|entry| child(self.field, entry))
     }
 
-    /// Reads an optional key with `read`. Returns `None` if the key is absent or invalid.
+    /// Reads an optional key of the YAML mapping with `read`. Returns `None` if the key is absent
+    /// or invalid.
     pub fn optional<T>(&self, key: &str, read: impl Decoder<T>) -> Option<T> {
         let value = read(&self.get(key)?);
         if value.is_none() {
@@ -234,17 +238,19 @@ impl<'a> Members<'a> {
         value
     }
 
-    /// Reads an optional key with `read`. Returns `default` if the key is absent or invalid.
+    /// Reads an optional key of the YAML mapping with `read`. Returns `default` if the key is
+    /// absent or invalid.
     pub fn or<T>(&self, key: &str, default: T, read: impl Decoder<T>) -> T {
         self.optional(key, read).unwrap_or(default)
     }
 
-    /// Like [`Members::or`], with the type's default value.
+    /// Reads an optional key of the YAML mapping with `read`. Returns `T::default()` if the key is
+    /// absent or invalid.
     pub fn or_default<T: Default>(&self, key: &str, read: impl Decoder<T>) -> T {
         self.or(key, T::default(), read)
     }
 
-    /// Reads a key with `read`, and reports an error if the key is absent.
+    /// Reads a key of the YAML mapping with `read`, and reports an error if the key is absent.
     pub fn required<T>(&self, key: &str, read: impl Decoder<T>) -> Option<T> {
         if self.get(key).is_none() {
             self.field.report_key(key, self.field.key_line, "is missing");
@@ -252,7 +258,7 @@ impl<'a> Members<'a> {
         self.optional(key, read)
     }
 
-    /// Returns `decoded` unless one of the values that were read so far was invalid.
+    /// Returns `decoded`, or `None` if any value read from this YAML mapping so far was invalid.
     pub fn if_valid<T>(&self, decoded: T) -> Option<T> {
         (!self.has_invalid_value.get()).then_some(decoded)
     }

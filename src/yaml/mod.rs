@@ -20,21 +20,22 @@ mod tests;
 /// A YAML value and the line on which it starts.
 #[derive(Debug, PartialEq)]
 pub struct Node {
-    /// Line number, starting at 1. A value repeated through an alias has the line of its anchor.
+    /// The line on which the YAML value starts, counting from 1. A value repeated through an alias
+    /// has the line of its anchor.
     pub line: usize,
-    /// The content, with aliases resolved.
+    /// The YAML node's content, with aliases resolved.
     pub value: Value,
 }
 
 /// The content of a YAML node.
 #[derive(Debug, PartialEq)]
 pub enum Value {
-    /// A string, number, boolean or null, not yet interpreted.
+    /// A YAML string, number, boolean or null, not yet interpreted.
     Scalar(Scalar),
-    /// A list. Its nodes are reference-counted, so that an alias can repeat a node without copying
-    /// it.
+    /// A YAML list. Its nodes are reference-counted, so that an alias can repeat a node without
+    /// copying it.
     Sequence(Vec<Rc<Node>>),
-    /// A mapping's entries, in file order.
+    /// A YAML mapping's entries, in file order.
     Mapping(Vec<Entry>),
 }
 
@@ -50,26 +51,27 @@ pub struct Scalar {
 /// One key and value of a YAML mapping.
 #[derive(Debug, PartialEq)]
 pub struct Entry {
-    /// The key's literal text.
+    /// The literal text of the YAML key.
     pub key: String,
-    /// Line of the key, starting at 1.
+    /// The line number of the YAML key, starting at 1.
     pub line: usize,
-    /// Shared with every alias that refers to the value.
+    /// The value of the mapping entry, shared with every YAML alias that refers to it.
     pub value: Rc<Node>,
 }
 
 /// An error in a YAML file, with its location.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Diagnostic {
-    /// Line number, starting at 1. 0 means the whole file.
+    /// The line number of the error, starting at 1. 0 means the whole file.
     pub line: usize,
-    /// Path of the field. Empty means the whole document.
+    /// The path of the YAML field that has the error. Empty means the whole document.
     pub field: String,
-    /// One sentence that says what was found and what is allowed.
+    /// The error message: one sentence that says what was found and what is allowed.
     pub message: String,
 }
 
-/// Collects the errors of one file. The first ones are kept and the rest are only counted.
+/// Collects the errors of one YAML file. The first `MANIFEST_ERRORS` are kept and the rest are only
+/// counted.
 #[derive(Debug, Default)]
 pub struct Diagnostics {
     kept: Vec<Diagnostic>,
@@ -79,9 +81,10 @@ pub struct Diagnostics {
 /// Limits on the size of a YAML file.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Maximum size in bytes, both of the file and of all its values after aliases are expanded.
+    /// Maximum size in bytes, both of the YAML file and of all its values after aliases are
+    /// expanded.
     pub bytes: usize,
-    /// Maximum number of nodes. An alias counts all its nodes each time it is used.
+    /// Maximum number of nodes in a YAML file. An alias counts all its nodes each time it is used.
     pub nodes: usize,
     /// Maximum number of YAML indicator characters, such as `,` and `[`, each of which may become a
     /// token.
@@ -89,13 +92,14 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// The limits for files that users write.
+    /// The size limits for YAML files that users write.
     pub const FILE: Self =
         Self { bytes: BODY_BYTES, nodes: MANIFEST_NODES, indicators: MANIFEST_INDICATORS };
 }
 
 impl Diagnostics {
-    /// Adds an error. Beyond `MANIFEST_ERRORS`, errors are only counted.
+    /// Records an error in the YAML file. After `MANIFEST_ERRORS` errors, further ones are only
+    /// counted.
     pub fn add(&mut self, line: usize, field: impl FnOnce() -> String, message: impl ToString) {
         if self.kept.len() < MANIFEST_ERRORS {
             self.kept.push(Diagnostic { line, field: field(), message: message.to_string() });
@@ -104,12 +108,13 @@ impl Diagnostics {
         }
     }
 
-    /// Returns true if no error was added.
+    /// Returns true if no error was recorded for the YAML file.
     pub fn is_empty(&self) -> bool {
         self.kept.is_empty()
     }
 
-    /// Returns the kept errors in line order, and the number of errors that were omitted.
+    /// Returns the YAML file's errors in line order, and the number of further errors that were
+    /// omitted because of the limit.
     pub fn into_parts(mut self) -> (Vec<Diagnostic>, usize) {
         self.kept.sort_by_key(|diagnostic| diagnostic.line);
         (self.kept, self.omitted)
@@ -133,7 +138,7 @@ impl Scalar {
 }
 
 impl Node {
-    /// Describes the node for the "found ..." part of an error message.
+    /// Describes the YAML node for the "found ..." part of an error message.
     pub fn describe(&self) -> String {
         match &self.value {
             Value::Scalar(scalar) if scalar.is_null() => "nothing".to_owned(),
@@ -147,7 +152,7 @@ impl Node {
 /// Parses the documents in a YAML file, skipping empty ones, and adds any errors to `diagnostics`.
 /// After a fatal error, the documents before it are still returned.
 pub fn read(text: &str, bounds: Bounds, diagnostics: &mut Diagnostics) -> Vec<Rc<Node>> {
-    // Skip the JSON preprocessing for an oversized text, which is rejected anyway.
+    // Skip rewriting JSON surrogate pairs if the file is too large, because it is rejected anyway.
     let text =
         if text.len() > bounds.bytes { text.into() } else { json::join_surrogate_pairs(text) };
     read::Reader::new(bounds, diagnostics).documents(&text)

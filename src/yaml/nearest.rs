@@ -1,6 +1,6 @@
 //! Suggests the closest known word for a misspelled one, for "did you mean" hints.
 
-/// Longer words get no suggestion, because no known key is that long.
+/// The longest misspelled word that gets a "did you mean" suggestion. No known key is longer.
 const MAX_WORD_BYTES: usize = 32;
 
 /// Returns the word in `known` that is most similar to `word`, if any is similar enough.

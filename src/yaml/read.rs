@@ -15,12 +15,12 @@ const MANIFEST_DEPTH: usize = 32;
 pub(super) struct Reader<'f> {
     bounds: Bounds,
     diagnostics: &'f mut Diagnostics,
-    /// The sequences and mappings that have started but not ended, outermost first.
+    /// The YAML sequences and mappings that have started but not ended, outermost first.
     open: Vec<OpenCollection>,
     /// The completed nodes of the current document that an alias may refer to, by the parser's
     /// anchor ID.
     anchors: BTreeMap<usize, Anchored>,
-    /// The root node of the current document, once it is complete.
+    /// The root node of the current YAML document, once it is completely parsed.
     root: Option<Rc<Node>>,
     /// Total nodes and bytes of text read so far in this file, with aliases expanded.
     size: ExpandedSize,
@@ -39,13 +39,13 @@ struct Anchored {
     depth: usize,
 }
 
-/// A sequence or mapping that has started but not ended.
+/// A YAML sequence or mapping whose start has been parsed, but not yet its end.
 struct OpenCollection {
     line: usize,
     anchor: usize,
-    /// The file's expanded size before this collection started.
+    /// The size of the YAML read before this sequence or mapping started, with aliases expanded.
     size_before: ExpandedSize,
-    /// The collection's nesting depth so far, counting the collection itself.
+    /// The nesting depth of this YAML sequence or mapping so far, counting itself.
     depth: usize,
     items: Items,
 }
@@ -55,7 +55,7 @@ enum Items {
     Mapping { entries: Vec<Entry>, key: Option<(String, usize)> },
 }
 
-/// Signals that the rest of the file cannot be read. The error has already been reported.
+/// Signals that the rest of the YAML file cannot be read. The error has already been reported.
 struct Fatal;
 
 impl<'f> Reader<'f> {
@@ -85,8 +85,8 @@ impl<'f> Reader<'f> {
         documents
     }
 
-    /// Reports a syntax error from the parser. For a tab in the indentation, the parser blames the
-    /// previous line, so that case is detected here.
+    /// Reports a syntax error from the YAML parser. Detects a tab in the indentation separately,
+    /// because the parser blames the previous line for it.
     fn report_syntax_error(&mut self, text: &str, error: &ScanError) {
         let line = error.marker().line();
         let mut near = text.lines().enumerate().skip(line.saturating_sub(1)).take(2);
@@ -102,7 +102,8 @@ impl<'f> Reader<'f> {
         }
     }
 
-    /// Runs the checks that can reject a file before it is parsed.
+    /// Rejects a YAML file before parsing if it is too large, contains NUL, or has too many
+    /// indicator characters such as `[`.
     fn check_text(&mut self, text: &str) -> Result<(), Fatal> {
         if text.len() > self.bounds.bytes {
             return self.fail(0, too_long(self.bounds.bytes));
@@ -198,7 +199,7 @@ impl<'f> Reader<'f> {
         self.attach(node, depth, line)
     }
 
-    /// Adds a completed node to its parent collection, or makes it the document root.
+    /// Adds a completed YAML node to its parent sequence or mapping, or makes it the document root.
     fn attach(&mut self, node: Rc<Node>, depth: usize, line: usize) -> Result<(), Fatal> {
         if self.expects_key() {
             return match &node.value {
@@ -292,7 +293,7 @@ fn is_empty(node: &Node) -> bool {
     matches!(&node.value, Value::Scalar(scalar) if scalar.text.is_empty() && !scalar.quoted)
 }
 
-/// Returns the field path of the value that is read next.
+/// Returns the field path, such as `spec.ports[1]`, of the YAML value that is read next.
 fn path(open: &[OpenCollection]) -> String {
     let mut path = String::new();
     for frame in open {

@@ -139,7 +139,7 @@ fn nesting_is_bounded() {
         &flow(33),
         &[&format!("1: {}: is nested deeper than 32 levels", index_path(32))],
     );
-    // The parser hits its own recursion limit before the reader checks the depth.
+    // The YAML parser library hits its own recursion limit before bargee checks the nesting depth.
     assert_rejected(&"[".repeat(100_000), &["1: : is not valid YAML: recursion limit exceeded"]);
     assert_rejected(
         &"- ".repeat(100_000),
@@ -181,7 +181,7 @@ fn errors_beyond_the_limit_are_only_counted() {
     assert_eq!((kept.len(), more), (MANIFEST_ERRORS, 9));
 }
 
-/// Reads maximum-size files that repeat one fragment. The test would hang if the reader took
+/// Reads maximum-size YAML files that repeat one fragment. The test would hang if parsing took
 /// quadratic time on any of them.
 #[test]
 fn repeated_fragments_are_read_in_linear_time() {

@@ -119,7 +119,8 @@ fn imports(module: &str, text: &str) -> BTreeSet<String> {
         let path = if first == "super" { format!("{base}::{rest}") } else { path.clone() };
         path.trim_start_matches("crate").trim_start_matches("::").to_owned()
     };
-    // A bare `config::x` goes through an imported name, and that import is listed already.
+    // Skip a path such as `config::x` that starts with a top-level module's name, because the `use`
+    // that imports the module is already counted.
     let is_imported_name = |path: &String| LAYERS.iter().any(|(name, _)| is_within(path, name));
     paths(&code).into_iter().filter(|path| !is_imported_name(path)).map(resolve).collect()
 }
@@ -217,7 +218,8 @@ fn import_cycles(root: &str, depth: usize) -> Vec<String> {
         }
     }
     assert!(edges.len() > 10, "found only {} imports in {root}", edges.len());
-    // An edge cannot be on a cycle if nothing leads to its start or away from its end.
+    // Repeatedly drop import edges that cannot be on a cycle, because no edge leads to their start
+    // or away from their end.
     loop {
         let (starts, ends): (BTreeSet<_>, BTreeSet<_>) = edges.keys().cloned().unzip();
         let before = edges.len();

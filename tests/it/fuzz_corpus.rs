@@ -7,7 +7,8 @@ use std::fs;
 use std::panic::{self, RefUnwindSafe};
 use std::path::Path;
 
-/// Runs `target` on every file in `directory`, which is relative to the repository root.
+/// Runs the fuzz target `target` on every file in `directory`, which is relative to the repository
+/// root.
 fn replay(directory: &str, target: impl Fn(&[u8]) + RefUnwindSafe) {
     let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(directory))
         .unwrap_or_else(|error| panic!("failed to read {directory}: {error}"));

@@ -1,6 +1,6 @@
-//! Simulates the agent's I/O code around the real reconciler. It does what the monitor and its
-//! worker threads do, with the same concurrency limits and ordering, but on the simulation's event
-//! queue.
+//! Simulates the agent's I/O code around the real reconciler. The simulation does what the agent's
+//! event loop and worker threads do, with the same concurrency limits and ordering, but on its own
+//! event queue.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
@@ -41,13 +41,13 @@ pub struct Agent {
     pub identity_requested: bool,
     /// True if the agent was asked to drain, that is, to stop its workloads and then exit.
     pub draining: bool,
-    /// True once the reconciler has reported that the drain has stopped all the workloads that it
-    /// could.
+    /// True once the reconciler has reported that it has stopped all the workloads that it could
+    /// before the agent shuts down.
     drained: bool,
     /// True if the agent was asked to shut down.
     pub stopping: bool,
-    /// Operations that were issued while the store was known to be failing, and so may have no
-    /// journal entry.
+    /// Engine operations that were issued while the store was known to be failing, and so may have
+    /// no journal entry.
     pub unjournaled: BTreeSet<OperationId>,
 
     /// The containers whose health checks the agent runs itself, by workload.
@@ -63,11 +63,11 @@ pub struct Agent {
 struct CommitQueue {
     /// Commits that are queued until the store writer is free.
     queued: Vec<Commit>,
-    /// Commits that the store writer is about to write.
+    /// Commits that the simulated store's writer thread is about to write.
     writing: Vec<Commit>,
     /// Commits sent to the store writer whose result the reconciler has not received yet.
     in_flight: BTreeSet<CommitId>,
-    /// Engine operations that must wait until their commit is durable.
+    /// Engine operations that must wait until the store commit that records them is durable.
     waiting_operations: BTreeMap<CommitId, Vec<Operation>>,
 }
 
@@ -88,8 +88,6 @@ enum Job {
 }
 
 impl World {
-    // --- starting and stopping the agent ---
-
     /// Starts a new agent from the store's durable state, unless one is already running.
     pub fn start_agent(&mut self) {
         if self.agent.is_some() {
@@ -192,18 +190,19 @@ impl World {
         self.kill_agent(false);
     }
 
-    /// Shuts down an agent that is configured to drain, so it first stops its workloads.
+    /// Shuts down the simulated agent with a drain, which stops all its workloads first.
     pub fn drain_agent(&mut self) {
         let Some(agent) = &mut self.agent else { return };
         agent.draining = true;
         let agent_id = agent.id;
-        // The reconciler must finish the drain within this time; taking longer is a violation.
+        // The reconciler must finish stopping the workloads for the shutdown within this time;
+        // taking longer violates an invariant.
         let max_ms = limits::DRAIN_TIMEOUT_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
         let deadline = self.now + max_ms;
         self.step_reconciler(Event::Drain(None));
         if let Some(agent) = self.agent.as_mut().filter(|agent| agent.drained) {
-            // The drain finished immediately: either there was nothing to stop, or reconciliation
-            // is paused and no workloads are stopped.
+            // Stopping the workloads for the shutdown finished immediately: either there was
+            // nothing to stop, or reconciliation is paused and no workloads are stopped.
             agent.draining = false;
         }
         while self.is_draining(agent_id) && self.now < deadline && self.violation.is_none() {
@@ -225,8 +224,6 @@ impl World {
         self.agent.as_ref().is_some_and(|agent| agent.id == agent_id && !agent.is_idle())
     }
 
-    // --- one reconciler step ---
-
     /// Passes an event to the reconciler and executes the resulting effects.
     pub fn step_reconciler(&mut self, event: Event) {
         let description = self.is_traced().then(|| super::report::event(&event));
@@ -235,8 +232,8 @@ impl World {
         let Some(agent) = &mut self.agent else { return };
         agent.track_completion(&event);
         let effects = agent.reconciler.step(now, event);
-        // Do not trace routine polling: hours of container lists would push everything else out of
-        // the trace.
+        // Leave routine polling out of the simulation trace: hours of container lists would push
+        // everything else out of it.
         if !is_routine || effects.iter().any(|effect| !matches!(effect, Effect::List(_))) {
             self.trace_line(|| format!("-> {}", description.unwrap_or_default()));
         }
@@ -260,8 +257,8 @@ impl World {
         self.step_reconciler(Event::Request(request_id, request));
     }
 
-    /// Acknowledges the node conditions that block reconciliation: a suspended manifests directory
-    /// and a replaced engine.
+    /// Acknowledges, as an operator would, the node conditions that block reconciliation: suspended
+    /// syncing of the manifests directory, and a replaced engine.
     pub fn confirm_conditions(&mut self) {
         for condition in [ConditionType::ManifestSyncSuspended, ConditionType::EngineReplaced] {
             self.send_request(Request::Confirm(Some(condition)));
@@ -307,8 +304,6 @@ impl World {
         self.after_effects();
     }
 
-    // --- outgoing engine calls and commits ---
-
     /// Sends queued commits, engine calls and pulls, as far as the concurrency limits allow.
     fn dispatch(&mut self) {
         if let Some(agent) = self.agent.as_mut().filter(|agent| agent.stopping) {
@@ -347,8 +342,8 @@ impl World {
         });
     }
 
-    /// Sends one engine call or commit, and kills the agent before or after it if that is the crash
-    /// point. Returns true if the agent is still alive.
+    /// Sends one engine call or store commit, and kills the agent before or after it if the
+    /// simulation script planned a crash there. Returns true if the agent is still alive.
     fn send_or_crash(&mut self, send: impl FnOnce(&mut Self)) -> bool {
         let Some((remaining, side, restart_delay_ms)) = &mut self.faults.crash_point else {
             send(self);
@@ -383,7 +378,8 @@ impl World {
         }
     }
 
-    /// Passes a group of commits to the store and returns the result of each.
+    /// Passes a group of commits (atomic sets of writes) to the simulated store and returns the
+    /// result of each.
     fn commit(&mut self, group: &[Commit]) -> Vec<Result<(), String>> {
         let results = self.store.commit(group);
         for (commit, result) in group.iter().zip(&results) {
@@ -512,7 +508,8 @@ impl Agent {
         pull
     }
 
-    /// Removes a pull that is still waiting for a free slot. Returns true if it was queued.
+    /// Removes an image pull that is still waiting because the limit of concurrent pulls is
+    /// reached. Returns true if it was queued.
     pub fn remove_queued_pull(&mut self, pull: PullId) -> bool {
         let before = self.workers.pulls.len();
         self.workers.pulls.retain(|(waiting, _)| *waiting != pull);
@@ -540,7 +537,8 @@ impl Agent {
         !self.workers.starts.is_empty() || !self.workers.starts_in_flight.is_empty()
     }
 
-    /// Describes how many calls, pulls and commits are in flight, for violation messages.
+    /// Describes how many engine calls, image pulls and store commits are in flight, for messages
+    /// about violated invariants.
     pub fn describe_in_flight(&self) -> String {
         let (jobs, starts, pulls) = (
             self.workers.jobs_in_flight,

@@ -16,12 +16,13 @@ use crate::script::{
 
 const ENGINES: [EngineProfile; 3] =
     [EngineProfile::Docker, EngineProfile::Podman, EngineProfile::Cri];
-/// Long enough to start all workloads in sequence, including pulls, updates and waiting for jobs.
+/// The simulated time allowed for convergence. It is long enough to start all workloads in
+/// sequence, including pulls, updates and waiting for jobs.
 const CONVERGENCE_MS: u64 = 2 * limits::MAX_JOB_RUNTIME_MS;
 
-/// Generates one version of all workloads, each of which may depend on earlier ones. Only lasting
-/// conditions are used, because whether a dependent starts while a job is still running would
-/// depend on the order.
+/// Generates one version of all workloads, each of which may depend on earlier ones. Only
+/// dependency conditions that stay true once met are used, because whether a dependent starts while
+/// a job is still running would depend on the apply order.
 fn generate_workloads(random: &mut Random, version: u8) -> Vec<TestWorkload> {
     let mut workloads: Vec<TestWorkload> = Vec::new();
     for key in 0..API_KEYS {
@@ -49,8 +50,8 @@ fn generate_workloads(random: &mut Random, version: u8) -> Vec<TestWorkload> {
     workloads
 }
 
-/// Runs a script, and returns each workload's final state and whether it reached its desired
-/// generation.
+/// Runs a simulation script, and returns each workload's final state and whether it reached its
+/// desired generation.
 fn final_states(script: &Script) -> BTreeMap<String, (State, bool)> {
     let mut world = World::new(script, None, true);
     world.checkers.order.enabled = true;
@@ -73,7 +74,8 @@ fn final_state_is_independent_of_apply_order() {
         let mut random = Random::new(seed);
         let engine = random.pick(&ENGINES);
         let mut scripts = [const { Vec::new() }; 3];
-        // The second version updates the existing workloads, including their dependencies.
+        // The second version of the manifests updates the existing workloads, including their
+        // dependencies.
         for version in 0..2 {
             let all = generate_workloads(&mut random, version);
             let mut shuffled = all.clone();

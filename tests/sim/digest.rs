@@ -1,11 +1,13 @@
-//! Pins the reconciler's behavior: a digest of all engine operations and store writes per seed.
+//! Pins the reconciler's behavior: a digest of all engine operations and store writes for each
+//! simulation seed.
 //!
-//! A refactoring must leave `digests.txt` unchanged. The encoding is therefore spelled out here and
-//! contains no `Debug` output and no message text. Keep its string literals when renaming types.
+//! A refactoring must leave `digests.txt` unchanged. The encoding is therefore spelled out in this
+//! module and contains no `Debug` output and no message text. Keep its string literals when
+//! renaming types.
 //!
-//! After an intended change of behavior, regenerate the file and give the reason in the commit:
+//! After an intended change of behavior, regenerate that file and give the reason in the commit:
 //! `BARGEE_SIM_UPDATE_DIGESTS=1 cargo test --test sim digest`. To see what changed, run that test
-//! with `BARGEE_SIM_LOG_DIR=<directory>` on both revisions and compare the logs written there.
+//! with `BARGEE_SIM_LOG_DIR=<directory>` on both Git revisions and compare the logs written there.
 
 use std::path::Path;
 
@@ -21,7 +23,8 @@ use crate::script::EngineProfile;
 const SEEDS: std::ops::Range<u64> = 0..20;
 const DIGEST_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sim/digests.txt");
 
-/// Encodes an engine operation as one line of the operation log.
+/// Encodes an engine operation as one line of the simulation log whose digest pins the reconciler's
+/// behavior.
 pub fn encode_op(op: &OperationKind) -> String {
     let limits = op.resource_update().map_or_else(String::new, |limits| {
         let to = &limits.to;
@@ -42,7 +45,8 @@ pub fn encode_op(op: &OperationKind) -> String {
     }
 }
 
-/// Encodes a store write as one line of the operation log.
+/// Encodes a store write as one line of the simulation log whose digest pins the reconciler's
+/// behavior.
 pub fn encode_write(write: &Write) -> String {
     match write {
         Write::Insert(record) => format!("insert {}", encode_record(record)),
@@ -115,7 +119,8 @@ fn encode_entry(entry: &Entry) -> String {
     format!("{} {intent} tries={}", entry.seq.0, entry.attempts)
 }
 
-/// Runs a seed and returns its line of the digest file: seed, engine, log length and digest.
+/// Simulates a seed and returns its line of `digests.txt`: seed, engine, and the length and digest
+/// of the log of engine operations and store writes.
 fn digest_line(seed: u64, mutation: Option<Mutation>) -> String {
     let script = generate::script(seed);
     let log_dir = std::env::var_os("BARGEE_SIM_LOG_DIR").filter(|_| mutation.is_none());
@@ -153,7 +158,7 @@ fn operations_match_the_pinned_digests() {
 
 #[test]
 fn changed_behavior_changes_the_digest() {
-    // The first mutation changes engine operations, and the second changes store writes.
+    // The first planted bug changes engine operations, and the second changes store writes.
     for fault in [PlantedBug::RemovesOldFirst, PlantedBug::LosesDesiredState] {
         let changes =
             |seed| digest_line(seed, Some(Mutation::new(fault))) != digest_line(seed, None);

@@ -146,8 +146,6 @@ impl World {
         }
     }
 
-    // --- user requests ---
-
     pub fn new_uid(&mut self) -> Uid {
         self.id_counter += 1;
         Uid::new(format!("uid-{}", self.id_counter))
@@ -224,8 +222,6 @@ impl World {
         ));
     }
 
-    // --- changes made outside the agent ---
-
     /// Returns the `n`-th container that satisfies `predicate`, wrapping around if there are fewer.
     pub fn nth_container(
         &self,
@@ -260,8 +256,8 @@ impl World {
             ExternalChange::RemoveContainer => {
                 if let Some(id) = self.nth_container(n, ours) {
                     self.end_current_run(&id, 137, ExitCause::External);
-                    // If the workload's record is gone too, nothing tells the agent about the
-                    // container's network, so it may leak.
+                    // If the removed container's workload is gone from the store too, nothing tells
+                    // the agent about the container's network, so it may leak.
                     let owner = self.engine.owners.get(&id);
                     let known =
                         owner.is_some_and(|uid| self.store.durable.records.contains_key(uid));
@@ -309,7 +305,7 @@ impl World {
     /// Creates and starts an external duplicate of an existing container, with labels copied from
     /// it.
     fn duplicate_container(&mut self, change: ExternalChange, n: u8) {
-        // Skip empty sandboxes, which have no container to copy.
+        // Skip empty CRI pod sandboxes, which have no container to copy.
         let is_complete =
             |container: &FakeContainer| container.owner().is_some() && !container.image.is_empty();
         let Some(id) = self.nth_container(n, is_complete) else { return };
@@ -333,8 +329,6 @@ impl World {
         }
     }
 
-    // --- the device ----------------------------------------------------------------------------
-
     /// Simulates a power cut and reboot: all processes and pending work are lost. The agent and the
     /// engine start again after the given delays.
     pub fn cut_power(&mut self, durable: bool, agent_delay_ms: u64, engine_delay_ms: u64) {
@@ -352,8 +346,8 @@ impl World {
         self.schedule_after(engine_delay_ms, SimEvent::StartEngine);
     }
 
-    /// Ends the fault phase: clears all faults, and restores the store, engine, images, paused
-    /// containers and agent.
+    /// Ends the simulation's fault injection phase: clears all faults, and restores the store,
+    /// engine, images, paused containers and agent.
     pub fn end_faults(&mut self) {
         self.trace_line(|| "=== the fault phase has ended".to_owned());
         self.faults.end();

@@ -33,7 +33,8 @@ pub const FIRST_PROBE_MS: u64 = 1_500;
 /// The simulated engine, with the true history of its containers for the invariant checkers.
 pub struct Engine {
     pub model: FakeEngine,
-    /// The engine state on the data root that is currently swapped out.
+    /// The engine's containers, networks and images on the data root directory that the simulation
+    /// has currently swapped out.
     other_data_root: Option<FakeEngine>,
     pub on_other_data_root: bool,
     pub up: bool,
@@ -46,7 +47,8 @@ pub struct Engine {
     /// The number of mutating calls that reached the engine.
     pub changes: u64,
     pub lists: u64,
-    /// Containers that were omitted from at least one container list.
+    /// Containers that the simulated engine omitted from at least one container list, as an
+    /// injected fault.
     pub omitted_from_list: BTreeSet<ContainerId>,
     /// Containers that could not be started because their network was gone.
     pub missing_network: BTreeSet<ContainerId>,
@@ -56,9 +58,10 @@ pub struct Engine {
 #[derive(Debug)]
 pub struct Stream {
     pub agent_id: u64,
-    /// True if the stream stays open but delivers no events.
+    /// True if the engine's event stream stays open but delivers no events.
     pub silent: bool,
-    /// The delivery time of the last scheduled event, which keeps events in order.
+    /// The delivery time of the last event scheduled on the engine's event stream, which keeps
+    /// events in order.
     pub last_delivery_at: u64,
 }
 
@@ -69,32 +72,33 @@ pub struct Run {
     pub started_at: u64,
     /// Since when the container has been running and, if it has a health check, healthy.
     pub healthy_since: Option<u64>,
-    /// When this run or the previous one last stopped being healthy, by failing its check or
-    /// exiting.
+    /// When the container, in this run or the previous one, last stopped being healthy, by failing
+    /// its health check or exiting.
     pub healthy_until: Option<u64>,
-    /// True if the run was started by a call whose result the agent was still waiting for. It is
-    /// false for external starts and late calls.
+    /// True if the container was started by an engine call whose result the agent was still waiting
+    /// for. False for external starts, and for calls executed after the agent gave up on them.
     pub started_by_agent: bool,
     /// True if the container is known to be stable: it succeeded as a job, or an earlier run lasted
     /// long enough.
     pub stable: bool,
     /// True if the container was paused externally during this run. Paused time does not count
-    /// toward stability.
+    /// toward the running time after which a container is considered stable.
     pub was_paused: bool,
-    /// Since when the agent has published this run as running.
+    /// Since when the agent's workload status has shown this run of the container as running.
     pub published_at: Option<u64>,
-    /// When the agent requested a stop, unless it has published the run as running since then.
+    /// When the agent requested that the container stop, unless it has reported this run as running
+    /// since then.
     pub stop_requested_at: Option<u64>,
-    /// The cause, time and code of the exit, if the run has ended.
+    /// The cause, time and code of the container's exit, if this run has ended.
     pub exit: Option<(ExitCause, u64, i32)>,
-    /// True if the process is gone but the agent cannot know that yet, because the engine still
-    /// reports it as running.
+    /// True if the container's process is gone but the agent cannot know that yet, because the
+    /// engine still reports it as running.
     pub exit_undetected: bool,
 }
 
 impl Run {
-    /// Returns true if the run was both healthy and published as running for the stability period,
-    /// before it was stopped.
+    /// Returns true if this run of the container, before it was stopped, was both healthy and
+    /// reported as running by the agent for long enough to count as stable.
     pub fn was_observed_stable(&self, now: u64) -> bool {
         let end = self.stop_requested_at.or(self.exit.map(|(_, at, _)| at)).unwrap_or(now);
         let observed_since = self
@@ -104,8 +108,9 @@ impl Run {
         observed_since.is_some_and(|since| end.saturating_sub(since) >= limits::MIN_STABLE_MS)
     }
 
-    /// Returns true if the run was healthy, or published as running, for the stability period. The
-    /// agent may never learn of a failed health check that was brief or whose event was lost.
+    /// Returns true if this run of the container was healthy, or reported as running by the agent,
+    /// for long enough to count as stable. The agent may never learn of a failed health check that
+    /// was brief or whose event was lost.
     fn may_have_been_stable(&self, now: u64) -> bool {
         let end = self.exit.filter(|_| !self.exit_undetected).map_or(now, |(_, at, _)| at);
         let since = [self.healthy_since, self.published_at].into_iter().flatten().min();
@@ -138,15 +143,14 @@ impl Engine {
         }
     }
 
-    /// Returns true if the engine's data root was swapped at least once.
+    /// Returns true if the simulation has replaced the engine's data root directory at least once,
+    /// as swapping a disk would.
     pub fn has_swapped_data_root(&self) -> bool {
         self.other_data_root.is_some()
     }
 }
 
 impl World {
-    // --- engine calls ---
-
     pub fn send_operation(&mut self, agent_id: u64, operation: Operation) {
         let Operation { id, kind: op, .. } = operation;
         let kind = call_kind_of(&op);
@@ -192,8 +196,8 @@ impl World {
                     latency,
                     Event::OperationDone(id, Err(injected_error(kind))),
                 );
-                // The agent has already received an error, so executing a read-only call later
-                // would have no effect.
+                // The agent has already received an error for this engine call, so executing it
+                // later would have no effect if it is read-only.
                 if !is_read_only(&op) {
                     let call = Call { op, waiter: None, error_override: None };
                     self.schedule_after(latency + ms, SimEvent::Call(call));
@@ -276,11 +280,13 @@ impl World {
             OperationKind::Remove(target) => self.remove(target.as_str()),
             OperationKind::RemoveNetwork(name) => {
                 // The agent does not retry a network removal, so the network may leak if an
-                // external container is using it or if it is on the swapped-out data root.
+                // external container is using it, or if it is in the engine data directory that the
+                // simulation has swapped out.
                 let is_swapped_out = self.engine.on_other_data_root;
                 self.checkers.network_leak_allowed |=
                     is_swapped_out || self.is_network_used_externally(name);
-                // The client treats a missing network, or one that is in use, as success.
+                // The agent's engine client treats removing a missing network, or one that is in
+                // use, as success.
                 let _ = self.engine.model.remove_network(name);
                 Ok(OperationResult::NetworkRemoved)
             }
@@ -463,7 +469,8 @@ impl World {
         }
         let policy = self.restart_policy_of(id);
         match workloads::scheduled_exit(&image, self.faults.ended, policy) {
-            // The process exits immediately, before the agent can inspect the container.
+            // The container's process exits immediately, before the agent can inspect the
+            // container.
             Some((0, code)) => self.end_run(id, number, code, ExitCause::Spontaneous),
             Some((ms, code)) => {
                 let exit_event =
@@ -523,8 +530,8 @@ impl World {
         if lost.is_empty() {
             return;
         }
-        // Report the PID that the agent knows. It may belong to an earlier run, but that process is
-        // gone too.
+        // Report the lost process under the PID that the agent knows. That PID may belong to an
+        // earlier run of the container, but that process is gone too.
         let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
         let running = statuses.flat_map(|status| status.processes());
         let gone = running.filter(|(id, _)| lost.contains(*id));
@@ -592,8 +599,6 @@ impl World {
         Ok(OperationResult::Removed)
     }
 
-    // --- starting and stopping the engine ---
-
     /// Kills the engine. Calls in flight fail and are never executed.
     pub fn kill_engine(&mut self) {
         if !self.engine.up {
@@ -613,7 +618,8 @@ impl World {
         self.close_stream(EngineErrorKind::Unreachable);
     }
 
-    /// Stops the engine and all its containers, and swaps its data root for its next start.
+    /// Stops the simulated engine and all its containers, and switches it to its other data root
+    /// directory for its next start, as swapping a disk would.
     pub fn swap_data_root(&mut self) {
         self.kill_engine();
         self.end_all_runs(137, ExitCause::Engine);
@@ -637,9 +643,9 @@ impl World {
     pub fn end_all_runs(&mut self, code: i32, cause: ExitCause) {
         let records = &self.store.durable.records;
         for (id, run) in self.engine.runs.iter_mut().filter(|(_, run)| run.exit.is_none()) {
-            // Blame a reboot only if the agent can recognize it. If no record has both this
-            // container and a boot ID, the agent cannot tell in which boot it ran. And a container
-            // that was started externally was not meant to run.
+            // Attribute a container's exit to a reboot only if the agent can recognize the reboot.
+            // If no workload record has both this container and a boot ID, the agent cannot tell in
+            // which boot it ran. And a container that was started externally was not meant to run.
             let records_container = |record: &WorkloadRecord| {
                 let current = record.current.as_ref().and_then(|c| c.id.as_ref());
                 record.runs.boot.is_some() && current == Some(id)

@@ -11,10 +11,10 @@ pub struct Faults {
     /// Pending faults of engine calls, each with the call kind and the number of such calls to let
     /// pass first.
     call_faults: Vec<(CallKind, u8, CallFault)>,
-    /// The pending crash of the agent: the number of outgoing calls and commits until it, whether
-    /// it happens before or after the last of them, and the restart delay in milliseconds.
+    /// The planned crash of the agent: the number of engine calls and store commits until it,
+    /// whether it happens before or after the last of them, and the restart delay in milliseconds.
     pub crash_point: Option<(u8, Side, u64)>,
-    /// The number of upcoming engine events to drop. The next field counts those to deliver twice.
+    /// The number of upcoming engine events to drop.
     pub events_to_drop: u8,
     pub events_to_duplicate: u8,
     /// Extra delay of every engine event, in milliseconds.
@@ -26,9 +26,10 @@ pub struct Faults {
     pub ignoring_signals: Vec<(ContainerId, u64)>,
     /// True if the host disk that some workloads bind-mount is missing.
     pub disk_missing: bool,
-    /// The number of upcoming creates that find their container name taken.
+    /// The number of upcoming container create calls that find their container name taken.
     pub name_conflicts: u8,
-    /// True once the fault phase has ended. Images that used to crash run normally from then on.
+    /// True once the simulation has stopped injecting faults. Images that used to crash run
+    /// normally from then on.
     pub ended: bool,
 }
 
@@ -50,7 +51,7 @@ impl Faults {
         }
     }
 
-    /// Clears all injected faults and ends the fault phase.
+    /// Clears all injected faults and marks the simulation's fault injection phase as ended.
     pub fn end(&mut self) {
         *self = Self { ended: true, ..Self::default() };
     }
@@ -62,8 +63,8 @@ impl Faults {
     }
 }
 
-/// Strips resource updates from a call that is executed after the agent gave up on it. They could
-/// overwrite newer limits, which the agent would have no way to notice.
+/// Strips resource limit updates from an engine call that is executed after the agent gave up on
+/// it. They could overwrite newer limits, which the agent would have no way to notice.
 pub fn without_resource_update(op: OperationKind) -> OperationKind {
     match op {
         OperationKind::Start(id, manifest, _) => OperationKind::Start(id, manifest, None),

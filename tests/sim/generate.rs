@@ -10,10 +10,10 @@ use crate::script::{
     UserAction,
 };
 
-/// The number of workload keys that are applied through the API. Higher keys are used only by
-/// manifest files.
+/// The number of distinct workloads that a simulation script applies through the API. Workloads
+/// with higher numbers appear only in manifest files.
 pub const API_KEYS: u8 = 4;
-/// The total number of workload keys.
+/// The total number of distinct workloads that a simulation script can use.
 pub const KEYS: u8 = 7;
 
 const ERROR_KINDS: [EngineErrorKind; 11] = [
@@ -84,7 +84,8 @@ const ENGINES: [EngineProfile; 5] = [
     EngineProfile::Podman,
 ];
 
-/// A category of script actions that is enabled or disabled as a whole for one script.
+/// A category of simulated actions that is enabled or disabled as a whole for one simulation
+/// script.
 #[derive(Clone, Copy)]
 enum ActionKind {
     Apply,
@@ -117,10 +118,11 @@ enum ActionKind {
     WallClockJump,
 }
 
-/// The action kinds that every script uses, with their weights.
+/// The action kinds that every simulation script uses, with their weights for random selection.
 const REQUIRED_KINDS: [(ActionKind, u64); 3] =
     [(ActionKind::Apply, 8), (ActionKind::Request, 6), (ActionKind::Exit, 4)];
-/// The action kinds that about half of all scripts use, with their average weights when enabled.
+/// The action kinds that about half of all simulation scripts use, with their average weights for
+/// random selection when enabled.
 const OPTIONAL_KINDS: [(ActionKind, u64); 25] = [
     (ActionKind::Health, 4),
     (ActionKind::Files, 4),
@@ -171,8 +173,8 @@ pub fn script(seed: u64) -> Script {
     }
     generator.images.extend([Image::App; 3]);
     let random = &mut generator.random;
-    // Use a separate random generator for this choice, so that seeds that found bugs on the other
-    // engines still produce the same script.
+    // Use a separate random generator to decide whether to simulate a CRI engine, so that seeds
+    // that found bugs on the other engines still produce the same script.
     let is_cri = Random::new(seed ^ 0xc121).one_in(3);
     let engine = random.pick(&ENGINES);
     let engine = if is_cri { EngineProfile::Cri } else { engine };
@@ -212,7 +214,8 @@ struct Generator {
     random: Random,
     kinds: Vec<(ActionKind, u64)>,
     images: Vec<Image>,
-    /// The upper bound of the typical delay between two actions, in milliseconds.
+    /// The upper bound of the typical delay between two actions of a simulation script, in
+    /// milliseconds.
     typical_delay_ms: u64,
 }
 
@@ -365,7 +368,8 @@ impl Generator {
         Action::Apply { workloads, prune: self.random.one_in(12), start: self.random.one_in(4) }
     }
 
-    /// Generates a random workload whose key is one of the `count` keys starting at `first`.
+    /// Generates a random workload whose key (the number that determines its name) is one of the
+    /// `count` keys starting at `first`.
     fn workload(&mut self, first: u8, count: u8) -> TestWorkload {
         let image = self.random.pick(&self.images);
         let random = &mut self.random;
@@ -415,7 +419,8 @@ impl Generator {
                 1 => ManifestFile::Changing,
                 2 => ManifestFile::Invalid,
                 n => {
-                    // A file may also use the last API key, so that the two sources can conflict.
+                    // A manifest file may also define the last of the workloads that are applied
+                    // through the API, so that the two sources can conflict.
                     let mut workloads = vec![self.workload(API_KEYS - 1, KEYS - API_KEYS + 1)];
                     let other = self.workload(API_KEYS, KEYS - API_KEYS);
                     if n == 3 && other.key != workloads[0].key {

@@ -19,17 +19,17 @@ const CONDITIONS: [Condition; 6] = [
 ];
 const ON_UPDATE: [OnUpdate; 3] = [OnUpdate::Restart, OnUpdate::Wait, OnUpdate::Ignore];
 
-/// Generates the dependencies between the workloads of one script.
+/// Generates the dependencies between the workloads of one simulation script.
 struct DependencyGenerator {
     random: Random,
-    /// A random order of the workload keys. A workload normally depends only on earlier ones.
+    /// A random order of the generated workloads. A workload normally depends only on earlier ones.
     order: Vec<u8>,
-    /// The dependencies that each key gets in most of its manifests.
+    /// The dependencies that each generated workload gets in most of its manifests.
     usual: Vec<TestDependencies>,
 }
 
-/// Adds dependencies to the workloads in a script, and inserts actions that exercise them. Half of
-/// all seeds are left unchanged.
+/// Adds dependencies to the workloads in a simulation script, and inserts actions that exercise
+/// them. The scripts of half of all seeds are left unchanged.
 pub fn add_dependencies(seed: u64, actions: &mut Vec<(u64, Action)>) {
     let mut random = Random::new(seed ^ 0xdeb5);
     if random.one_in(2) {
@@ -71,8 +71,8 @@ impl DependencyGenerator {
         let position = self.order.iter().position(|other| *other == key).unwrap_or(0);
         let mut dependencies = DEFAULTS.depends_on;
         for dependency in &mut dependencies {
-            // Occasionally pick any key regardless of the order, which can create a dependency
-            // cycle now or later.
+            // Occasionally depend on any workload, not only an earlier one, which can create a
+            // dependency cycle now or later.
             let other = match random.below(24) {
                 0 => random.below_u8(KEYS),
                 1..10 if position > 0 => random.pick(&self.order[..position]),
@@ -96,7 +96,8 @@ impl DependencyGenerator {
         }
     }
 
-    /// Returns an action that applies all API workloads at once, with the same image version.
+    /// Returns a simulation action that applies, at once and with the same image version, all
+    /// workloads that are managed through the API.
     fn apply_all(&mut self) -> Action {
         let version = self.random.below_u8(3);
         let mut workloads: Vec<TestWorkload> =

@@ -19,7 +19,7 @@ impl World {
 
     /// Sets the health check result of run `number` of the container, if that run is still active.
     pub fn set_run_health(&mut self, id: &ContainerId, number: u32, health: Health) {
-        // There is no result while the engine is down, because it runs the checks, or while the
+        // A health check gives no result while the engine, which runs it, is down, or while the
         // container is paused.
         let container = self.engine.model.find(id.as_str()).filter(|_| self.engine.up);
         if container.is_none_or(|container| {

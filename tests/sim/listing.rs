@@ -1,4 +1,4 @@
-//! Container listings, with their latency and injected faults.
+//! Simulates the agent's container list calls, with their latency and injected faults.
 
 use bargee::domain::ids::{EngineId, ListId};
 use bargee::domain::protocol::Event;
@@ -34,7 +34,8 @@ impl World {
         }
     }
 
-    /// Lists the containers now and delivers the response later, when it may be out of date.
+    /// Lists the simulated engine's containers now and delivers the response later, when it may be
+    /// out of date.
     pub fn execute_list(&mut self, agent_id: u64, id: ListId, fault: Option<EngineErrorKind>) {
         let latency = self.random_latency();
         let fault = if self.engine.up { fault } else { Some(EngineErrorKind::Unreachable) };

@@ -36,8 +36,8 @@ const DEFAULT_STEPS: u64 = 200_000;
 /// seeds.
 const FIRST_SEED: u64 = 1_000;
 
-/// Shrinks a failing script, and returns a report with its trace, the violation and the shrunk
-/// script.
+/// Shrinks a failing simulation script, and returns a report with its trace, the violated invariant
+/// and the shrunk script.
 fn failure_report(seed: u64, script: &Script, checker: &'static str) -> String {
     let shrunk = shrink::shrink(script, checker, None);
     let outcome = run::run(&shrunk, None, true);
@@ -50,7 +50,8 @@ fn failure_report(seed: u64, script: &Script, checker: &'static str) -> String {
     )
 }
 
-/// Generates the script for `seed`, and overrides its engine if `BARGEE_SIM_ENGINE` is set.
+/// Generates the simulation script for `seed`, and overrides its engine if `BARGEE_SIM_ENGINE` is
+/// set.
 fn script_of(seed: u64) -> Script {
     let mut script = generate::script(seed);
     match std::env::var("BARGEE_SIM_ENGINE").as_deref() {

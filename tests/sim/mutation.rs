@@ -17,7 +17,8 @@ use crate::generate;
 use crate::invariants::containers::is_ours;
 use crate::script::Script;
 
-/// A planted bug and the state needed to simulate it.
+/// A bug that a mutation test plants to prove that the invariant checkers detect it, and the state
+/// needed to simulate it.
 #[derive(Clone, Debug)]
 pub struct Mutation {
     bug: PlantedBug,
@@ -28,66 +29,69 @@ pub struct Mutation {
 /// A bug that the simulator plants by altering the reconciler's effects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PlantedBug {
-    /// Starting a container also starts all other containers of its workload.
+    /// Planted bug: starting a container also starts all other containers of its workload.
     StartsSiblings,
-    /// The container of a stopped workload is started again.
+    /// Planted bug: the container of a stopped workload is started again.
     StartsStopped,
-    /// A container that has run before is never started again.
+    /// Planted bug: a container that has run before is never started again.
     NeverRestarts,
-    /// An update removes the old container before it creates the new one.
+    /// Planted bug: an update removes the old container before it creates the new one.
     RemovesOldFirst,
-    /// The manifests needed for a rollback are not written to the store.
+    /// Planted bug: the manifests needed for a rollback are not written to the store.
     DropsRollbackManifests,
-    /// An update removes the old container as soon as the new one is inspected, before it is
-    /// stable.
+    /// Planted bug: an update removes the old container as soon as the new one is inspected, before
+    /// it is stable.
     RemovesOldTooSoon,
-    /// A container is started right after a quiesce is acknowledged.
+    /// Planted bug: a container is started right after the agent acknowledges a request to pause
+    /// reconciliation.
     IgnoresQuiesce,
-    /// A container that exited with code 0 is never started again.
+    /// Planted bug: a container that exited with code 0 is never started again.
     NeverReruns,
-    /// A container is started after a drain has stopped all workloads.
+    /// Planted bug: a container is started after the agent has stopped all workloads to shut down.
     StartsDrained,
-    /// A drain increases the published restart counts.
+    /// Planted bug: stopping all workloads for the agent's shutdown increases their reported
+    /// restart counts.
     CountsDrained,
-    /// Container removals are reported as successful but not executed.
+    /// Planted bug: container removals are reported as successful but not executed.
     SkipsRemovals,
-    /// Containers are created before their journal entry is durable.
+    /// Planted bug: containers are created before their journal entry is durable.
     SkipsIntents,
-    /// Signals are also sent to containers that do not belong to this agent.
+    /// Planted bug: signals are also sent to containers that do not belong to this agent.
     SignalsForeignContainers,
-    /// Changes of the desired state are reported as durable but not stored.
+    /// Planted bug: changes of the desired state are reported as durable but not stored.
     LosesDesiredState,
-    /// The published generation is sometimes higher than the real one.
+    /// Planted bug: a workload's reported generation is sometimes higher than the real one.
     InflatesGeneration,
-    /// A response is sent before the status that it refers to is published.
+    /// Planted bug: an API response is sent before the workload status that it refers to is visible
+    /// to clients.
     RespondsBeforePublishing,
-    /// Accepted requests get no response.
+    /// Planted bug: accepted API requests get no response.
     DropsResponses,
-    /// Every request gets two responses.
+    /// Planted bug: every API request gets two responses.
     RespondsTwice,
-    /// Tasks are never published as done.
+    /// Planted bug: the tasks that track user requests are never reported as done.
     KeepsTasks,
-    /// Journal entries are never published as resolved.
+    /// Planted bug: journal entries are never reported as resolved.
     KeepsEntries,
-    /// Workloads from the manifests directory are not published.
+    /// Planted bug: the agent reports no status for workloads from the manifests directory.
     HidesDirectoryWorkloads,
-    /// Every container list causes a commit.
+    /// Planted bug: every container list causes a store commit.
     CommitsWhenIdle,
-    /// Restarts are counted twice.
+    /// Planted bug: container restarts are counted twice.
     CountsTwice,
-    /// Unhealthy containers are not stopped.
+    /// Planted bug: unhealthy containers are not stopped.
     IgnoresHealth,
-    /// A workload that is waiting for its dependencies is started.
+    /// Planted bug: a workload that is waiting for its dependencies is started.
     StartsWaiting,
-    /// A workload is stopped for removal while its dependents still need it.
+    /// Planted bug: a workload is stopped for removal while its dependents still need it.
     StopsNeeded,
-    /// A workload is published with a dependency on itself.
+    /// Planted bug: a workload's reported manifest has a dependency on itself.
     AllowsCycles,
-    /// A workload that has succeeded is published as waiting for dependencies.
+    /// Planted bug: a workload that has succeeded is reported as waiting for dependencies.
     WaitsForNothing,
-    /// Removed workloads stay published.
+    /// Planted bug: the agent keeps reporting the status of removed workloads.
     KeepsRemoved,
-    /// The reconciler logs an internal `bug:` message.
+    /// Planted bug: the reconciler logs an internal `bug:` message.
     LogsBug,
 }
 
@@ -100,8 +104,9 @@ impl Mutation {
     pub fn mutate(&mut self, effects: Vec<Effect>, engine: &FakeEngine) -> Vec<Effect> {
         let has_response = effects.iter().any(|effect| matches!(effect, Effect::Respond(..)));
         if self.bug == PlantedBug::RespondsBeforePublishing && has_response {
-            // Drop the transitions too. A transition without its status would trigger a different
-            // checker than the one under test.
+            // Drop the state transition events along with the workload statuses. A transition
+            // without its status would trigger a different invariant checker than the one under
+            // test.
             let is_hidden = |effect: &Effect| {
                 matches!(effect, Effect::Publish(_, Some(_)) | Effect::Transition(_))
             };
@@ -114,13 +119,15 @@ impl Mutation {
         mutated
     }
 
-    /// Returns true if the planted bug makes the store lose this group of commits.
+    /// Returns true if the bug planted by the mutation test makes the store lose this group of
+    /// commits.
     pub fn loses_commits(&self, group: &[Commit]) -> bool {
         self.bug == PlantedBug::LosesDesiredState
             && group.iter().any(|commit| commit.changes_desired_state)
     }
 
-    /// Returns true if the planted bug makes the engine skip container removals.
+    /// Returns true if the bug planted by the mutation test makes the engine skip container
+    /// removals.
     pub fn skips_removals(&self) -> bool {
         self.bug == PlantedBug::SkipsRemovals
     }
@@ -301,7 +308,8 @@ impl Mutation {
     }
 }
 
-/// Removes the manifests of a workload's current and previous containers from a record update.
+/// Removes the manifests of a workload's current and previous containers from a store write that
+/// updates the workload's record.
 fn drop_container_manifests(write: &mut Write) {
     if let Write::Update(record) = write {
         let mut stripped = WorkloadRecord::clone(record);
@@ -313,13 +321,11 @@ fn drop_container_manifests(write: &mut Write) {
     }
 }
 
-// --- each checker detects its planted bug ---
-
 /// The number of seeds within which each planted bug must be detected.
 const SEEDS: u64 = 300;
 
-/// Returns the first script in which `checker` detects the planted bug, and asserts that the script
-/// passes without the bug.
+/// Returns the first simulation script in which the invariant checker `checker` detects the planted
+/// bug, and asserts that the script passes without the bug.
 fn find_detecting_script(bug: PlantedBug, checker: &str) -> (Script, &'static str) {
     for seed in 0..SEEDS {
         let script = generate::script(seed);
@@ -385,6 +391,7 @@ fn failing_script_shrinks_to_the_necessary_actions() {
     let shrunk = shrink::shrink(&script, checker, Some(&mutation));
     let violation = run::run(&shrunk, Some(mutation), false).violation;
     assert_eq!(violation.map(|found| found.checker), Some(checker));
-    // Reproducing this bug needs only one apply and one stop.
+    // Reproducing the planted bug, which restarts a stopped workload, needs only one apply and one
+    // stop.
     assert!(shrunk.actions.len() <= 3, "{shrunk:?}");
 }

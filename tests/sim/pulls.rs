@@ -28,7 +28,7 @@ impl World {
             Some(CallFault::NotExecuted(kind) | CallFault::ResponseLost(kind)) => {
                 (duration_ms, Some(kind))
             }
-            // The pull makes no progress and eventually times out.
+            // The image pull makes no progress and eventually times out.
             Some(CallFault::Hangs) => (limits::ENGINE_PULL_MS, Some(EngineErrorKind::Timeout)),
         };
         if call_fault != Some(CallFault::Hangs) {

@@ -79,8 +79,8 @@ fn recreates_container_that_was_removed_after_a_reboot() {
     );
 }
 
-/// Regression: the journal entry of an abandoned create stayed forever once the agent no longer
-/// tried that container name.
+/// Regression: the journal entry of an abandoned container creation stayed forever once the agent
+/// no longer tried that container name.
 #[test]
 fn resolves_journal_entry_of_abandoned_create() {
     check_actions(
@@ -108,7 +108,8 @@ fn restart_without_a_container_completes() {
     );
 }
 
-/// Regression: the task of a stop request stayed open after `apply --start` had superseded it.
+/// Regression: the task that tracks a stop request stayed open after `bargee deploy --start` had
+/// superseded it.
 #[test]
 fn apply_with_start_supersedes_a_stop_task() {
     check_actions(
@@ -129,8 +130,8 @@ fn apply_with_start_supersedes_a_stop_task() {
     );
 }
 
-/// Regression: a container name that was reserved but never created prevented the agent from
-/// adopting the running container.
+/// Regression: a name that the agent had chosen for a container that was never created prevented it
+/// from adopting the running container.
 #[test]
 fn adopts_running_container_despite_a_reserved_name() {
     check_actions(
@@ -153,8 +154,8 @@ fn adopts_running_container_despite_a_reserved_name() {
     );
 }
 
-/// Regression: a stop that was recorded but never sent made every later exit count as an
-/// interruption.
+/// Regression: a container stop that the agent had recorded but never sent to the engine made every
+/// later exit of that container count as caused by the agent.
 #[test]
 fn clears_recorded_stop_that_was_never_sent() {
     check_actions(
@@ -261,8 +262,9 @@ fn repeated_removal_completes_while_record_is_being_deleted() {
     );
 }
 
-/// Regression: a long quiesce was requested while a shorter one was being written. When the shorter
-/// one expired, it deleted the longer one from the store, so the next agent was not paused.
+/// Regression: a long pause of reconciliation was requested while a shorter one was being written
+/// to the store. When the shorter one expired, it deleted the longer one from the store, so the
+/// next agent was not paused.
 #[test]
 fn longer_quiesce_survives_expiry_of_a_shorter_one() {
     check_actions(
@@ -326,9 +328,9 @@ fn earlier_success_does_not_finish_a_run_interrupted_by_reboot() {
     );
 }
 
-/// Regression: two unrecorded containers of a workload were running, one of them started
-/// externally. The event for that one arrived during the first container list, so the agent
-/// discarded the list's result and started a third container.
+/// Regression: two containers of a workload that were missing from the store were running, one of
+/// them started externally. The event for that one arrived during the first container list, so the
+/// agent discarded the list's result and started a third container.
 #[test]
 fn relists_when_an_event_races_with_listing_unrecorded_containers() {
     let brief = TestWorkload {
@@ -390,8 +392,8 @@ fn does_not_roll_back_to_a_container_that_never_ran() {
     );
 }
 
-/// Regression in the checker, not the agent: an agent cannot know how long a container has run if
-/// the previous agent could not store its start.
+/// Regression in the simulator's invariant checker, not the agent: an agent cannot know how long a
+/// container has run if the previous agent could not store its start.
 #[test]
 fn checker_allows_for_a_run_that_could_not_be_stored() {
     check_actions(
@@ -421,8 +423,9 @@ fn checker_allows_for_a_run_that_could_not_be_stored() {
     );
 }
 
-/// Regression in the checker, not the agent: an agent cannot know how long a container has run if
-/// the previous agent died before storing its start, and a stalled store delayed the first inspect.
+/// Regression in the simulator's invariant checker, not the agent: an agent cannot know how long a
+/// container has run if the previous agent died before storing its start, and a stalled store
+/// delayed the first inspect.
 #[test]
 fn checker_allows_for_a_run_not_yet_stored_at_a_crash() {
     check_actions(
@@ -438,8 +441,8 @@ fn checker_allows_for_a_run_not_yet_stored_at_a_crash() {
     );
 }
 
-/// Regression in the checker, not the agent: if no record has the boot ID of a run, the agent
-/// cannot know that a reboot ended it.
+/// Regression in the simulator's invariant checker, not the agent: if the store does not have the
+/// boot ID under which a container ran, the agent cannot know that a reboot stopped it.
 #[test]
 fn checker_allows_for_a_run_without_a_stored_boot_id() {
     check_actions(
@@ -466,9 +469,9 @@ fn checker_allows_for_a_run_without_a_stored_boot_id() {
     );
 }
 
-/// Regression: a pull failed while the new container of an unverified update was starting. The
-/// agent attributed the start's result to the previous container, which then became the workload's
-/// container under the wrong ID.
+/// Regression: an image pull failed while the new container of an update, not yet proven stable,
+/// was starting. The agent attributed the start's result to the previous container, which then
+/// became the workload's container under the wrong ID.
 #[test]
 fn pull_failure_during_a_start_waits_for_the_start_result() {
     check_actions(
@@ -527,8 +530,8 @@ fn classifies_exit_with_the_policy_of_its_own_generation() {
 }
 
 /// Regression: the old container of an update was removed before the new one had been healthy for
-/// long enough. This happened when a third revision without a health check was applied, and that
-/// revision never started.
+/// long enough. This happened when a third version of the manifest, without a health check, was
+/// applied and never started.
 #[test]
 fn health_check_applies_until_its_container_is_replaced() {
     check_actions(
@@ -607,9 +610,9 @@ fn crash_looping_workload_waits_for_its_disk_after_reboot() {
     );
 }
 
-/// Regression: a reserved container name was found taken, but was no longer needed because a
-/// crashed agent had created the container under another name. The conflict was counted as a failed
-/// start of a job that had already failed.
+/// Regression: the name that the agent had chosen for a new container was found taken, but was no
+/// longer needed because a crashed agent had created the container under another name. The conflict
+/// was counted as a failed start of a job that had already failed.
 #[test]
 fn ignores_conflict_on_a_name_that_is_no_longer_needed() {
     check_actions(
@@ -633,8 +636,9 @@ fn ignores_conflict_on_a_name_that_is_no_longer_needed() {
     );
 }
 
-/// Regression in the checker, not the agent: if an externally created container is using a network
-/// when the agent removes it, the removal is not retried, whatever labels that container has.
+/// Regression in the simulator's invariant checker, not the agent: if an externally created
+/// container is using a network when the agent removes it, the removal is not retried, whatever
+/// labels that container has.
 #[test]
 fn checker_allows_leftover_network_used_by_external_container() {
     check_actions(
@@ -649,9 +653,9 @@ fn checker_allows_leftover_network_used_by_external_container() {
     );
 }
 
-/// Regression: an unrecorded container was running while the recorded one had exited. An event
-/// raced with the container list that showed the unrecorded one, so the agent discarded that list
-/// item and started the recorded container as a duplicate.
+/// Regression: a container that was missing from the store was running, while the workload's
+/// recorded container had exited. An event raced with the container list that showed the running
+/// one, so the agent discarded that list item and started the recorded container as a duplicate.
 #[test]
 fn relists_before_restarting_next_to_an_unrecorded_container() {
     let rerun = TestWorkload { rerun: true, ..DEFAULTS };

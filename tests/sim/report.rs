@@ -5,7 +5,7 @@ use bargee::domain::runtime::EngineError;
 
 use crate::script::Script;
 
-/// Formats a script as Rust code that can be pasted into a regression test.
+/// Formats a simulation script as Rust code that can be pasted into a regression test.
 pub fn script(script: &Script) -> String {
     let actions = script.actions.iter().map(|(wait, action)| {
         let action = format!("{action:?}")

@@ -27,9 +27,10 @@ const NORMAL_DETECTION_MS: u64 = 2_000;
 /// The longest time that the agent may take to notice a change when the script delays events or
 /// engine calls.
 const DELAYED_DETECTION_MS: u64 = 400_000;
-/// How long the idle check watches a converged system.
+/// How long the simulator watches a converged system to check that the agent stays idle.
 const IDLE_MS: u64 = 10 * 60_000;
-/// Longer than the maximum restart backoff.
+/// How long the simulator waits for the agent to restart or remove containers. It exceeds the
+/// maximum restart backoff.
 const PAUSE_MS: u64 = 400_000;
 
 /// The result of one simulation run.
@@ -37,11 +38,12 @@ pub struct RunResult {
     /// The number of reconciler steps that were executed.
     pub steps: u64,
     pub violation: Option<Violation>,
-    /// The last lines of the trace, if tracing was enabled.
+    /// The last lines of the simulation trace, if tracing was enabled.
     pub trace: Vec<String>,
 }
 
-/// Runs a script to its end or to the first violation. A panic is reported as a violation too.
+/// Runs a simulation script to its end or to the first invariant violation. A panic is reported as
+/// a violation too.
 pub fn run(script: &Script, mutation: Option<Mutation>, traced: bool) -> RunResult {
     let mut world = World::new(script, mutation, traced);
     let ran = catch_unwind(AssertUnwindSafe(|| simulate(&mut world, script)));
@@ -53,7 +55,8 @@ pub fn run(script: &Script, mutation: Option<Mutation>, traced: bool) -> RunResu
     RunResult { steps: world.steps, trace: world.trace(), violation: world.violation }
 }
 
-/// Runs a script and returns its engine operations and store writes, encoded by `digest.rs`.
+/// Runs a simulation script and returns its engine operations and store writes, one per line, as
+/// encoded by `digest.rs`.
 pub fn operation_log(script: &Script, mutation: Option<Mutation>) -> String {
     let mut world = World::new(script, mutation, false);
     world.operation_log = Some(String::new());
@@ -86,7 +89,7 @@ fn simulate(world: &mut World, script: &Script) {
     }
     world.end_faults();
     world.advance(70_000);
-    // Finish with a valid manifests directory, whatever state the script left it in.
+    // Finish with a valid manifests directory, whatever state the simulation script left it in.
     let files = final_manifest_files(world, script);
     world.set_directory(workloads::directory(&files));
     world.advance(5_000);
@@ -113,8 +116,8 @@ fn simulate(world: &mut World, script: &Script) {
     }
 }
 
-/// Returns the final contents of the manifests directory: the workloads of the script's last file
-/// change, limited to keys that the API does not use.
+/// Returns the final contents of the manifests directory: the workloads of the simulation script's
+/// last change to that directory, except those that are also applied through the API.
 fn final_manifest_files(world: &World, script: &Script) -> Vec<(u8, ManifestFile)> {
     let mut workloads: Vec<TestWorkload> = Vec::new();
     for (_, action) in script.actions.iter().rev() {
@@ -172,7 +175,8 @@ fn check_idle(world: &mut World) {
     world.advance(IDLE_MS);
     let (commits, steps, lists) =
         (world.checkers.commits, world.checkers.operations, world.checkers.lists);
-    // Allow one list fewer, because the latency of each response adds to the interval.
+    // Allow one container list request fewer than one per minute, because the latency of each
+    // response adds to the interval.
     let list_count_ok = lists == IDLE_MS / 60_000 || lists + 1 == IDLE_MS / 60_000;
     if (commits, steps, list_count_ok) != (0, 0, true) {
         world.report_violation(
@@ -192,7 +196,7 @@ fn check_restart_counts(world: &mut World) {
     let live_restore = world.engine.model.behavior.capabilities().live_restore;
     for round in 0..if live_restore { 3 } else { 2 } {
         if round == 2 {
-            // On engines with live restore, a third round makes the containers exit while the
+            // On engines with live restore, make the containers exit once more, this time while the
             // engine is down.
             world.kill_engine();
         }
@@ -235,8 +239,8 @@ fn check_restart_counts(world: &mut World) {
 fn running_workloads(world: &World) -> Vec<(Uid, ContainerId, u64, RestartPolicy)> {
     let Some(agent) = &world.agent else { return Vec::new() };
     let live = |id: &ContainerId| world.engine.model.find(id.as_str()).is_some_and(|m| m.is_live());
-    // Skip workloads whose update is pending or has failed: if their old container exits, it may be
-    // impossible to recreate or may be replaced.
+    // Skip workloads whose update is pending or has failed: if their old container exits, the agent
+    // may be unable to recreate it or may replace it.
     let up_to_date =
         agent.statuses.values().filter(|status| dependency_order::is_up_to_date(status));
     let running = up_to_date.filter_map(|status| {

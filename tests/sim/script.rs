@@ -10,7 +10,7 @@ use bargee::domain::spec::{Condition, OnUpdate};
 /// The complete input of one simulation run.
 #[derive(Clone, Debug)]
 pub struct Script {
-    /// Seeds the random latencies during the run.
+    /// The seed for the random latencies during the simulation.
     pub seed: u64,
     pub engine: EngineProfile,
     /// The maximum normal latency of an engine call, a commit or an event, in milliseconds.
@@ -30,21 +30,21 @@ pub enum EngineProfile {
 /// One step of a simulation script: a user request, a process event or an injected fault.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Action {
-    // --- user requests ---
-    /// Applies these workloads. `prune` and `start` are the flags of `bargee deploy`.
+    /// Applies these test workloads. `prune` and `start` are the flags of `bargee deploy`.
     Apply {
         workloads: Vec<TestWorkload>,
         prune: bool,
         start: bool,
     },
-    /// Applies the last manifest of the workload with this key again.
+    /// Applies the last manifest of the test workload with this number again.
     Reapply(u8),
-    /// Requests an action on the workload with this key.
+    /// Requests an action, such as stop or restart, on the test workload with this number.
     Request(u8, UserAction),
-    /// Requests an action on the workload with this key and on all its dependents.
+    /// Requests an action, such as stop or remove, on the test workload with this number and on all
+    /// its dependents.
     Cascade(u8, UserAction),
     ReplayJournal,
-    /// Drops the journal entry at this index.
+    /// Asks the agent to drop the entry at this index from its journal of pending operations.
     DropEntry(u8),
     Confirm,
     /// Pauses reconciliation for this many milliseconds.
@@ -52,10 +52,9 @@ pub enum Action {
     Resume,
     /// Replaces the contents of the manifests directory with these numbered files.
     Files(Vec<(u8, ManifestFile)>),
-    /// Removes the manifests directory.
+    /// Removes the directory of manifest files that the simulated agent watches.
     NoDirectory,
 
-    // --- processes ---
     /// The process of the n-th running container exits with this code.
     Exit(u8, i32),
     /// The process of the n-th running container disappears without the engine noticing.
@@ -65,7 +64,6 @@ pub enum Action {
     /// The n-th running container ignores all signals, even SIGKILL, for this many milliseconds.
     IgnoreSignals(u8, u64),
 
-    // --- changes made outside the agent ---
     External(ExternalChange, u8),
     /// The n-th application network is removed outside the agent.
     RemoveNetwork(u8),
@@ -74,7 +72,6 @@ pub enum Action {
     /// Mounts (`true`) or unmounts the host disk that some workloads need for a bind mount.
     MountDisk(bool),
 
-    // --- the engine ---
     KillEngine,
     /// The engine stops and comes back with a different data root: an empty one the first time, and
     /// the previous one after that.
@@ -83,7 +80,7 @@ pub enum Action {
     /// Injects a fault into an engine call of this kind, after letting this many such calls pass.
     InjectFault(CallKind, u8, CallFault),
     CloseStream,
-    /// The event stream stays open but delivers no more events.
+    /// The engine's event stream stays open but delivers no more events.
     SilenceStream,
     /// This many of the next engine events are dropped.
     DropEvents(u8),
@@ -96,14 +93,12 @@ pub enum Action {
     /// Every attempt to remove the n-th container fails from now on.
     BlockRemoval(u8),
 
-    // --- the store ---
     StoreFails(FailingWrites),
     /// The store completes no commit for this many milliseconds.
     StallStore(u64),
-    /// Injects a fault into a commit, after letting this many commits pass.
+    /// Injects a fault into a store commit, after letting this many commits pass.
     FailCommit(u8, CommitFault),
 
-    // --- the agent and the device ---
     /// Kills the agent and starts a new one. `commit_durable` says whether a commit in progress
     /// becomes durable.
     KillAgent {
@@ -130,7 +125,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// Returns an apply without flags.
+    /// Returns an action that applies `workloads` without the `prune` and `start` flags.
     pub fn apply(workloads: Vec<TestWorkload>) -> Self {
         Self::Apply { workloads, prune: false, start: false }
     }
@@ -178,10 +173,10 @@ pub struct TestWorkload {
     pub policy: Policy,
     /// If true, the agent gives up on the workload when it is crash-looping.
     pub give_up: bool,
-    /// If true, restart delays are only tenths of a second.
+    /// If true, the workload's restart delays are only tenths of a second.
     pub fast_restart: bool,
-    /// The value of a metadata label, which also selects the resource limits. Both can change
-    /// without a new container.
+    /// The value of the test workload's metadata label, which also selects its resource limits.
+    /// Both can change without a new container.
     pub label: u8,
     pub pull: TestPullPolicy,
     /// If true, the workload bind-mounts a host disk that must be mounted.
@@ -196,8 +191,8 @@ pub struct TestWorkload {
 /// The dependencies of a test workload; there are at most two.
 pub type TestDependencies = [Option<TestDependency>; 2];
 
-/// A dependency of a test workload: the other workload's key, the condition that it must reach, and
-/// what happens when it is updated.
+/// A dependency of a test workload: the other workload's number, the condition that it must reach,
+/// and what happens when it is updated.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct TestDependency(pub u8, pub Condition, pub OnUpdate);
 
@@ -266,25 +261,27 @@ impl fmt::Debug for TestWorkload {
 /// The image of a test workload, which determines how its process behaves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Image {
-    /// The process runs until it is stopped.
+    /// The test image's process runs until it is stopped.
     App,
-    /// The process runs until it is stopped, and the image comes from a different registry.
+    /// The test image's process runs until it is stopped, and the image comes from a different
+    /// registry than the others.
     OtherRegistry,
-    /// The process exits with code 0 after 2.5 s.
+    /// The test image's process exits with code 0 after 2.5 s.
     Job,
-    /// The process exits with code 1 after 0.7 s.
+    /// The test image's process exits with code 1 after 0.7 s.
     Crash,
-    /// The process exits with code 1 immediately, before the agent can inspect it.
+    /// The test image's process exits with code 1 immediately, before the agent can inspect it.
     InstantCrash,
-    /// The process exits with code 1 after 3 s.
+    /// The test image's process exits with code 1 after 3 s.
     DelayedCrash,
-    /// The process exits with code 1 one second before the run would count as stable.
+    /// The test image's process exits with code 1 one second before its container would count as
+    /// stable.
     AlmostStable,
     /// The container becomes unhealthy soon after each start, if it has a health check.
     Unhealthy,
-    /// The process takes five seconds to stop.
+    /// The test image's process takes five seconds to stop.
     SlowToStop,
-    /// The process ignores every signal except SIGKILL.
+    /// The test image's process ignores every signal except SIGKILL.
     IgnoresSigterm,
     /// The engine rejects every attempt to create a container from this image.
     CreateRejected,
@@ -345,15 +342,17 @@ pub enum ExternalChange {
     StopContainer,
     PauseContainer,
     UnpauseContainer,
-    /// Creates and starts a duplicate of a container, with a name label that matches the
-    /// duplicate's own name.
+    /// Creates and starts a duplicate of a container, with its `bargee.instance` label changed to
+    /// match the duplicate's own name.
     Duplicate,
-    /// Creates and starts a duplicate of a container with identical labels, so its name label does
-    /// not match its name.
+    /// Creates and starts a duplicate of a container with identical labels, so its
+    /// `bargee.instance` label does not match its name.
     DuplicateMisnamed,
-    /// Takes the name of the next container that the agent creates.
+    /// Creates a container outside the agent under the name that the agent's next container will
+    /// have, which causes a name conflict.
     TakeNextName,
-    /// Creates and starts a container with the same workload key but the labels of another store.
+    /// Creates and starts a container that is labeled with an existing workload's name but with the
+    /// ID of another agent's store.
     DuplicateForeign,
 }
 
@@ -373,15 +372,16 @@ pub enum CallKind {
 /// How an engine call goes wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallFault {
-    /// The call is not executed, and fails with this error.
+    /// The engine does not execute the call, which fails with this error.
     NotExecuted(EngineErrorKind),
-    /// The call is executed, but the agent receives this error.
+    /// The engine executes the call, but the agent receives this error.
     ResponseLost(EngineErrorKind),
-    /// The agent receives this error, but the call is still executed this many milliseconds later.
+    /// The agent receives this error, but the engine still executes its call this many milliseconds
+    /// later.
     ExecutedLate(EngineErrorKind, u64),
-    /// The call is executed normally, but only after this many milliseconds.
+    /// The engine executes the call normally, but only after this many milliseconds.
     Delayed(u64),
-    /// The call is not executed, and hangs until it times out.
+    /// The engine does not execute the call, which hangs until it times out.
     Hangs,
 }
 
@@ -390,15 +390,15 @@ pub enum CallFault {
 pub enum FailingWrites {
     Nothing,
     Everything,
-    /// All commits fail, except those that persist a change of the desired state.
+    /// All store commits fail, except those that persist a change of the desired state.
     ExceptDesiredState,
 }
 
-/// How a commit goes wrong.
+/// How a commit to the simulated store goes wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CommitFault {
     NotWritten,
-    /// The commit is reported as failed although it is durable.
+    /// The store reports the commit as failed although it is durable.
     WrittenButFailed,
 }
 

@@ -1,5 +1,5 @@
-//! Shrinks a failing script by delta debugging: removes actions and shortens delays for as long as
-//! the same checker still reports a violation.
+//! Shrinks a failing simulation script by delta debugging: removes actions and shortens delays for
+//! as long as the same invariant checker still reports a violation.
 
 use super::mutation::Mutation;
 use super::run;
@@ -24,8 +24,8 @@ impl Shrinker<'_> {
         outcome.violation.is_some_and(|violation| violation.checker == self.checker)
     }
 
-    /// Removes each chunk of `size` actions without which the script still fails. Returns true if
-    /// any was removed.
+    /// Removes each chunk of `size` actions without which the simulation script still fails.
+    /// Returns true if any was removed.
     fn remove_chunks(&mut self, script: &mut Script, size: usize) -> bool {
         let (mut at, mut any) = (script.actions.len().saturating_sub(size), false);
         loop {
@@ -43,7 +43,8 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Shortens the script's delays and simplifies its manifests, as long as it still fails.
+    /// Shortens the delays of a failing simulation script and simplifies its manifests, as long as
+    /// it still fails.
     fn simplify(&mut self, script: &mut Script) {
         for n in 0..script.actions.len() {
             for wait in [0, 10, 1_000] {
@@ -62,7 +63,8 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Resets each workload field in action `n` to its default, if the script still fails that way.
+    /// Resets each workload field in action `n` to its default, if the simulation script still
+    /// fails that way.
     fn reset_workload_fields(&mut self, script: &mut Script, n: usize) {
         let resets: [fn(&mut TestWorkload); 13] = [
             |workload| workload.version = DEFAULTS.version,
@@ -83,7 +85,8 @@ impl Shrinker<'_> {
             let mut smaller = script.clone();
             let Action::Apply { workloads, .. } = &mut smaller.actions[n].1 else { return };
             let before = workloads.clone();
-            // Skip jobs: with the default restart policy `Always`, a job would never converge.
+            // Do not reset the fields of jobs: with the default restart policy `Always`, a job
+            // would never converge.
             workloads.iter_mut().filter(|workload| workload.image != Image::Job).for_each(change);
             if *workloads != before && self.still_fails(&smaller) {
                 *script = smaller;
@@ -109,7 +112,8 @@ impl Shrinker<'_> {
     }
 }
 
-/// Returns the smallest script found in which `checker` still reports a violation.
+/// Returns the smallest simulation script found in which the invariant checker `checker` still
+/// reports a violation.
 pub fn shrink(script: &Script, checker: &'static str, mutation: Option<&Mutation>) -> Script {
     let mut shrinker = Shrinker { checker, mutation, runs_left: MAX_RUNS };
     let mut script = script.clone();

@@ -35,16 +35,17 @@ pub struct DurableState {
 #[derive(Debug)]
 pub struct Store {
     pub durable: DurableState,
-    /// The token of the agent process that has the store open.
+    /// The token that identifies, in journal entries, the agent process that has the store open.
     token: String,
     /// Writes that became durable although their commit was reported as failed.
     uncertain: UncertainWrites,
     pub failing_writes: FailingWrites,
     /// The simulated time before which the store completes no commit.
     pub stalled_until: u64,
-    /// A pending commit fault, with the number of commits to let pass first.
+    /// A fault to inject into a future store commit, with the number of commits to let pass first.
     pub commit_fault: Option<(u8, CommitFault)>,
-    /// A description of the first write that broke the store's rules.
+    /// A description of the first write that broke the store's consistency rules, such as reusing a
+    /// journal sequence number.
     pub violation: Option<String>,
 }
 
@@ -56,8 +57,8 @@ struct UncertainWrites {
 }
 
 impl Store {
-    /// Returns an empty store that is marked complete, meaning that it knows every container it
-    /// created.
+    /// Returns an empty simulated store that is marked complete, meaning that it has a record of
+    /// every container that its agents created.
     pub fn new() -> Self {
         Self {
             durable: DurableState { complete: true, ..DurableState::default() },
@@ -70,8 +71,8 @@ impl Store {
         }
     }
 
-    /// Opens the store for a new agent process. Uncertain writes of the previous process become
-    /// final.
+    /// Opens the simulated store for a new agent process. Writes that became durable although the
+    /// previous process saw them fail are no longer rolled back.
     pub fn open(&mut self, token: &str) {
         token.clone_into(&mut self.token);
         self.uncertain = UncertainWrites::default();
@@ -181,8 +182,8 @@ impl Store {
 
     fn claim(&mut self, entry: &Entry) -> Result<(), &'static str> {
         let Some(stored) = self.durable.entries.get_mut(&entry.seq) else {
-            // The entry was already resolved by a commit with an unknown result, or dropped by an
-            // operator. Either counts as success.
+            // The journal entry to be claimed was already resolved by a commit with an unknown
+            // result, or dropped by an operator. Either counts as success.
             return Ok(());
         };
         if entry.token != self.token {
@@ -219,8 +220,8 @@ impl Store {
         })
     }
 
-    /// Returns true if a journal entry permits removing the container `name`. A create entry does
-    /// too, because replaying it removes the container.
+    /// Returns true if a journal entry permits removing the container `name`. An entry for creating
+    /// the container does too, because replaying that entry removes the container.
     pub fn intends_removal(&self, name: &str) -> bool {
         let has_name = |instance: &ContainerName| instance.as_str() == name;
         self.durable.entries.values().any(|entry| match &entry.intent {

@@ -56,8 +56,8 @@ impl World {
         }
     }
 
-    /// Sends an event for an unrelated container, because any event shows the agent that the stream
-    /// works.
+    /// Sends an engine event for an unrelated container, because any event shows the agent that its
+    /// event stream works.
     pub fn send_unrelated_event(&mut self) {
         let Some(agent_id) = self.agent.as_ref().map(|agent| agent.id) else { return };
         let (id, uid) = (ContainerId::new("foreign-container"), Uid::new("unknown-uid"));
@@ -81,7 +81,8 @@ impl World {
                 faults.events_to_drop -= 1;
                 continue;
             }
-            // Never schedule an event before the previous one, so that events arrive in order.
+            // Never schedule an engine event before the previous one, so that events arrive in
+            // order.
             stream.last_delivery_at = stream.last_delivery_at.max(now + latency);
             let (agent_id, at) = (stream.agent_id, stream.last_delivery_at);
             if twice || faults.events_to_duplicate > 0 {

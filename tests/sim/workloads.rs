@@ -17,7 +17,8 @@ use crate::script::{
     CheckMode, Image, ManifestFile, Policy, TestDependency, TestPullPolicy, TestWorkload,
 };
 
-/// Returns the workload key with this number. Key 2 is in a separate application.
+/// Returns the application and name of the test workload with this number. Workload 2 is in a
+/// separate application.
 pub fn key(number: u8) -> WorkloadKey {
     let label = |text: &str| DnsLabel::parse(text).expect("the label is valid");
     let name = char::from(b'a' + number % KEYS).to_string();
@@ -54,8 +55,8 @@ pub fn build_manifest(workload: &TestWorkload) -> Arc<WorkloadManifest> {
         spec.rerun = workload::Rerun::Boot;
     }
     spec.schedule = u32::from(workload.schedule);
-    // Derive the memory limit from the label, so that changing the label also resizes the
-    // container. Some workloads also get an exclusive CPU.
+    // Derive the memory limit from the test workload's metadata label, so that changing the label
+    // also resizes the container. Some workloads also get an exclusive CPU.
     spec.resources.memory_bytes = Some(u64::from(workload.label) << 20);
     spec.resources.cpus_milli = Some(1_000);
     spec.resources.cpu_bind = workload.label == 1 && workload.version == 1;
@@ -90,8 +91,6 @@ pub fn directory(files: &[(u8, ManifestFile)]) -> ScanResult {
     let mount = "disk".into();
     ScanResult::Present(DirectoryListing { mount, files: files.collect(), ignored: Vec::new() })
 }
-
-// --- images ------------------------------------------------------------------------------------
 
 const IMAGE_NAMES: [(Image, &str); 13] = [
     (Image::App, "app"),
@@ -153,8 +152,8 @@ pub fn is_unpullable(image: &str) -> bool {
 }
 
 /// Returns the run time in milliseconds and the exit code of the image's process, or `None` if it
-/// keeps running. After the fault phase, crashing images keep running. So does a job image that an
-/// update left under the restart policy `Always`.
+/// keeps running. Once the simulation has stopped injecting faults, crashing images keep running.
+/// So does a job image that an update left under the restart policy `Always`.
 pub fn scheduled_exit(
     image: &str,
     faults_ended: bool,
@@ -171,8 +170,8 @@ pub fn scheduled_exit(
     }
 }
 
-/// Returns the first health check result of a run of this image. After the fault phase, it is
-/// always healthy.
+/// Returns the first health check result after a container of this image starts. Once the
+/// simulation has stopped injecting faults, the result is always healthy.
 pub fn first_health_result(image: &str, faults_ended: bool) -> Health {
     if image_kind(image) == Image::Unhealthy && !faults_ended {
         Health::Unhealthy

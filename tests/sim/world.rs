@@ -25,16 +25,17 @@ use crate::script::{Action, EngineProfile, Script};
 const INITIAL_WALL_MS: u64 = 1_800_000_000_000;
 /// The device's uptime at the start of a simulation, in milliseconds.
 const INITIAL_UPTIME_MS: u64 = 1_000_000;
-/// The number of most recent trace lines that are kept.
+/// The number of most recent simulation trace lines that are kept.
 const MAX_TRACE_LINES: usize = 400;
 
 /// An event in the simulation's queue. A leading `u64` is the ID of the agent process that the
 /// event belongs to.
 #[derive(Debug)]
 pub enum SimEvent {
-    /// Delivers an event to the reconciler, if that agent process is still running.
+    /// Delivers an event to the reconciler, if the agent process with the given ID is still
+    /// running.
     Deliver(u64, Event),
-    /// The engine executes a call.
+    /// The simulated engine executes a call from the agent.
     Call(Call),
     /// The engine lists its containers, or fails with this error.
     List(u64, ListId, Option<EngineErrorKind>),
@@ -42,9 +43,11 @@ pub enum SimEvent {
     PullFinished(u64, PullId, Arc<str>, Option<EngineErrorKind>),
     /// The store writes the agent's pending commits.
     Write(u64),
-    /// This run of a container exits with this code.
+    /// A container's process exits with the given code, if the run with the given number is still
+    /// active.
     ProcessExit(ContainerId, u32, i32, ExitCause),
-    /// The health check of this run of a container produces this result.
+    /// The health check of a container produces the given result, if the run with the given number
+    /// is still active.
     HealthResult(ContainerId, u32, Health),
     /// The agent runs its own health probe for this workload.
     Probe(u64, Uid),
@@ -64,26 +67,26 @@ pub enum SimEvent {
 #[derive(Debug)]
 pub struct Call {
     pub op: OperationKind,
-    /// The agent process and operation that wait for the result, or `None` if the agent has died or
-    /// given up.
+    /// The agent process and operation that wait for the engine call's result, or `None` if the
+    /// agent has died or given up.
     pub waiter: Option<(u64, OperationId)>,
-    /// An error that the agent receives instead of the real result.
+    /// An error that the agent receives instead of the engine call's real result.
     pub error_override: Option<EngineErrorKind>,
 }
 
 /// Why a container's process exited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExitCause {
-    /// The process exited or crashed without being stopped by the agent.
+    /// The container's process exited or crashed without being stopped by the agent.
     Spontaneous,
-    /// The agent stopped the process with a signal.
+    /// The agent stopped the container's process with a signal.
     Signal,
-    /// The process was stopped externally, or by a signal that arrived after the agent had given up
-    /// on the call.
+    /// The container's process was stopped externally, or by a signal that arrived after the agent
+    /// had given up on the engine call that sent it.
     External,
-    /// The process died together with the engine.
+    /// The container's process died together with the engine.
     Engine,
-    /// The process died in a power cut.
+    /// The container's process died in a power cut.
     Reboot,
 }
 
@@ -108,7 +111,7 @@ pub struct World {
     pub last_applied: BTreeMap<u8, Arc<WorkloadManifest>>,
     /// A counter for generating unique workload UIDs and container names.
     pub id_counter: u64,
-    /// True if the script makes the engine reject at least one call as invalid.
+    /// True if the simulation script makes the engine reject at least one call as invalid.
     pub injects_rejection: bool,
 
     pub checkers: Checkers,
@@ -117,11 +120,12 @@ pub struct World {
     pub steps: u64,
     pub violation: Option<Violation>,
     trace: Option<VecDeque<String>>,
-    /// Engine operations and store writes, one per line, if a digest is being computed.
+    /// Engine operations and store writes, one per line, if a digest of the reconciler's behavior
+    /// is being computed.
     pub operation_log: Option<String>,
 }
 
-/// How the device's boot clock and wall clock relate to the simulated time.
+/// How the simulated device's uptime clock and wall clock relate to the simulated time.
 pub struct DeviceClock {
     pub booted_at: i64,
     pub boots: u32,
@@ -173,8 +177,6 @@ impl World {
         world
     }
 
-    // --- time ----------------------------------------------------------------------------------
-
     /// Returns the simulated boot-clock and wall-clock time.
     pub fn clocks(&self) -> Now {
         let now = i64::try_from(self.now).expect("the simulated time fits in i64");
@@ -193,8 +195,8 @@ impl World {
         BootId::new(format!("boot-{}", self.clock.boots))
     }
 
-    /// Returns a random latency in milliseconds: usually 1 or 2, and sometimes up to the script's
-    /// maximum.
+    /// Returns a random latency in milliseconds: usually 1 or 2, and sometimes up to the simulation
+    /// script's maximum.
     pub fn random_latency(&mut self) -> u64 {
         let max_ms = if self.random.one_in(4) { self.max_latency_ms } else { 2 };
         1 + self.random.below(max_ms)
@@ -209,14 +211,14 @@ impl World {
         self.scheduled.events.insert((at.max(self.now), self.scheduled.last_id), event);
     }
 
-    /// Removes the queued events that satisfy `predicate`, and returns them.
+    /// Removes the events that satisfy `predicate` from the simulation's queue, and returns them.
     pub fn cancel_events(&mut self, predicate: impl Fn(&SimEvent) -> bool) -> Vec<SimEvent> {
         let matching = self.scheduled.events.iter().filter(|(_, event)| predicate(event));
         let keys: Vec<(u64, u64)> = matching.map(|(at, _)| *at).collect();
         keys.iter().filter_map(|at| self.scheduled.events.remove(at)).collect()
     }
 
-    /// Returns all queued events.
+    /// Returns all events in the simulation's queue.
     pub fn queued_events(&mut self) -> impl Iterator<Item = &mut SimEvent> {
         self.scheduled.events.values_mut()
     }
@@ -284,9 +286,7 @@ impl World {
         self.schedule_after(ms, SimEvent::Deliver(agent_id, event));
     }
 
-    // --- violations and tracing ---
-
-    /// Records a violation, unless one has already been recorded.
+    /// Records an invariant violation, unless one has already been recorded.
     pub fn report_violation(&mut self, checker: &'static str, text: impl Into<String>) {
         if self.violation.is_none() {
             let violation = Violation { checker, text: text.into() };
@@ -295,7 +295,7 @@ impl World {
         }
     }
 
-    /// Appends a line to the trace, if tracing is enabled.
+    /// Appends a line to the simulation trace, if tracing is enabled.
     pub fn trace_line(&mut self, line: impl FnOnce() -> String) {
         let now = self.now;
         if let Some(trace) = &mut self.trace {
@@ -306,19 +306,20 @@ impl World {
         }
     }
 
-    /// Appends a line with the simulated time to the operation log, if that is enabled.
+    /// Appends a line with the simulated time to the log of engine operations and store writes, if
+    /// that log is enabled.
     pub fn log_operation(&mut self, line: impl FnOnce() -> String) {
         if let Some(log) = &mut self.operation_log {
             log.push_str(&format!("{} {}\n", self.now, line()));
         }
     }
 
-    /// Returns true if tracing is enabled.
+    /// Returns true if the simulation records a trace.
     pub fn is_traced(&self) -> bool {
         self.trace.is_some()
     }
 
-    /// Returns the most recent lines of the trace.
+    /// Returns the most recent lines of the simulation trace.
     pub fn trace(&self) -> Vec<String> {
         self.trace.iter().flatten().cloned().collect()
     }

@@ -16,25 +16,27 @@ use crate::engine::trust::Trust;
 use crate::engine::{Engine, PullRequest, RegistryAuth};
 use crate::os::thread;
 
-/// The configured registries as of the last committed change, and the trust files written for them.
+/// The configured image registries as of the last committed change, and the files written to make
+/// the engine trust them.
 #[derive(Debug)]
 pub struct RegistryCredentials {
     registries: Mutex<Arc<Registries>>,
-    /// Locked while trust files are written or removed. Lock order: this mutex first, then
-    /// `registries`.
+    /// Locked while the files that make the engine trust a registry are written or removed. Lock
+    /// order: this mutex first, then `registries`.
     trust_files: Mutex<RegistryTrustFiles>,
 }
 
 impl RegistryCredentials {
-    /// Creates an instance without registries. The list of trust files written for engines is kept
-    /// in `data_dir`.
+    /// Creates an empty set of registry credentials. The list of files written to make engines
+    /// trust a registry is kept in `data_dir`.
     pub fn new(data_dir: &Path) -> Self {
         let trust_files = Mutex::new(RegistryTrustFiles::new(data_dir));
         Self { registries: Mutex::default(), trust_files }
     }
 
-    /// Replaces the configured registries. Obsolete trust files are removed on a separate thread,
-    /// so that the caller never waits for the disk.
+    /// Replaces the configured image registries. Files that made the engine trust a registry and
+    /// are now obsolete are removed on a separate thread, so that the caller never waits for the
+    /// disk.
     pub fn set_registries(self: &Arc<Self>, registries: Arc<Registries>) {
         *self.registries.lock() = registries;
         let credentials = self.clone();
@@ -50,7 +52,8 @@ impl RegistryCredentials {
         }
     }
 
-    /// Removes the engine's trust files that no configured registry needs anymore.
+    /// Removes the CA certificates and TLS settings written for the engine that no configured
+    /// registry needs anymore.
     fn remove_obsolete_trust_files(&self) -> Result<(), TrustError> {
         let trust_files = self.trust_files.lock();
         let registries = self.registries.lock().clone();
@@ -102,8 +105,8 @@ impl RegistryCredentials {
         };
         let Some(file) = engine.trust_file(&registry.host, trust)? else { return Ok(()) };
         let trust_files = self.trust_files.lock();
-        // The registry's configuration changed in the meantime. Skip the stale trust file; the
-        // change causes the registry's pulls to be retried.
+        // If the registry's configuration changed while this pull was being prepared, do not write
+        // its stale TLS trust settings. The change causes the registry's pulls to be retried.
         if self.registries.lock().get(&registry.name) != Some(registry) {
             return Ok(());
         }

@@ -12,8 +12,8 @@ use crate::domain::spec::Registries;
 use crate::engine::trust::{HOSTS_FILE, TrustFile};
 use crate::os::atomic_file;
 
-/// The first line of every trust file that bargee writes. A user who deletes the line takes
-/// ownership of the file.
+/// The first line of every file that bargee writes to make the engine trust a registry. A user who
+/// deletes the line takes ownership of the file.
 const OWNERSHIP_HEADER: &str =
     "# Written by bargee, which leaves it alone once this line is gone.\n";
 
@@ -42,27 +42,28 @@ fn failed(action: &'static str, path: &Path) -> impl Fn(io::Error) -> TrustError
     move |cause| TrustError::Io { action, path: path.to_owned(), cause }
 }
 
-/// Tracks the registry trust files that bargee has written for the engine.
+/// Tracks the files that bargee has written to make the engine trust image registries.
 #[derive(Debug)]
 pub struct RegistryTrustFiles {
-    /// The path of the list of written trust files. Each line holds a registry host and a file
-    /// path.
+    /// The path of the list of files that bargee wrote to make the engine trust a registry. Each
+    /// line holds a registry host and a file path.
     list_file: PathBuf,
 }
 
 impl RegistryTrustFiles {
-    /// Creates an instance that keeps its list of written files in `data_dir`.
+    /// Creates a tracker for the engine's registry trust files that keeps its list of written files
+    /// in `data_dir`.
     pub fn new(data_dir: &Path) -> Self {
         Self { list_file: data_dir.join("registry-files") }
     }
 
-    /// Ensures that the trust file for registry `host` exists with the right contents. An
-    /// up-to-date file is not rewritten.
+    /// Ensures that the file that makes the engine trust registry `host` exists with the right
+    /// contents. An up-to-date file is not rewritten.
     pub fn ensure(&self, host: &str, file: &TrustFile) -> Result<(), TrustError> {
         let path = &file.path;
         let existing = read_if_exists(path)?;
-        // A file with bargee's header is ours even if it is not listed, because the list may have
-        // been lost.
+        // A registry trust file that starts with bargee's header line belongs to bargee even if the
+        // list of written files omits it, because that list may have been lost.
         if let Some(text) = existing.as_ref().filter(|text| !is_ours(text)) {
             let is_same = text.trim_ascii() == file.text.trim_ascii().as_bytes();
             return if is_same { Ok(()) } else { Err(TrustError::Unmanaged(path.clone())) };
@@ -70,8 +71,8 @@ impl RegistryTrustFiles {
         if let Some(other) = file.overridden_by.clone().filter(|other| other.exists()) {
             return Err(TrustError::Overridden { path: path.clone(), other });
         }
-        // Add the file to the list before writing it, because an unlisted file would never be
-        // cleaned up.
+        // Add the registry trust file to the list of written files before writing it, because an
+        // unlisted file would never be cleaned up.
         let mut lines = self.read_list()?;
         if lines.insert(format!("{host} {}", path.display())) {
             self.write_list(&lines)?;
@@ -87,8 +88,8 @@ impl RegistryTrustFiles {
         Ok(())
     }
 
-    /// Removes the trust files that none of `registries` needs anymore. Continues after a failure
-    /// and returns the last one; the next call retries those files.
+    /// Removes the engine's registry trust files that none of `registries` needs anymore. Continues
+    /// after a failure and returns the last error; the next call retries the failed files.
     pub fn remove_obsolete(&self, registries: &Registries) -> Result<(), TrustError> {
         let lines = self.read_list()?;
         let (mut kept, mut result) = (BTreeSet::new(), Ok(()));
@@ -140,7 +141,8 @@ fn is_needed(registries: &Registries, host: &str, path: &str) -> bool {
         .any(|registry| if is_insecure_config { registry.insecure } else { registry.ca.is_some() })
 }
 
-/// Removes a trust file if it still has bargee's header, and then its directory if that is empty.
+/// Removes a registry trust file if it still starts with bargee's header line, and then its
+/// directory if that is empty.
 fn remove(path: &Path) -> Result<(), TrustError> {
     match read_if_exists(path)? {
         Some(text) if is_ours(&text) => fs::remove_file(path).map_err(failed("remove", path))?,
@@ -148,7 +150,8 @@ fn remove(path: &Path) -> Result<(), TrustError> {
         None => {}
     }
     if let Some(directory) = path.parent() {
-        // An error is expected if the directory still contains other files.
+        // Removing the registry's certificate directory is expected to fail if it still contains
+        // other files.
         let _ = fs::remove_dir(directory);
     }
     Ok(())
@@ -199,7 +202,8 @@ mod tests {
         assert_eq!(fs::read_to_string(&two.path).unwrap(), format!("{OWNERSHIP_HEADER}two\n"));
         trust_files.remove_obsolete(&registries(Some("/ca.pem"), false)).unwrap();
         assert!(two.path.exists());
-        // A restarted agent also knows about the file, through the list in the data directory.
+        // A restarted agent still removes the CA file written before the restart, because the data
+        // directory has a list of written files.
         RegistryTrustFiles::new(temp_dir.path()).remove_obsolete(&registries(None, true)).unwrap();
         assert!(!two.path.parent().unwrap().exists());
         assert_eq!(fs::read_to_string(&trust_files.list_file).unwrap(), "");
@@ -238,7 +242,8 @@ mod tests {
         let result = trust_files.ensure("r:5000", &ours);
         assert!(matches!(result, Err(TrustError::Overridden { .. })), "{result:?}");
         fs::remove_dir(&own).unwrap();
-        // Once the user deletes bargee's header line, the file belongs to the user.
+        // Once the user deletes bargee's header line from a registry CA file, bargee no longer
+        // removes that file.
         trust_files.ensure("r:5000", &ours).unwrap();
         let text = b"one\n";
         atomic_file::replace(&ours.path, 0o600, &mut |out| out.write_all(text)).unwrap();
@@ -246,8 +251,8 @@ mod tests {
         assert!(ours.path.exists());
     }
 
-    /// The header line looks like a message but is a stored format: if it were reworded, the agent
-    /// would treat the files that an older version wrote as the user's.
+    /// The header line of a registry trust file looks like a message but is a stored format: if it
+    /// were reworded, the agent would treat the files that an older version wrote as the user's.
     #[test]
     fn files_written_by_an_older_agent_are_recognized() {
         let data_dir = tempfile::tempdir().unwrap();

@@ -25,7 +25,7 @@ pub struct Secrets {
 }
 
 impl Secrets {
-    /// Creates an instance that keeps its key file in `data_dir`.
+    /// Creates a holder for the key used to hash secret values. The key file is kept in `data_dir`.
     pub fn new(data_dir: &Path) -> Self {
         Self { file: data_dir.join("secret-key"), key: Mutex::new(None) }
     }
@@ -57,12 +57,12 @@ impl Secrets {
 
     fn add_digests(&self, manifest: &mut WorkloadManifest) -> io::Result<()> {
         for (name, file) in &mut manifest.spec.env_files {
-            // Skip an unreadable secret file here. Creating the container waits until the file can
-            // be read.
+            // An unreadable secret file gets no digest and does not fail the apply. Creating the
+            // container waits until the file can be read.
             let Ok(value) = read(&file.path) else { continue };
             let key = self.key()?;
-            // Include the workload key and variable name, so that the same secret has a different
-            // digest elsewhere.
+            // Include the workload key and variable name in the secret's digest, so that the same
+            // value has a different digest in another workload or variable.
             let owner = manifest.key.to_string();
             file.secret_digest = Some(secret_digest(&key, &[&owner, name, &value]));
         }
@@ -81,8 +81,8 @@ impl Secrets {
         };
         let key = match read {
             Some(key) => key,
-            // Generating a new key is harmless: every secret merely counts as changed at its next
-            // apply.
+            // Replacing a missing or damaged key for secret digests is harmless: every secret
+            // merely counts as changed at its next apply.
             None => {
                 let mut key = [0; KEY_BYTES];
                 random::fill(&mut key)?;

@@ -67,16 +67,17 @@ pub struct EngineDetector {
     data_dir: PathBuf,
     node: String,
     store: StoreId,
-    /// The engine kind that was selected earlier. If set, only that kind is accepted.
+    /// The kind of container engine that was selected earlier. If set, engine detection accepts
+    /// only that kind.
     known_kind: Option<EngineKind>,
     has_workloads: bool,
-    /// When detection started, in milliseconds on the boot clock.
+    /// When container engine detection started, in milliseconds on the boot clock.
     started_at_ms: u64,
 }
 
 impl EngineDetector {
-    /// Creates a detector for the opened store. If `known_kind` is set, only that kind of engine is
-    /// accepted.
+    /// Creates a container engine detector for the workloads in the opened store. If `known_kind`
+    /// is set, only that kind of engine is accepted.
     pub fn new(config: &Config, opened: &OpenedStore, known_kind: Option<EngineKind>) -> Self {
         Self {
             sockets: candidate_sockets(config, known_kind),
@@ -123,8 +124,8 @@ impl EngineDetector {
         Candidate { socket: socket.display().to_string(), default_engine, expected, found }
     }
 
-    /// Returns which kind of engine responds on `socket`, and whether it has containers of this
-    /// node or this store.
+    /// Returns which kind of engine responds on `socket`, and whether it has containers labeled
+    /// with this agent's node name or store ID.
     fn identify_engine(
         &self,
         socket: &Path,
@@ -145,8 +146,8 @@ impl EngineDetector {
             let engine = Engine::new(kind, socket, &self.data_dir, DETECTION_TIMEOUTS)
                 .map_err(unreachable_error)?;
             match engine.ping() {
-                // The engine kind is already known, so the choice does not depend on its
-                // containers.
+                // The engine kind is already known, so engine detection does not need to check
+                // which containers the engine has.
                 Ok(_) if self.known_kind.is_some() => return Ok((kind, Ownership::NoContainers)),
                 Ok(_) => {
                     return Ok((kind, Ownership::of(&engine.list()?, &self.node, &self.store)));
@@ -157,7 +158,7 @@ impl EngineDetector {
         Err(first_error.unwrap_or_else(|| unreachable_error("no engine kind was probed")))
     }
 
-    /// Lists the containers on `engine` that belong to this node and this store.
+    /// Lists the containers on `engine` that are labeled with this agent's node name and store ID.
     pub fn list_own(&self, engine: &Engine) -> EngineResult<Vec<ContainerSummary>> {
         let mut containers = engine.list()?;
         containers.retain(|item| item.labels.store == self.store && item.labels.node == self.node);

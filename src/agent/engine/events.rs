@@ -92,8 +92,8 @@ fn forward_events(
     info: EngineInfo,
 ) -> Result<Infallible, EngineError> {
     let mut stream = engine.events()?;
-    // Report the stream only once it is open. The report triggers a container list call, and no
-    // change may be missed between that list and the stream.
+    // Tell the reconciler that the engine's event stream is up only once it is open. The reconciler
+    // then lists the containers, and no change may be missed between that list and the stream.
     context.send(Event::StreamUp(info));
     loop {
         context.send(Event::Container(stream.next()?));

@@ -39,12 +39,13 @@ pub fn migration_failures() -> u32 {
 pub struct PendingMigration {
     planner: MigrationPlanner,
     detector: EngineDetector,
-    /// The handle of the new engine, set once that engine has been detected.
+    /// The handle of the container engine being migrated to, set once that engine has been
+    /// detected.
     target: EngineHandle,
 }
 
 impl PendingMigration {
-    /// Prepares to migrate the workloads in the opened store.
+    /// Prepares to migrate the workloads in the opened store to another container engine.
     pub fn new(
         config: &Config,
         opened: &OpenedStore,
@@ -59,8 +60,9 @@ impl PendingMigration {
         }
     }
 
-    /// Starts the thread that prepares the migration. The returned channel receives the decision to
-    /// switch. The thread is never joined, because process exit may safely interrupt all its work.
+    /// Starts the thread that prepares the migration to another container engine. The returned
+    /// channel receives the decision to switch engines. The thread is never joined, because process
+    /// exit may safely interrupt all its work.
     pub fn start(mut self, context: &AgentContext) -> io::Result<Receiver<MigrationDecision>> {
         let (sender, receiver) = bounded(1);
         context.spawn("migration", move |context| {
@@ -76,7 +78,8 @@ impl PendingMigration {
         Ok(receiver)
     }
 
-    /// Makes the next decision, reports it, and fetches an image if the decision says so.
+    /// Decides the next step of the engine migration, reports the progress to the reconciler, and
+    /// fetches an image onto the new engine if that is the step.
     fn step(&mut self, context: &AgentContext) -> MigrationDecision {
         let cache = &context.status_cache;
         let decision = match self.detector.detect(&self.target).and_then(|engine| engine.ping()) {

@@ -1,4 +1,4 @@
-//! Cleans up container engines that the agent has migrated away from. This store's containers and
+//! Cleans up container engines that the agent has migrated away from. The agent's containers and
 //! networks are removed from such an engine as soon as it is reachable.
 
 use std::io;
@@ -18,8 +18,8 @@ use crate::limits;
 use crate::os::clock;
 use crate::store::OpenedStore;
 
-/// A container engine that the agent has migrated away from and that may still have containers of
-/// this store.
+/// A container engine that the agent has migrated away from and that may still have some of the
+/// agent's containers.
 #[derive(Debug)]
 pub struct PreviousEngine {
     kind: EngineKind,
@@ -27,31 +27,32 @@ pub struct PreviousEngine {
     handle: EngineHandle,
 }
 
-/// Stops this store's containers on every engine that the agent has migrated away from, and returns
-/// those engines. This happens before anything starts on the new engine. If an old engine is
-/// unreachable, nothing was running on it at the time of the migration.
+/// Stops the agent's containers on every engine that it has migrated away from, and returns those
+/// engines. This happens before anything starts on the new engine. If an old engine is unreachable,
+/// nothing was running on it at the time of the migration.
 pub fn stop_previous_engines(config: &Config, opened: &OpenedStore) -> Vec<PreviousEngine> {
     let stop_one = |&kind: &EngineKind| {
         let detector = EngineDetector::new(config, opened, Some(kind));
         let previous = PreviousEngine { kind, detector, handle: EngineHandle::default() };
-        // An error is ignored here because the cleanup thread reports it along with the containers
-        // it cannot remove.
+        // A failure to stop the previous engine's containers is ignored, because the cleanup thread
+        // reports it later along with the containers it cannot remove.
         let _ = catch_panic("stop the previous engine's containers", || previous.stop_containers());
         previous
     };
     opened.migration.old_engines.keys().map(stop_one).collect()
 }
 
-/// Starts the thread that removes this store's containers from previous engines as soon as they are
-/// reachable. The thread is never joined, because the next agent process resumes any unfinished
-/// cleanup.
+/// Starts the thread that removes the agent's containers from previously used engines as soon as
+/// those are reachable. The thread is never joined, because the next agent process resumes any
+/// unfinished cleanup.
 pub fn start(context: &AgentContext, mut engines: Vec<PreviousEngine>) -> io::Result<()> {
     if engines.is_empty() {
         return Ok(());
     }
     let clean_up = move |context: AgentContext| {
         while !engines.is_empty() {
-            // The user may have canceled the cleanup of an engine with `bargee confirm`.
+            // The user may have run `bargee confirm` to cancel the removal of leftover containers
+            // from a previously used engine.
             let status = context.status_cache.status();
             engines.retain(|previous| {
                 if !status.old_engines.contains(&previous.kind) {
@@ -72,8 +73,8 @@ pub fn start(context: &AgentContext, mut engines: Vec<PreviousEngine>) -> io::Re
 }
 
 impl PreviousEngine {
-    /// Stops all of this store's running containers on the previous engine, and returns that
-    /// engine.
+    /// Stops all of the agent's running containers on an engine that it has migrated away from, and
+    /// returns that engine.
     fn stop_containers(&self) -> EngineResult<&Engine> {
         let engine = self.detector.detect(&self.handle)?;
         engine.ping()?;
@@ -84,12 +85,13 @@ impl PreviousEngine {
         };
         let mut running = list_running()?;
         for summary in &running {
-            // A container that does not exit on SIGTERM is killed by the removal below.
+            // A container that does not exit on SIGTERM is force-removed after the grace period.
             let _ = engine.signal(&summary.id, Signal::Term.as_str());
         }
         let deadline_ms = clock::boot_ms() + limits::OLD_ENGINE_STOP_GRACE_MS;
         while !running.is_empty() && clock::boot_ms() < deadline_ms {
-            // Poll, because the agent does not read the previous engine's event stream.
+            // Poll until the containers have stopped, because the agent does not read the event
+            // stream of an engine that it has migrated away from.
             park_timeout(Duration::from_millis(limits::OLD_ENGINE_STOP_GRACE_MS / 50));
             running = list_running()?;
         }
@@ -99,7 +101,8 @@ impl PreviousEngine {
         Ok(engine)
     }
 
-    /// Removes all of this store's containers and networks from the previous engine.
+    /// Removes all of the agent's containers and networks from an engine that it has migrated away
+    /// from.
     fn clean_up(&self) -> EngineResult<()> {
         let engine = self.stop_containers()?;
         let containers = self.detector.list_own(engine)?;

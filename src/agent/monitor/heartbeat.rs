@@ -9,14 +9,14 @@ use crate::os::clock;
 /// device is suspended, so a suspend does not look like a stall.
 #[derive(Debug, Default)]
 pub struct Heartbeat {
-    /// When the monitor last woke up or, while it waits, when it is due to. `None` while it waits
-    /// without a deadline.
+    /// When the monitor thread last woke up or, while it waits, when it should wake up next. `None`
+    /// while it waits without a deadline.
     due_ms: Mutex<Option<u64>>,
 }
 
 impl Heartbeat {
-    /// Runs `wait`, in which the monitor is idle for at most `timeout`. All time outside this call
-    /// counts as work.
+    /// Runs `wait`, in which the monitor thread is idle for at most `timeout`. For stall detection,
+    /// all time outside this call counts as work.
     pub fn idle<T>(&self, timeout: Option<Millis>, wait: impl FnOnce() -> T) -> T {
         *self.due_ms.lock() = timeout.map(|time| clock::monotonic_ms().saturating_add(time.0));
         let result = wait();
@@ -24,8 +24,8 @@ impl Heartbeat {
         result
     }
 
-    /// Returns how long the monitor has been working on its current messages, or has overslept its
-    /// deadline.
+    /// Returns how long the monitor thread has been working on its current messages, or how far it
+    /// has slept past its wake-up deadline.
     pub fn lag(&self) -> Millis {
         Millis(self.due_ms.lock().map_or(0, |due_ms| clock::monotonic_ms().saturating_sub(due_ms)))
     }

@@ -9,9 +9,9 @@ use crate::domain::protocol::{Event, Request, Response};
 pub enum Message {
     /// An event for the reconciler.
     Event(Event),
-    /// An API request, with the channel for its response. The response comes with the store
-    /// revision that includes the change.
+    /// An API request, with the channel for its response. The response comes with the store's
+    /// revision (its count of desired-state changes) after the request.
     Request(Request, Sender<(Response, u64)>),
-    /// Tells the monitor to finish in-flight operations, write unsaved state, and exit.
+    /// Tells the monitor thread to finish in-flight operations, write unsaved state, and exit.
     Stop,
 }

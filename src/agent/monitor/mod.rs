@@ -49,7 +49,8 @@ pub struct EffectSenders {
     pub pulls: Sender<PullJob>,
     /// Tells the prober thread which containers to health check.
     pub probes: ProberHandle,
-    /// Reports the end of a drain to the main thread, which also notices when this is dropped.
+    /// Tells the main thread that the drain (stopping all workloads) has ended. Dropping this
+    /// sender tells it that the monitor thread has exited.
     pub drained: Sender<DrainOutcome>,
 }
 
@@ -67,14 +68,15 @@ struct Monitor {
     shutdown_deadline_ms: Option<u64>,
 }
 
-/// The work that other threads have yet to do or are doing.
+/// The store commits, engine calls and image pulls that are queued for other threads or are running
+/// on them.
 #[derive(Default)]
 struct PendingWork {
     /// Commits waiting for the store writer to become free. The writer combines them into one
     /// transaction.
     batch: Vec<Commit>,
     commits_in_flight: usize,
-    /// Engine operations that may run only after their commit is durable.
+    /// Engine operations that may run only after the store commit that they depend on is durable.
     awaiting_commit: HashMap<CommitId, Vec<Operation>>,
     jobs: JobQueue,
     starts: VecDeque<Operation>,
@@ -115,8 +117,8 @@ impl Monitor {
             self.work.dispatch(&self.senders);
             if let Some(message) = self.next_message() {
                 self.handle_message(message);
-                // Also handle the messages that are already queued, so that their writes share one
-                // transaction.
+                // Also handle the messages already queued in the monitor thread's inbox, so that
+                // their store writes share one transaction.
                 for _ in 0..limits::MAX_MESSAGES_PER_BATCH {
                     let Ok(message) = self.messages.try_recv() else { break };
                     self.handle_message(message);
@@ -127,8 +129,8 @@ impl Monitor {
         }
     }
 
-    /// Waits for the next message. Returns `None` when the reconciler's next deadline or the
-    /// shutdown deadline is reached.
+    /// Waits for the next message in the monitor thread's inbox. Returns `None` when the
+    /// reconciler's next deadline or the shutdown deadline is reached.
     fn next_message(&mut self) -> Option<Message> {
         let reconciler_deadline = self.reconciler.next_deadline().map(|tick| tick.0);
         let deadline = self.shutdown_deadline_ms.or(reconciler_deadline);
@@ -202,8 +204,8 @@ impl Monitor {
                 }
                 Effect::UseRegistries(all) => self.context.credentials.set_registries(all),
                 Effect::Respond(request_id, response) => self.respond(request_id, response),
-                // Sending cannot fail for lack of space: a drain finishes only once, and the
-                // channel holds one value.
+                // The channel for the outcome of a drain (stopping all workloads) cannot be full: a
+                // drain finishes only once, and the channel holds one value.
                 Effect::Drained(outcome) => drop(self.senders.drained.try_send(outcome)),
                 Effect::Log(Level::Warn, text) => log::warn!("{text}"),
                 Effect::Log(Level::Info, text) => log::info!("{text}"),
@@ -215,8 +217,8 @@ impl Monitor {
     fn respond(&mut self, request_id: RequestId, response: Response) {
         let Some(response_sender) = self.response_senders.remove(&request_id) else { return };
         let revision = self.context.status_cache.revision();
-        // The client may have timed out, so an error is ignored. The channel always has space for
-        // the single response.
+        // Ignore a failure to send the response, because the API request may have timed out. The
+        // channel always has space for the single response.
         let _ = response_sender.try_send((response, revision));
     }
 
@@ -233,7 +235,8 @@ impl Monitor {
         }
         let final_effects = self.reconciler.flush_all();
         self.apply(final_effects);
-        // The main thread waits for this last batch when it joins the store writer.
+        // The main thread waits for this final batch of commits at shutdown, when it joins the
+        // store writer thread.
         self.work.dispatch(&self.senders);
         if !self.work.batch.is_empty() {
             log::warn!("timed out writing the latest workload state to the store during shutdown");
@@ -243,7 +246,8 @@ impl Monitor {
 }
 
 impl PendingWork {
-    /// Queues an operation, or holds it back until the commit that it depends on is durable.
+    /// Queues an engine operation, or holds it back until the store commit that it depends on is
+    /// durable.
     fn add(&mut self, operation: Operation) {
         match operation.after {
             Some(commit) => self.awaiting_commit.entry(commit).or_default().push(operation),
@@ -273,8 +277,9 @@ impl PendingWork {
         released.into_iter().for_each(|operation| self.queue(operation));
     }
 
-    /// Updates the counts of in-flight work when `event` reports a completion. After a successful
-    /// commit, queues the operations that were waiting for it.
+    /// Updates the counts of in-flight engine calls, pulls and store commits when `event` reports a
+    /// completion. After a successful commit, queues the engine operations that were waiting for
+    /// it.
     fn track_completion(&mut self, event: &Event) {
         match event {
             Event::OperationDone(operation, _) if self.starts_in_flight.remove(operation) => {}

@@ -1,5 +1,5 @@
 //! Builds the summary log line enabled by `log.reconcileEvery`: what triggered the reconcile
-//! passes, how many workloads were due, what was done for them, and how long it took.
+//! passes, how many workloads needed reconciling, what was done for them, and how long it took.
 
 use crate::domain::protocol::{Effect, Event};
 use crate::domain::reconciler::PassStats;
@@ -10,7 +10,7 @@ pub struct ReconcileLog {
     /// The number of reconcile passes per log line. 0 disables the summary.
     every: u64,
     passes: u64,
-    /// The number of passes per trigger, in order of first occurrence.
+    /// The number of reconcile passes per kind of triggering event, in order of first occurrence.
     triggers: Vec<(&'static str, u64)>,
     due: u64,
     actions: u64,
@@ -24,8 +24,8 @@ impl ReconcileLog {
         Self { every, ..Self::default() }
     }
 
-    /// Records one reconciler step and returns the summary line if one is due. A step in which no
-    /// workload was due does not count as a pass.
+    /// Records one reconciler step, and returns a summary log line once enough reconcile passes
+    /// have accumulated. A step in which no workload needed reconciling does not count as a pass.
     pub fn record(
         &mut self,
         trigger: &'static str,
@@ -61,7 +61,8 @@ impl ReconcileLog {
     }
 }
 
-/// Returns the name under which `event` appears as a trigger in the summary line.
+/// Returns the name under which the reconcile summary log line lists `event` as the trigger of a
+/// reconcile pass.
 pub fn trigger(event: &Event) -> &'static str {
     match event {
         Event::Deadline => "timer",

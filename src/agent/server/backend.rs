@@ -45,8 +45,8 @@ pub struct AgentBackend {
 }
 
 impl AgentBackend {
-    /// Sends a request to the monitor thread and waits for the response. Returns the response
-    /// together with the store revision that includes the change.
+    /// Sends an API request to the monitor thread and waits for the response. Returns the response
+    /// together with the store's revision (its count of desired-state changes) after the request.
     fn send_request(&self, request: Request) -> Result<(Response, u64), BackendError> {
         let (response_sender, response_receiver) = bounded(1);
         match self.context.inbox.try_send(Message::Request(request, response_sender)) {
@@ -72,7 +72,7 @@ impl AgentBackend {
         self.context.parse_manifests(&files).map_err(BackendError::Invalid)
     }
 
-    /// Sends a request that applies manifests.
+    /// Sends the reconciler a request to apply manifests, and returns the resulting changes.
     fn send_apply(&self, request: Request) -> BackendResult<Changes> {
         match self.send_request(request)? {
             (Response::Applied(workloads, registries), revision) => {

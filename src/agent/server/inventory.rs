@@ -1,5 +1,5 @@
-//! Lists images and volumes with their users, removes them, and loads image archives. These
-//! operations run only at a user's request, on the API's threads.
+//! Lists images and volumes with the containers and workloads that use them, removes them, and
+//! loads image archives. These operations run only at a user's request, on the API's threads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -30,7 +30,8 @@ impl Inventory for AgentBackend {
         Ok(items.collect())
     }
 
-    /// Computes sizes until a limit on the total number of files visited is reached.
+    /// Lists the volumes. Their sizes are computed only until a limit on the total number of files
+    /// visited is reached.
     fn volumes(&self) -> BackendResult<Vec<WithUsers<StoredVolume>>> {
         let volumes = self.context.engine.get()?.volumes()?;
         let resource_users = list_resource_users(&self.context)?;
@@ -116,9 +117,9 @@ fn list_resource_users(context: &AgentContext) -> EngineResult<Vec<ResourceUser>
     Ok(resource_users)
 }
 
-/// Takes the lock for removing an image or volume. Fails while reconciliation is quiesced or
-/// another removal is in progress, because each removal occupies an API thread for as long as the
-/// disk needs.
+/// Takes the lock for removing an image or volume. Fails while reconciliation is paused. Also fails
+/// while another removal is in progress, because each removal occupies an API thread for as long as
+/// the disk needs.
 fn lock_for_removal(backend: &AgentBackend) -> Result<MutexGuard<'_, ()>, Rejection> {
     check_not_quiesced(&backend.context, "removed")?;
     let text = "another image or volume is being removed; retry when that has finished";
@@ -148,8 +149,8 @@ fn remove_unused(context: &AgentContext, image: &StoredImage) -> EngineResult<bo
 fn remove(context: &AgentContext, image: &StoredImage) -> EngineResult<()> {
     context.engine.get()?.remove_image(image)?;
     log::info!("removed image {} ({})", image.tags.join(", "), image.id);
-    // Sending fails only during shutdown. The image then stays on the list of images that bargee
-    // pulled, which is harmless.
+    // Telling the reconciler about the removed image fails only during shutdown. The image then
+    // stays on the list of images that bargee pulled, which is harmless.
     context.send(Event::ImageRemoved(ImageId::new(&*image.id)));
     Ok(())
 }

@@ -21,20 +21,21 @@ use crate::os::{atomic_file, open, random};
 #[derive(Debug)]
 pub struct Tokens {
     access: Arc<AccessControl>,
-    /// The token file of each role. Locked while the files are read or written, so that a reload
-    /// cannot restore a token that was just rotated.
+    /// The API token file of each role. Locked while the files are read or written, so that a
+    /// configuration reload cannot restore a token that was just rotated.
     files: Mutex<Vec<(Role, PathBuf)>>,
 }
 
 impl Tokens {
-    /// Creates an instance without tokens. Tokens that are loaded or rotated later are passed to
-    /// `access`.
+    /// Creates an empty set of API tokens. Tokens that are loaded or rotated later are passed to
+    /// `access`, which authenticates requests.
     pub fn new(access: Arc<AccessControl>) -> Self {
         Self { access, files: Mutex::default() }
     }
 
-    /// Loads the tokens from the files named in `config`. A missing file is created with a new
-    /// token. If a file is invalid, returns a message and keeps the previous tokens in effect.
+    /// Loads the API tokens from the files named in `config`. A missing file is created with a new
+    /// token. If a file is invalid, returns an error message and keeps the previous tokens in
+    /// effect.
     pub fn load(&self, config: &config::AccessConfig) -> Result<(), String> {
         let mut files = self.files.lock();
         let (admin, read_only) = (&config.token_file.value, &config.read_token_file.value);

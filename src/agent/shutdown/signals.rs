@@ -16,7 +16,7 @@ use crate::limits;
 /// The reason why the agent's threads shut down.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExitReason {
-    /// The agent process exits.
+    /// The agent process exits without re-executing itself.
     Shutdown,
     /// The agent re-executes itself immediately and continues on the new container engine.
     EngineMigrated,
@@ -32,20 +32,23 @@ pub fn override_if_signaled(exit_reason: ExitReason, signals: &Receiver<i32>) ->
 
 /// The channels on which the main thread waits for a reason to shut down.
 pub struct ShutdownSignals<'a> {
-    /// Receives SIGTERM and SIGINT.
+    /// Receives SIGTERM and SIGINT, which stop the agent.
     pub stops: &'a Receiver<i32>,
-    /// Receives SIGHUP.
+    /// Receives SIGHUP, which reloads the configuration.
     pub reloads: &'a Receiver<i32>,
-    /// Receives the outcome of a drain, and disconnects when the monitor thread exits.
+    /// Receives the outcome of a drain (stopping all workloads), and disconnects when the monitor
+    /// thread exits.
     pub drained: &'a Receiver<DrainOutcome>,
-    /// Receives the decision to switch container engines, with or without a drain.
+    /// Receives the decision to switch container engines, with or without stopping all workloads
+    /// first.
     pub engine_switch: &'a Receiver<MigrationDecision>,
     pub inbox: &'a Sender<Message>,
 }
 
 impl ShutdownSignals<'_> {
-    /// Blocks until the agent should exit, including the drain if the shutdown policy requires one.
-    /// Meanwhile, calls `reload` for each SIGHUP. Fails if the monitor thread exits unexpectedly.
+    /// Blocks until the agent should exit, and stops all workloads first if the shutdown policy
+    /// requires it. Meanwhile, calls `reload` for each SIGHUP. Fails if the monitor thread exits
+    /// unexpectedly.
     pub fn wait(
         &self,
         config: &Config,
@@ -55,7 +58,8 @@ impl ShutdownSignals<'_> {
             select! {
                 recv(self.stops) -> signal => break signal.unwrap_or(0),
                 recv(self.reloads) -> _ => reload(),
-                // No drain has been requested, so the channel must have disconnected.
+                // The reconciler has not been asked to stop all workloads, so the channel for that
+                // outcome can only be ready because the monitor thread exited.
                 recv(self.drained) -> _ => return Err(AgentError::MonitorExited),
                 recv(self.engine_switch) -> decision => return match decision {
                     Ok(MigrationDecision::SwitchWithoutDrain) => Ok(ExitReason::EngineMigrated),
@@ -73,8 +77,9 @@ impl ShutdownSignals<'_> {
         Ok(ExitReason::Shutdown)
     }
 
-    /// Allows the switch only if everything stops. A workload that still runs on the old engine
-    /// must not be started a second time on the new one.
+    /// Stops all workloads, and allows the switch to the new container engine only if every one has
+    /// stopped. A workload that still runs on the old engine must not be started a second time on
+    /// the new one.
     fn drain_for_migration(&self, config: &Config) -> Result<ExitReason, AgentError> {
         Ok(match self.drain(config)? {
             Some(DrainOutcome::Complete) => ExitReason::EngineMigrated,
@@ -83,8 +88,8 @@ impl ShutdownSignals<'_> {
         })
     }
 
-    /// Asks the reconciler to stop all workloads and waits for the outcome. Returns `None` if a
-    /// signal interrupts the drain.
+    /// Asks the reconciler to stop all workloads and waits for the outcome. Returns `None` if
+    /// SIGTERM or SIGINT interrupts the wait.
     fn drain(&self, config: &Config) -> Result<Option<DrainOutcome>, AgentError> {
         let to_millis = |time: Duration| Millis(time.as_millis().try_into().unwrap_or(u64::MAX));
         let event = Event::Drain(config.shutdown_per_container.value.map(to_millis));
@@ -93,8 +98,8 @@ impl ShutdownSignals<'_> {
             log::warn!("failed to drain workloads: the monitor thread is not accepting messages");
             return Ok(Some(DrainOutcome::Incomplete));
         }
-        // The reconciler enforces the drain deadline itself. This timeout only covers a reconciler
-        // that hangs.
+        // The reconciler itself enforces the deadline for stopping all workloads. The main thread's
+        // timeout only covers a reconciler that hangs.
         let timeout_ms =
             limits::DRAIN_TIMEOUT_MS + limits::DRAIN_KILL_MS + limits::DRAIN_BLOCKED_MS;
         select! {

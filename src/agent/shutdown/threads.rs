@@ -17,7 +17,7 @@ pub struct Threads {
     pub monitor: JoinHandle<()>,
     pub prober: JoinHandle<()>,
     pub writer: JoinHandle<()>,
-    /// The threads whose order of exit does not matter.
+    /// The agent's remaining threads, which may exit in any order at shutdown.
     pub others: Vec<JoinHandle<()>>,
 }
 

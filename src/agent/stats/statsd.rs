@@ -26,13 +26,15 @@ pub fn start(
         while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
             let Some(agent) = backend.upgrade() else { return };
             let lines = metrics::statsd::render(&metrics::collect::snapshot(&*agent));
-            // A DNS lookup may block, and must not keep the backend alive.
+            // Release the API backend before resolving the statsd address, because a blocked DNS
+            // lookup must not keep the backend alive.
             drop(agent);
             let connected = socket.take().map_or_else(|| connect(&address), Ok);
             match connected.and_then(|connected| send(&connected, &lines).map(|()| connected)) {
                 Ok(connected) => socket = Some(connected),
-                // Log only the first failure ever. When no server is listening, every second UDP
-                // send appears to succeed, so logging each new failure would flood the log.
+                // Log only the first failure to send metrics to statsd. When no server is
+                // listening, every second UDP send appears to succeed, so logging each new failure
+                // would flood the log.
                 Err(error) if !std::mem::replace(&mut failure_logged, true) => {
                     log::warn!(
                         "failed to send metrics to statsd at {address}: {error} (further \

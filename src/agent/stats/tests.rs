@@ -50,8 +50,8 @@ impl FakeProc {
         self.checker.check(running, is_alive).into_iter().map(|(_, pid)| pid).collect()
     }
 
-    /// Runs two minutes' worth of checks. Returns the number of the first round that reports lost
-    /// processes, and their PIDs.
+    /// Runs two minutes' worth of checks that container processes still exist. Returns the number
+    /// of the first round that reports vanished processes, and their PIDs.
     fn check_until_lost(&mut self) -> Option<(u64, Vec<u32>)> {
         (1..=2 * limits::SAMPLES_PER_PID_CHECK).find_map(|sample| {
             let gone = self.check();
@@ -69,7 +69,7 @@ fn detects_lost_process_within_a_minute_and_one_round() {
     assert_eq!(device.check_until_lost(), None);
     device.remove_process(20);
     device.add_process(30, "c3", 'Z', 1);
-    // The PID has been reused by a process of another container.
+    // PID 40, which belonged to container `c4`, is reused by a process of another container.
     device.add_process(40, "c9", 'R', 1);
     let (sample, gone) = device.check_until_lost().unwrap();
     assert_eq!(gone, [20, 30, 40]);
@@ -89,7 +89,7 @@ fn process_missing_in_one_round_is_not_reported() {
     let mut device = FakeProc::new(&[("c1", 10), ("c2", 20)]);
     device.add_process(10, "c1", 'S', 1);
     assert!(device.check().is_empty());
-    // The process is visible again before the next round rechecks it.
+    // The container process that was missing from `/proc` reappears before the next check.
     device.add_process(20, "c2", 'S', 1);
     assert!(device.check().is_empty());
     assert_eq!(device.check_until_lost(), None);
@@ -99,7 +99,7 @@ fn process_missing_in_one_round_is_not_reported() {
 fn reports_nothing_until_some_container_process_is_visible() {
     let mut device = FakeProc::new(&[("c1", 10), ("c2", 20)]);
     assert_eq!(device.check_until_lost(), None);
-    // An unrelated process in another PID namespace has the same PID.
+    // An unrelated process in another PID namespace has the same PID as the container's process.
     device.add_process(10, "c9", 'S', 1);
     assert_eq!(device.check_until_lost(), None);
     device.add_process(10, "c1", 'S', 1);

@@ -38,7 +38,8 @@ pub fn start(
             *usage_samples.write() = sample(&mut sampler, &statuses);
             let running = statuses.iter().flat_map(|status| status.processes());
             for (id, pid) in pid_checker.check(running, is_process_alive) {
-                // Drop the event if the inbox is full. A later check finds the lost process again.
+                // Drop the report of a vanished container process if the reconciler's inbox is
+                // full. A later check detects it again.
                 context.try_send(Event::ProcessGone(id, pid));
             }
         }

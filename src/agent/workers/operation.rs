@@ -21,7 +21,7 @@ use crate::os::{clock, liveness, log_context};
 pub enum Job {
     /// An engine operation for one workload.
     Operation(Operation),
-    /// A call that lists all containers.
+    /// An engine call that lists all containers.
     List(ListId),
 }
 
@@ -71,8 +71,8 @@ fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
     Ok(items)
 }
 
-/// Returns the other stores in a container list whose agent is running on this host, or `None` if
-/// no container belongs to another store.
+/// Returns the store IDs of the other agents that are running on this host and own a container in
+/// `items`, or `None` if no container is labeled with another store ID.
 fn peer_agents(items: &[ContainerSummary], own: &StoreId) -> Option<BTreeSet<StoreId>> {
     let others = items.iter().map(|summary| &summary.labels.store).filter(|store| *store != own);
     let others: BTreeSet<&StoreId> = others.collect();
@@ -106,8 +106,8 @@ fn check_preconditions(
     spec: &Spec,
     ports: &[Port],
 ) -> EngineResult<BTreeMap<String, String>> {
-    // Apply normally rejects unsupported fields, but the engine may have been unknown or a
-    // different one at that time.
+    // Applying a manifest normally rejects fields that the engine does not support, but the engine
+    // may have been unknown or a different one at that time.
     if let Some(support) = engine_support::unsupported(spec, engine.kind()).next() {
         let text = support.unsupported_message(engine.kind());
         let kind = EngineErrorKind::InvalidSpec;

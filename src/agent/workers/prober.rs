@@ -35,7 +35,7 @@ impl ProberHandle {
     /// Sets the container to health check for workload `uid`. `None` stops probing that workload.
     pub fn set_target(&self, uid: Uid, target: Option<ProbeTarget>) {
         self.probes.lock().watch(uid, target, now().instant);
-        // If the channel is full, the prober already has a wake-up pending.
+        // If the wake-up channel is full, the health check thread already has a wake-up pending.
         let _ = self.wake_sender.try_send(());
     }
 }
@@ -64,7 +64,7 @@ struct Prober {
 struct RunningProbe {
     probe: Probe,
     exec: Box<dyn Exec>,
-    /// The first bytes of the probe command's output.
+    /// The first bytes of the health check command's output.
     output: Vec<u8>,
     /// When the probe times out, in milliseconds on the boot clock.
     deadline_ms: u64,
@@ -85,7 +85,8 @@ impl Prober {
         !wake_receiver.recv_timeout(remaining).is_err_and(|error| error.is_disconnected())
     }
 
-    /// Starts the probes that are due, then polls each running probe briefly.
+    /// Starts the health check probes whose scheduled time has come, then polls each running probe
+    /// briefly.
     fn run_once(&mut self) {
         while self.running.len() < limits::MAX_CONCURRENT_PROBES {
             let Some(probe) = self.probes.lock().begin(now().instant) else { break };
@@ -107,7 +108,8 @@ impl Prober {
                 None if self.probes.lock().is_wanted(&running_probe.probe) => {
                     self.running.push(running_probe)
                 }
-                // The container run being probed has ended, so the probe is dropped.
+                // The container has exited or restarted since this health check began, so the check
+                // is dropped.
                 None => {}
             }
         }
@@ -160,8 +162,8 @@ impl RunningProbe {
                     let free_bytes =
                         limits::MAX_ENGINE_MESSAGE_BYTES.saturating_sub(self.output.len());
                     self.output.extend(bytes.iter().take(free_bytes));
-                    // Keep reading buffered output before checking the deadline, because the
-                    // command may have exited in time even though its exit is only read now.
+                    // Keep reading buffered output before checking the timeout, because the health
+                    // check command may have exited in time even though its exit is only read now.
                     chunks_read += 1;
                     if chunks_read < limits::MAX_PROBE_CHUNKS_PER_POLL {
                         continue;

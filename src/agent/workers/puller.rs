@@ -20,11 +20,11 @@ use crate::os::clock;
 pub struct PullJob {
     pub pull: PullId,
     pub image: Image,
-    /// Cancels the pull.
+    /// Cancels the image pull.
     pub cancel: Arc<Cancel>,
 }
 
-/// Runs one pull on a puller thread and returns its result as an event.
+/// Runs one image pull on a puller thread and returns its result as an event for the reconciler.
 pub fn run(context: &AgentContext, job: PullJob) -> Event {
     Event::PullDone(job.pull, catch_panic("pull an image", || pull_image(context, &job)))
 }
@@ -37,8 +37,8 @@ fn pull_image(context: &AgentContext, job: &PullJob) -> EngineResult<()> {
             return;
         }
         last_report_ms = now;
-        // Drop the progress report if the inbox is full. Another report or the pull's result will
-        // follow.
+        // Drop the image pull's progress report if the reconciler's inbox is full. Another report
+        // or the pull's result will follow.
         context.try_send(Event::PullProgress(job.pull, progress));
     };
     let engine = context.engine.get()?;

@@ -15,20 +15,24 @@ use crate::limits::RESERVED_WORKERS;
 #[derive(Debug, Default)]
 pub struct JobQueue {
     workers: usize,
-    /// Container list calls, and operations that do not stop or remove anything.
+    /// Queued container list calls, and queued engine operations that do not stop or remove
+    /// anything.
     regular: VecDeque<Job>,
-    /// Graceful stop signals, which the engine answers immediately whether or not the process
-    /// exits, and reads of a container's output, which its removal waits for.
+    /// Queued graceful stop signals, which the engine answers immediately whether or not the
+    /// process exits. Also queued reads of a container's output, because the container's removal
+    /// waits for them.
     stops: VecDeque<Operation>,
-    /// SIGKILL and removals, which the engine answers only after they have taken effect.
+    /// Queued SIGKILL and container removal calls, which the engine answers only after they have
+    /// taken effect.
     forced: VecDeque<Operation>,
     in_flight: usize,
-    /// The in-flight operations that came from `stops` or `forced`.
+    /// The in-flight engine operations that signal or remove a container, or read its output before
+    /// the removal.
     terminations_in_flight: HashSet<OperationId>,
 }
 
 impl JobQueue {
-    /// Creates an empty queue for `workers` worker threads.
+    /// Creates an empty queue of engine calls for `workers` worker threads.
     pub fn new(workers: usize) -> Self {
         Self { workers, ..Self::default() }
     }
@@ -67,7 +71,7 @@ impl JobQueue {
         Some(job)
     }
 
-    /// Records that an in-flight operation has finished.
+    /// Records that an in-flight engine operation has finished, which frees its worker thread.
     pub fn finish_operation(&mut self, operation: OperationId) {
         self.terminations_in_flight.remove(&operation);
         self.in_flight -= 1;
@@ -83,7 +87,7 @@ impl JobQueue {
         self.in_flight
     }
 
-    /// Drops all queued jobs. Jobs in flight are not affected.
+    /// Drops all queued engine calls. Calls in flight are not affected.
     pub fn clear(&mut self) {
         self.regular.clear();
         self.stops.clear();

@@ -56,7 +56,8 @@ impl Writer {
         select! {
             recv(batches) -> batch => return batch.is_ok_and(|batch| self.write(&batch)),
             recv(checks) -> check => {
-                // The client may have timed out, so a send error is ignored.
+                // The API request that asked for the check for damaged rows may have timed out, so
+                // a failure to send the result is ignored.
                 let _ = check.map(|reply| reply.send(self.store.damaged_rows()));
             }
             recv(new_transitions) -> _ => {
@@ -80,8 +81,8 @@ impl Writer {
             .queue_events(self.context.status_cache.transitions(last_buffered, Duration::ZERO));
     }
 
-    /// Writes a batch of commits and reports each result. Returns false if the monitor thread has
-    /// exited.
+    /// Writes a batch of commits to the store and reports each result to the monitor thread.
+    /// Returns false if that thread has exited.
     fn write(&mut self, batch: &[Commit]) -> bool {
         self.buffer_transitions();
         let results = commit(&mut self.store, batch);
@@ -96,8 +97,8 @@ impl Writer {
     }
 }
 
-/// Writes a batch and returns one result per commit, even if the store code panics. The monitor
-/// thread sends no further batch until it has every result.
+/// Writes a batch of commits to the store and returns one result per commit, even if the store code
+/// panics. The monitor thread sends no further batch until it has every result.
 fn commit(store: &mut Store, batch: &[Commit]) -> Vec<Result<(), CommitError>> {
     match catch_panic("write the store", || Ok(store.commit(batch, clock::boot_ms()))) {
         Ok(results) => results.into_iter().map(|result| result.map_err(Into::into)).collect(),

@@ -6,11 +6,13 @@ use crate::limits::BUCKETS_US;
 /// Counters and histograms that the agent accumulates while it runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Counters {
-    /// Number of workload generations applied.
+    /// Number of deploys: how often a workload was created or got a new generation of its spec.
     pub deploys: u64,
-    /// Number of journal entries resolved by a replay.
+    /// Number of unfinished container operations in the journal that were resolved by replaying
+    /// them.
     pub replayed: u64,
-    /// When this agent process first saw the oldest unresolved journal entry.
+    /// When this agent process first saw the oldest entry in the journal of unfinished container
+    /// operations.
     pub oldest_entry: Option<BootInstant>,
     /// When the engine last returned its container list. Kept here instead of in the node status,
     /// so that an idle agent publishes nothing.
@@ -26,14 +28,14 @@ pub struct Counters {
 pub struct Histogram {
     /// Cumulative number of observations at or below each histogram bucket's upper bound.
     pub bucket_counts: [u64; BUCKETS_US.len()],
-    /// Number of observations.
+    /// Number of durations recorded in the histogram.
     pub count: u64,
-    /// Sum of all observations, in microseconds.
+    /// Sum of all durations recorded in the histogram, in microseconds.
     pub sum_us: u64,
 }
 
 impl Histogram {
-    /// Records one duration, in microseconds.
+    /// Records one duration in the histogram, in microseconds.
     pub fn add(&mut self, micros: u64) {
         let buckets = self.bucket_counts.iter_mut().zip(BUCKETS_US);
         buckets.for_each(|(count, upper_bound)| *count += u64::from(micros <= upper_bound));

@@ -38,8 +38,8 @@ pub trait StatusReader {
     fn workload(&self, uid: &Uid) -> Option<Arc<WorkloadStatus>>;
     /// Returns a workload's CPU and memory usage, if the stats sampler has measured it.
     fn usage(&self, uid: &Uid) -> Option<Usage>;
-    /// Returns the number of published changes to the desired state. A read always reflects at
-    /// least the revision returned by an earlier request.
+    /// Returns the revision: the number of published changes to the desired state. A read always
+    /// reflects at least the revision returned by an earlier request.
     fn revision(&self) -> u64;
     /// Returns the current status of the agent and its container engine.
     fn status(&self) -> Arc<NodeStatus>;
@@ -51,7 +51,8 @@ pub trait StatusReader {
     fn journal(&self) -> Vec<Arc<Entry>>;
     /// Returns the counters and histograms that the agent collects for metrics.
     fn counters(&self) -> Counters;
-    /// Returns the effective configuration, in the order of the documentation.
+    /// Returns the agent's effective configuration, with the settings in the order in which the
+    /// documentation lists them.
     fn config(&self) -> Settings;
     /// Returns the current time on both the boot clock and the wall clock.
     fn now(&self) -> Now;
@@ -71,7 +72,7 @@ pub trait Commands {
     /// `current`. If the engine rejects the new limits, the previous manifest is restored.
     fn set_resources(&self, current: &WorkloadStatus, file: ManifestFile)
     -> BackendResult<Changes>;
-    /// Creates the single workload in `files` as a one-off run (`bargee run`). A client that missed
+    /// Creates the single workload in `files` to run once, for `bargee run`. A client that missed
     /// the response can retry with the same `id` without creating a duplicate. Without an `id`,
     /// every call creates a new workload.
     fn run_one_off(
@@ -82,7 +83,8 @@ pub trait Commands {
     ) -> BackendResult<Changes>;
     /// Submits a request that continues as a background task: a workload action or an image pull.
     fn start_task(&self, request: Request) -> BackendResult<Accepted>;
-    /// Submits a request that completes at once, such as quiesce or resume.
+    /// Sends the reconciler a request that completes at once, such as pausing or resuming
+    /// reconciliation.
     fn submit(&self, request: Request) -> BackendResult<MessageResponse>;
     /// Scans the store and returns the workloads whose rows are missing or fail their checksum.
     fn find_damaged_rows(&self) -> BackendResult<Vec<Uid>>;
@@ -108,7 +110,8 @@ pub trait Inventory {
     fn remove_volume(&self, name: &str) -> BackendResult<()>;
 }
 
-/// The sources of streaming responses.
+/// The agent's data sources for streaming API responses: container logs, exec commands and workload
+/// state transitions.
 pub trait Streams {
     /// Opens a container's log.
     fn logs(&self, request: LogRequest) -> EngineResult<LogEntries>;
@@ -134,26 +137,26 @@ pub type BackendResult<T> = Result<T, BackendError>;
 pub struct Changes {
     /// The change to each workload, in the order of the manifests.
     pub workloads: Vec<Applied>,
-    /// The change to each registry.
+    /// The change that applying the manifests made to each image registry.
     pub registries: Vec<AppliedRegistry>,
-    /// The revision of the desired state that includes the changes.
+    /// The revision (count of changes) of the desired state that includes the applied manifests.
     pub revision: u64,
 }
 
 /// A workload state transition with its position in the event stream.
 #[derive(Clone, Debug)]
 pub struct NumberedTransition {
-    /// Sequence number, increasing over the life of the store.
+    /// The state transition's sequence number, which keeps increasing over the life of the store.
     pub seq: u64,
-    /// The change of state.
+    /// The workload's change of state.
     pub transition: Arc<Transition>,
 }
 
 /// A command that is running in a container.
 pub struct Exec {
-    /// The command's stdout, stderr and exit code.
+    /// The stdout, stderr and exit code of a command running in a container.
     pub output: ExecOutput,
-    /// The command's input, if it has stdin or a terminal.
+    /// The input of a command running in a container, if it has stdin or a terminal.
     pub input: Option<ExecInput>,
 }
 
@@ -173,20 +176,21 @@ pub type LogEntries = Box<dyn Iterator<Item = io::Result<LogItem>> + Send>;
 pub struct LogRequest<'a> {
     /// The container whose log is read.
     pub container: &'a ContainerId,
-    /// Whether to keep reading new lines until the container exits.
+    /// Whether to keep reading new log lines until the container exits.
     pub follow: bool,
     /// Number of existing lines to read from the end of the log, or `None` for all of them.
     pub tail: Option<u64>,
-    /// Interrupts a read that is waiting for new lines.
+    /// Interrupts a read that is waiting for new log lines.
     pub cancel: &'a Cancel,
 }
 
 /// An image or volume, together with the workloads and containers that use it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WithUsers<T> {
-    /// The image or volume.
+    /// The image or volume being listed.
     pub item: T,
-    /// Size on disk in bytes, or `None` if measuring it would take too long.
+    /// The size of the image or volume on disk in bytes, or `None` if measuring it would take too
+    /// long.
     pub size_bytes: Option<u64>,
     /// Names of the workloads and containers that use this image or volume.
     pub users: BTreeSet<String>,
@@ -232,7 +236,7 @@ pub struct Usage {
 /// Options for applying manifests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ApplyOptions {
-    /// Only report what would change.
+    /// Only report what applying the manifests would change.
     pub dry_run: bool,
     /// Remove previously deployed workloads that belong to the applications in the manifests but
     /// are no longer listed in them.
@@ -246,9 +250,9 @@ pub struct ApplyOptions {
 /// One manifest file in an apply request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManifestFile {
-    /// File name as given by the client, for use in error messages.
+    /// The manifest file's name as given by the client, for use in error messages.
     pub name: String,
-    /// The file's YAML or JSON content.
+    /// The manifest file's YAML or JSON content.
     pub text: String,
 }
 
@@ -263,7 +267,7 @@ pub enum BackendError {
     Engine(EngineError),
     /// The agent did not respond in time. The request may still take effect.
     Timeout,
-    /// The agent is starting or stopping.
+    /// The agent cannot serve the request, for example because it is starting or stopping.
     Unavailable(String),
 }
 

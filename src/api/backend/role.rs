@@ -3,10 +3,10 @@
 /// The access level of an API client. Each role includes the permissions of the roles before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Role {
-    /// May only use the routes that the configuration makes public.
+    /// An API client without a token. May only use the routes that the configuration makes public.
     Anonymous,
-    /// May read status, but not the manifests or the output of workloads.
+    /// An API client that may read status, but not the manifests or the output of workloads.
     ReadOnly,
-    /// May use every route, which is equivalent to root access on the device.
+    /// An API client that may use every route, which is equivalent to root access on the device.
     Admin,
 }

@@ -14,7 +14,7 @@ use crate::domain::status::reason::list_dependents;
 use crate::domain::status::{StatusReason, WorkloadStatus};
 use crate::domain::time::{BootInstant, Millis, Now};
 
-/// Lookup table of the workloads that those in one API response depend on, built in a single pass.
+/// Lookup table of the dependencies of all workloads in one API response, built in a single pass.
 pub struct DependencyIndex<'a>(BTreeMap<&'a WorkloadKey, Option<&'a WorkloadStatus>>);
 
 impl<'a> DependencyIndex<'a> {
@@ -65,8 +65,8 @@ impl<'a> DependencyIndex<'a> {
         all.collect()
     }
 
-    /// Builds a workload's status message. Unlike the reason's own message, it gives the states of
-    /// the dependencies that the workload waits for. `wait` is the time until its next attempt.
+    /// Builds a workload's status message for the API, including the states of the dependencies
+    /// that the workload waits for. `wait` is the time until the workload's next retry.
     pub fn status_message(
         &self,
         status: &WorkloadStatus,
@@ -94,7 +94,8 @@ impl<'a> DependencyIndex<'a> {
         let key = &unmet.key;
         let Some(other) = self.find(key) else { return format!("workload {key} does not exist") };
         let expectation = match unmet.condition {
-            // The dependency is still running the old revision, which is about to be replaced.
+            // The dependency is still running its old spec, and an update is about to replace its
+            // container.
             _ if unmet.is_being_replaced => "to be replaced",
             Condition::Running => "to be running",
             Condition::Healthy => "to be healthy",

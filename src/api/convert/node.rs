@@ -26,7 +26,8 @@ pub fn total_usage(workloads: &[Arc<WorkloadStatus>]) -> NodeUsage {
 
 /// Describes a workload's resources, or returns `None` if it has no limits or reservations.
 pub fn workload_resources(status: &WorkloadStatus) -> Option<NodeWorkload> {
-    // Report the limits in effect, not those in the spec, which the engine may have rejected.
+    // Report the resource limits in effect on the container, not those in the spec, which the
+    // engine may have rejected.
     let limits @ Resources { cpus_milli, memory_bytes, memory_reservation_bytes, .. } =
         &status.container.limits;
     (*limits != Resources::default()).then(|| NodeWorkload {

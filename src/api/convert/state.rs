@@ -24,7 +24,7 @@ pub(super) fn state_parts(state: State) -> (wire::State, Substate) {
         State::FailedExecFailed => (Failed, Substate::ExecFailed),
         State::FailedUnknown => (Failed, Substate::Unknown),
         State::FailedLost => (Failed, Substate::Lost),
-        // Only events have this state.
+        // The `Removed` state appears only in the event stream, never in a workload's status.
         State::Removed => (Unknown, Substate::Unknown),
     }
 }
@@ -82,7 +82,8 @@ fn pull_reason(pull: &Pull) -> Reason {
     if pull.stage == PullStage::Queued { Reason::ImagePullQueued } else { Reason::PullingImage }
 }
 
-/// Returns the reason for an exit, or `None` if the process simply exited.
+/// Returns the API `reason` for an abnormal container exit (unhealthy, OOM-killed or lost), or
+/// `None` if the process simply exited.
 fn exit_reason(exit: &Exit) -> Option<Reason> {
     match exit.reason {
         _ if exit.unhealthy => Some(Reason::Unhealthy),

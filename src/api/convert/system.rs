@@ -91,7 +91,8 @@ fn manifests(scan: &ManifestDirStatus) -> wire::ManifestsDirectory {
     }
 }
 
-/// Returns the progress of the journal replay, or `None` once the replay has finished.
+/// Returns the progress of replaying the journal of unfinished container operations at startup, or
+/// `None` once the replay has finished.
 fn recovering(status: &NodeStatus) -> Option<wire::RecoveryProgress> {
     status.recovering.map(|ReplayProgress { done, total }| wire::RecoveryProgress { done, total })
 }
@@ -114,7 +115,8 @@ pub fn registries(registries: &[RegistryStatus], now: Now) -> Vec<wire::Registry
         host: registry.host.clone(),
         source: registry.source.as_str().to_owned(),
         last_pull: registry.last.map(|last| last.result.to_owned()).unwrap_or_default(),
-        // Correct for any change to the wall clock since the timestamp was taken.
+        // Correct the time of the registry's last pull result for any change to the wall clock
+        // since it was recorded.
         since: registry.last.map_or(0, |last| {
             last.since.wall_ms.saturating_add_signed(now.clock_jump_since(last.since))
         }),

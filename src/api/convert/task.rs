@@ -14,7 +14,7 @@ use crate::domain::ids::WorkloadKey;
 use crate::domain::record::Desired;
 use crate::domain::status::{State, Task, TaskAction, WorkloadStatus};
 
-/// Converts a task to its JSON form.
+/// Converts a background task, such as a workload stop or an image pull, to its JSON form.
 pub fn task(backend: &dyn StatusReader, task: &Task, role: Role) -> wire::Task {
     let paused = quiesce_message(&backend.status(), backend.now());
     let paused = paused.filter(|_| task.awaits_reconciliation());

@@ -26,9 +26,10 @@ pub struct ResponseContext<'a> {
     pub now: Now,
     /// When the engine last returned its container list.
     pub last_list: Option<BootInstant>,
-    /// The workloads that those in the response depend on.
+    /// Lookup table of the dependencies of the workloads in the API response.
     pub dependency_index: &'a DependencyIndex<'a>,
-    /// Only administrators see manifests and workload output, which can contain secrets.
+    /// The API client's role. Only administrators see manifests and workload output, which can
+    /// contain secrets.
     pub role: Role,
 }
 
@@ -48,7 +49,8 @@ pub fn workload(
     // The last usage sample remains after the container's process exits, so ignore it unless the
     // workload is running.
     let usage = usage.filter(|_| status.container.pid != 0);
-    // No countdown runs while the engine is unreachable or reconciliation is paused.
+    // The workload's status message shows no countdown to the next retry while the engine is
+    // unreachable or reconciliation is paused.
     let hindrance = engine_unreachable_message(context).or_else(|| quiesce_note.clone());
     let countdown = wait_ms.filter(|_| hindrance.is_none()).map(Millis);
     let message = context.dependency_index.status_message(status, countdown, context.now);
@@ -167,7 +169,8 @@ fn engine_unreachable_message(context: ResponseContext) -> Option<String> {
     Some(format!("container engine has been unreachable for {seconds}s"))
 }
 
-/// Returns true if the workload matches the list filter.
+/// Returns true if the workload matches the source, application and state filters of a list
+/// request.
 pub fn matches_filter(status: &WorkloadStatus, filter: &Filter) -> bool {
     let field_matches = |wanted: &Option<String>, value: &str| {
         wanted.as_ref().is_none_or(|wanted| value.eq_ignore_ascii_case(wanted))

@@ -39,8 +39,8 @@ pub fn profile(context: &RequestContext, seconds: u64) -> ApiResult<Reply> {
             let Some(frames) = frames(&thread) else { continue };
             let mut key = (thread.name, frames);
             if counts.len() >= PROFILE_STACKS && !counts.contains_key(&key) {
-                // The limit on distinct stacks is reached, so count this sample for its thread
-                // without frames.
+                // The CPU profile has reached its limit on distinct stacks, so count this sample
+                // for its thread without stack frames.
                 key.1.clear();
             }
             *counts.entry(key).or_default() += 1;

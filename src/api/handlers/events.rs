@@ -10,8 +10,8 @@ use crate::api::error::{ApiError, ApiResult};
 use crate::api::route::EventsQuery;
 use crate::limits::{EVENT_HEARTBEAT_MS, EVENT_POLL_INTERVAL_MS};
 
-/// Sends the retained state transitions and, with `follow`, new ones as they happen. Fails if
-/// `since` is higher than any sequence number issued so far.
+/// Streams the retained workload state transitions to the client and, with `follow`, new ones as
+/// they happen. Fails if `since` is higher than any sequence number issued so far.
 pub fn send(context: &RequestContext, events: EventsQuery) -> ApiResult<()> {
     let (since, last) = (events.since, context.backend().last_transition());
     if since > last {

@@ -64,8 +64,9 @@ pub fn run(
         let (connection, permits) = (Arc::clone(context.connection), Arc::clone(context.permits));
         let unread = io::Cursor::new(body.into_source().into_unread());
         let forward = move || {
-            // Forwarding stops when the connection closes or the command exits. The output thread
-            // notices both, so the error can be ignored.
+            // Forwarding the client's input to an exec command stops when the connection closes or
+            // the command exits. The thread that streams the output notices both, so the error can
+            // be ignored.
             let _ = forward_input(unread.chain(ClientInput(connection)), input, attach);
             drop(permits);
         };
@@ -144,7 +145,7 @@ fn stream_output(body: &BodyWriter, mut command: ExecOutput) -> io::Result<()> {
             Err(error) => break (None, error.to_string()),
         }
     };
-    // Kill the command before reporting the result, so a client that sees the result finds no
+    // Kill the exec command before reporting its result, so a client that sees the result finds no
     // process left.
     drop(command);
     body.write_message(&ExecResult { exit_code, error })
@@ -169,7 +170,8 @@ fn forward_input(client_input: impl Read, mut input: ExecInput, attach: Attach) 
         }
         let ExecControl { cols, rows, eof } = serde_json::from_slice(&bytes)?;
         if let Some(size) = terminal_size(cols, rows).filter(|_| attach.terminal.is_some()) {
-            // Ignore a failed resize so that keyboard input keeps flowing.
+            // Ignore a failed terminal resize so that keyboard input keeps flowing to the exec
+            // command.
             let _ = input(Input::Resized(size));
         }
         if eof && attach.has_input {

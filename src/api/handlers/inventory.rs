@@ -11,7 +11,8 @@ use crate::api::wire;
 use crate::domain::protocol::Request;
 use crate::domain::spec::Image;
 
-/// Handles a request that waits for the engine. `body` is read only when loading images.
+/// Handles an API request that lists, loads, prunes or removes images or volumes, and waits for the
+/// engine. `body` is read only when loading images.
 pub fn handle(
     backend: &dyn Inventory,
     route: InventoryRoute,

@@ -1,4 +1,4 @@
-//! Handlers for reading the journal.
+//! API handlers for reading the journal of unfinished container operations.
 
 use crate::api::backend::StatusReader;
 use crate::api::error::{ApiError, ApiResult};
@@ -6,12 +6,13 @@ use crate::api::http::response::Reply;
 use crate::api::wire;
 use crate::domain::record::{Entry, Intent, Seq};
 
-/// Lists all journal entries in sequence order.
+/// Lists all entries in the journal of unfinished container operations, in sequence order.
 pub fn list(backend: &dyn StatusReader) -> Reply {
     Reply::list(backend.journal().iter().map(|entry| to_wire(backend, entry)))
 }
 
-/// Returns one journal entry, including its raw text if it could not be parsed.
+/// Returns one entry of the journal of unfinished container operations, including its raw text if
+/// it could not be parsed.
 pub fn show(backend: &dyn StatusReader, seq: Seq) -> ApiResult<Reply> {
     let Some(entry) = backend.journal().into_iter().find(|entry| entry.seq == seq) else {
         let reason = "it was resolved or never written";

@@ -19,13 +19,14 @@ use crate::os::cgroup::limited::{CgroupLimits, read_limits};
 /// The largest page size to which a kernel may round memory limits, in bytes.
 const MAX_PAGE_BYTES: u64 = 65_536;
 
-/// Reports the node's resources, and any drift in limits or stored rows.
+/// Reports the node's CPU and memory, the containers whose actual limits differ from their spec,
+/// and damaged workload rows in the store.
 pub fn show_resources(backend: &dyn Backend) -> ApiResult<Reply> {
     Ok(Reply::ok(&inspect(backend)?.0))
 }
 
-/// Reports as [`show_resources`] does, and also reapplies the limits and rewrites the rows of the
-/// affected workloads.
+/// Reports the node's resources like [`show_resources`], and also reapplies container limits that
+/// differ from the spec and rewrites damaged workload rows in the store.
 pub fn fix_resources(backend: &dyn Backend) -> ApiResult<Reply> {
     let (report, drifted) = inspect(backend)?;
     if !drifted.is_empty() {
@@ -34,7 +35,8 @@ pub fn fix_resources(backend: &dyn Backend) -> ApiResult<Reply> {
     Ok(Reply::ok(&NodeResources { fixed: true, ..report }))
 }
 
-/// Returns the report, and the workloads whose limits have drifted or whose row is damaged.
+/// Returns the report on the node's resources, and the workloads whose container limits differ from
+/// the spec or whose row in the store is damaged.
 fn inspect(backend: &dyn Backend) -> ApiResult<(NodeResources, Vec<Uid>)> {
     let capacity = &backend.identity().capacity;
     let mut workloads = backend.workloads();

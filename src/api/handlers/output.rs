@@ -20,8 +20,8 @@ struct Run {
 }
 
 /// Streams the output of the workload `name` across restarts until it finishes. With
-/// `one_off_only`, the stream also ends if a deploy turns the one-off run into a regular workload.
-/// Fails if the workload does not exist.
+/// `one_off_only`, the stream also ends if the workload was created by `bargee run` and a deploy
+/// turns it into a regular workload. Fails if the workload does not exist.
 pub fn send(context: &RequestContext, name: &str, one_off_only: bool) -> ApiResult<()> {
     let uid = find(context.backend(), name)?.uid.clone();
     context.stream_response(FRAMES_CONTENT_TYPE, |body| follow(body, &uid, one_off_only));
@@ -99,7 +99,8 @@ fn send_log(
         match log.next(&mut buffer) {
             Ok(None) => return Ok(true),
             Ok(Some((stdcopy::SERVER, _))) if follow => return Ok(false),
-            // The engine reported an error partway through the log, and a retry would hit it again.
+            // The engine reported an error partway through the container's log. Give up, because a
+            // retry would hit the error again.
             Ok(Some((stdcopy::SERVER, length))) => {
                 let message = log.read_text(&buffer[..length], LOG_CHUNK_BYTES);
                 return give_up(message.unwrap_or_default().trim_end());

@@ -13,19 +13,20 @@ use crate::os::clock;
 /// slowly.
 pub struct TimedReader<'a> {
     connection: &'a Connection,
-    /// Bytes received but not yet consumed. Any left over after the body belong to the next
-    /// request.
+    /// Bytes received from the client but not yet consumed. Any left over after the request body
+    /// belong to the next request.
     unread: &'a mut Vec<u8>,
     /// Whether the client is still waiting for `100 Continue` before it sends the body.
     needs_continue: bool,
-    /// Whether long pauses in the body are allowed. True for image archives, which may come over a
-    /// slow link or from a slow program.
+    /// Whether the client may pause for long while sending the request body. True for image
+    /// archives, which may come over a slow link or from a slow program.
     may_pause: bool,
     deadline_ms: u64,
 }
 
 impl<'a> TimedReader<'a> {
-    /// Creates a reader for the body that follows `head`. The `route` determines the timeout.
+    /// Creates a reader for the HTTP request body that follows `head`. The `route` determines the
+    /// timeout.
     pub fn new(
         connection: &'a Connection,
         unread: &'a mut Vec<u8>,
@@ -59,8 +60,8 @@ impl Read for TimedReader<'_> {
             };
             let mut chunk = [0; LOG_CHUNK_BYTES];
             let count = self.connection.receive(&mut chunk, deadline_ms)?;
-            // Each received byte extends the deadline by 1 ms. The extension is capped, so a client
-            // cannot send a fast burst and then stall for long.
+            // Each received byte extends the deadline for the request body by 1 ms. The extension
+            // is capped, so a client cannot send a fast burst and then stall for long.
             self.deadline_ms =
                 (self.deadline_ms + count as u64).min(clock::boot_ms() + 3 * BODY_TIMEOUT_MS);
             self.unread.extend_from_slice(&chunk[..count]);
@@ -77,7 +78,8 @@ pub struct BodyReader<R> {
     source: R,
     /// Bytes still to be read from the request body, or from the current chunk.
     remaining: u64,
-    /// Whether another chunk follows, even if it is only the final empty one.
+    /// Whether another chunk of the chunked request body follows, even if it is only the final
+    /// empty one.
     has_more_chunks: bool,
     is_first_chunk: bool,
 }
@@ -90,7 +92,7 @@ impl<R: Read> BodyReader<R> {
         Self { source, remaining, has_more_chunks, is_first_chunk: true }
     }
 
-    /// Returns the underlying reader.
+    /// Returns the underlying reader from which the request body is read.
     pub fn into_source(self) -> R {
         self.source
     }

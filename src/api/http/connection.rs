@@ -24,7 +24,7 @@ pub struct Connection {
 const NONBLOCKING_FLAGS: MsgFlags = MsgFlags::MSG_DONTWAIT.union(MsgFlags::MSG_NOSIGNAL);
 
 impl Connection {
-    /// Wraps an accepted socket.
+    /// Creates an API client connection from an accepted socket.
     pub fn new(socket: OwnedFd) -> Self {
         Self { socket, cancel: Cancel::default() }
     }
@@ -74,7 +74,7 @@ impl Connection {
 
     /// Shuts down the write side of the socket, so that the client sees end of stream.
     pub fn shutdown_write(&self) {
-        // The shutdown fails only if the connection is already closed.
+        // Shutting down the socket's write side fails only if the connection is already closed.
         let _ = socket::shutdown(self.socket.as_raw_fd(), socket::Shutdown::Write);
     }
 

@@ -18,7 +18,8 @@ pub struct RequestHead {
     pub is_http_1_0: bool,
     /// Whether the connection closes after this request.
     pub closes_connection: bool,
-    /// The framing of the body, from `Content-Length` or `Transfer-Encoding`.
+    /// How the length of the request body is determined, from `Content-Length` or
+    /// `Transfer-Encoding`.
     pub length: BodyLength,
     /// Whether the `Content-Type` header is `application/json`.
     pub is_json: bool,
@@ -37,9 +38,9 @@ pub struct RequestHead {
 /// How the length of a request body is determined.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BodyLength {
-    /// The body has exactly this many bytes.
+    /// The request body has exactly this many bytes.
     Fixed(u64),
-    /// The body uses chunked transfer encoding.
+    /// The request body uses chunked transfer encoding.
     Chunked,
 }
 

@@ -28,7 +28,7 @@ impl Reply {
         Self::json(200, body)
     }
 
-    /// Creates a 200 response that lists `items`.
+    /// Creates a 200 response whose JSON body lists `items`.
     pub fn list<T: Serialize>(items: impl IntoIterator<Item = T>) -> Self {
         Self::ok(&wire::List { items: items.into_iter().collect() })
     }

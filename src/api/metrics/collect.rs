@@ -31,7 +31,7 @@ pub struct Family {
 
 #[derive(Debug)]
 pub enum Values {
-    /// A single value for the whole node, or `None` if it is unknown.
+    /// A metric with a single value for the whole node, or `None` if the value is unknown.
     Node(Option<f64>),
     /// One value for each workload to which the metric applies.
     Workloads(Vec<(WorkloadKey, f64)>),

@@ -35,7 +35,7 @@ const TCP_LISTENER_KEY: u64 = 2;
 struct Acceptor {
     local: UnixListener,
     network: Option<TcpListener>,
-    /// Connections held by the acceptor, oldest first.
+    /// The client connections that the acceptor thread is watching, oldest first.
     connections: BTreeMap<u64, PendingConnection>,
     last_number: u64,
     /// A reserved file descriptor. When the process runs out of descriptors, it is released briefly
@@ -86,8 +86,8 @@ impl Acceptor {
     /// Waits for socket events and handles them, then closes timed-out connections. Returns false
     /// when the acceptor should stop.
     fn poll_once(&mut self) -> bool {
-        // Reopen the spare descriptor if it is missing: another thread may have taken its slot
-        // while it was released.
+        // Reopen the file descriptor reserved for rejecting clients when descriptors run out. It
+        // may be missing because another thread opened a file while it was released.
         self.spare_fd = self.spare_fd.take().or_else(open_spare_fd);
         let deadline_ms = self.connections.values().map(|pending| pending.deadline_ms).min();
         let wait = deadline_ms.map(|deadline_ms| deadline_ms.saturating_sub(clock::boot_ms()));
@@ -158,7 +158,8 @@ impl Acceptor {
         self.spare_fd = open_spare_fd();
     }
 
-    /// Starts watching a connection, under a new number and with the timeout of its phase.
+    /// Registers a client connection with epoll under a new key, and sets its deadline: the
+    /// keep-alive timeout if it is idle, or else the header timeout.
     fn add(&mut self, mut pending: PendingConnection) {
         self.evict_if_full(pending.listener);
         if matches!(pending.phase, Phase::Closing { .. }) {
@@ -249,8 +250,8 @@ impl Acceptor {
         match admitted {
             Ok(request) => self.spawn_request_thread(pending, request),
             Err(error) => {
-                // Log at debug level only, so that unauthenticated clients cannot fill the log or
-                // wear out the flash storage.
+                // Log rejected requests at debug level only, so that unauthenticated clients cannot
+                // fill the log or wear out the flash storage.
                 log::debug!("API: rejected request from {}: {}", pending.peer, error.code.as_str());
                 send_error(&pending.connection, error);
                 self.add(PendingConnection { unread: vec![], phase: Phase::CLOSING, ..pending });
@@ -271,7 +272,7 @@ impl Acceptor {
     }
 }
 
-/// Sends `error` as far as possible without blocking.
+/// Sends the client as much of the error response as is possible without blocking.
 fn send_error(connection: &Connection, error: ApiError) {
     let _ = connection.send_with_timeout(&Reply::from(error).into_final_bytes(), 0);
 }

@@ -25,7 +25,7 @@ pub struct UnaryRequest {
     pub peer: String,
     pub role: Role,
     pub head: RequestHead,
-    /// The route, or the error to respond with if the request matches none.
+    /// The request's route, or the error to respond with if the request matches no route.
     pub route: ApiResult<UnaryRoute>,
     pub body: Vec<u8>,
 }
@@ -40,7 +40,8 @@ pub struct PendingConnection {
     /// Bytes received from the client that have not been parsed yet.
     pub unread: Vec<u8>,
     pub phase: Phase,
-    /// When the current phase times out, in milliseconds on the boot clock.
+    /// When the acceptor thread stops waiting for the client and closes the connection, in
+    /// milliseconds on the boot clock.
     pub deadline_ms: u64,
 }
 
@@ -51,9 +52,9 @@ pub enum Phase {
     ReadingHead,
     /// Keeping the connection alive in case the client sends another request.
     Idle,
-    /// Discarding input, and counting its bytes, until the client disconnects. Closing a socket
-    /// with unread input would reset the connection, and the client could lose the last
-    /// response.
+    /// The connection is closing: its input is counted and discarded until the client disconnects.
+    /// Closing a socket with unread input would reset the connection, and the client could lose the
+    /// last response.
     Closing { discarded: usize },
 }
 
@@ -88,8 +89,8 @@ impl AcceptorHandle {
 
     /// Returns a connection to the acceptor thread after its response has been sent.
     pub fn return_connection(&self, pending: PendingConnection) {
-        // Only connections of streaming requests are registered with epoll here, so a failure is
-        // expected for the others.
+        // Only connections of streaming requests are still registered with epoll after their
+        // response, so deregistering any other connection is expected to fail.
         let _ = self.epoll.delete(&*pending.connection);
         if let Some(returned) = &mut *self.returned.lock() {
             returned.push(pending);
@@ -97,10 +98,10 @@ impl AcceptorHandle {
         self.wake();
     }
 
-    /// Takes the connections that were returned since the last call. Returns `None` once the
-    /// acceptor has been told to stop.
+    /// Takes the connections that request threads have handed back to the acceptor thread since the
+    /// last call. Returns `None` once the acceptor has been told to stop.
     pub fn take_returned(&self) -> Option<Vec<PendingConnection>> {
-        // Reading the eventfd fails only if no wakeup is pending.
+        // Reading the eventfd that wakes the acceptor thread fails only if no wakeup is pending.
         let _ = self.wakeup.read();
         self.returned.lock().as_mut().map(std::mem::take)
     }
@@ -112,7 +113,8 @@ impl AcceptorHandle {
     }
 
     fn wake(&self) {
-        // Writing to the eventfd fails only if a wakeup is already pending.
+        // Writing to the eventfd that wakes the acceptor thread fails only if a wakeup is already
+        // pending.
         let _ = self.wakeup.write(1);
     }
 }

@@ -1,5 +1,5 @@
 //! The hardened HTTP front end. It shields tiny_http, which has no timeouts, trusts any declared
-//! length, and aborts the process on some.
+//! body length, and aborts the process on some lengths.
 //!
 //! A single acceptor thread accepts connections, reads request heads and rejects bad requests. Only
 //! a complete, authorized request gets its own thread, which reads the body and either streams the

@@ -15,8 +15,8 @@ use crate::limits::MAX_HEADERS;
 /// Response headers that are forwarded from tiny_http to the client.
 const FORWARDED_HEADERS: [&str; 4] = ["Content-Type", "Content-Length", "Retry-After", "Allow"];
 
-/// Sends tiny_http's response to `request` to the client, and returns the next phase of the
-/// connection.
+/// Passes `request` to the internal tiny_http server and relays the response to the client. Returns
+/// whether the connection stays open or closes.
 ///
 /// # Errors
 /// Fails if tiny_http gave no response. Nothing has been sent to the client in that case.
@@ -36,7 +36,8 @@ pub(super) fn proxy(
     Ok(if client.send(&response).is_ok() { next } else { Phase::CLOSING })
 }
 
-/// Replaces the head of tiny_http's response with the one for the client.
+/// Replaces the status line and headers of the internal tiny_http server's response with those to
+/// send to the API client.
 fn replace_head(mut response: Vec<u8>, next: Phase) -> io::Result<Vec<u8>> {
     let mut headers = [EMPTY_HEADER; MAX_HEADERS];
     let mut head = httparse::Response::new(&mut headers);

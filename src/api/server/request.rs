@@ -1,4 +1,5 @@
-//! Serves one admitted request on its own thread.
+//! Serves one API request on its own thread, after it has passed authorization and the limits on
+//! size and concurrency.
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ pub struct AdmittedRequest {
     number: u64,
     head: RequestHead,
     principal: Principal,
-    /// The route, or the error to respond with if the request matches none.
+    /// The request's route, or the error to respond with if the request matches no route.
     route: ApiResult<Route>,
     permits: Permits,
 }
@@ -63,18 +64,20 @@ impl AdmittedRequest {
             Ok(phase) if !connection.cancel.is_cancelled() => phase,
             Ok(_) => Phase::CLOSING,
             Err(error) => {
-                // A send failure means that the client is gone and needs no response.
+                // A failure to send the error response means that the client is gone and needs
+                // none.
                 let _ = connection.send(&Reply::from(error).into_final_bytes());
                 Phase::CLOSING
             }
         };
-        // Free the quota before the client can send its next request.
+        // Release the request's share of the concurrency quota before the client can send its next
+        // request.
         drop((active, self.permits));
         state.acceptor.return_connection(pending);
     }
 
-    /// Sends the response and returns the next phase of the connection. On error, nothing has been
-    /// sent.
+    /// Sends the response to an API request, and returns whether the connection stays open or
+    /// closes. On error, nothing has been sent.
     fn respond(&self, state: &ApiState, client: &mut PendingConnection) -> ApiResult<Phase> {
         let &Self { number, ref head, principal, ref route, ref permits } = self;
         let connection = &client.connection;
@@ -89,7 +92,8 @@ impl AdmittedRequest {
                 return dispatch::streaming(&context, route, body).map(|()| Phase::CLOSING);
             }
             Ok(Route::Unary(route)) => recovered.map(|()| route),
-            // A worker sends the error as an ordinary response, which keeps the connection usable.
+            // Pass a routing error to a worker thread, which sends it as an ordinary response and
+            // so keeps the connection usable.
             Err(error) => Err(error),
         };
         let (peer, role, body) = (client.peer.clone(), principal.role, decode::read(&mut body)?);
@@ -98,7 +102,8 @@ impl AdmittedRequest {
     }
 }
 
-/// Fails if the journal is still being replayed and `route` cannot be served until that finishes.
+/// Fails if the agent is still replaying its journal of unfinished container operations and `route`
+/// cannot be served until that finishes.
 fn require_recovered(state: &ApiState, route: &Route) -> ApiResult<()> {
     match state.backend.status().recovering {
         Some(ReplayProgress { done, total }) if !route.is_allowed_during_recovery() => {

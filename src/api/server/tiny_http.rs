@@ -31,7 +31,7 @@ pub(crate) struct TinyHttpServer {
     _directory: Option<File>,
     state: Mutex<State>,
     changed: Condvar,
-    /// The requests that no worker has picked up yet, by number.
+    /// The API requests that no tiny_http worker has picked up yet, by request number.
     waiting: Mutex<HashMap<u64, UnaryRequest>>,
 }
 
@@ -72,7 +72,8 @@ impl TinyHttpServer {
         read.map(|_| response)
     }
 
-    /// Takes the request that `proxied` stands for. Returns `None` if it has timed out.
+    /// Takes the full API request whose number is in the URL of the placeholder request `proxied`.
+    /// Returns `None` if the request has timed out.
     pub fn take_request(&self, proxied: &Request) -> Option<UnaryRequest> {
         let number = proxied.url().strip_prefix('/')?.parse().ok()?;
         self.waiting.lock().remove(&number)
@@ -90,20 +91,21 @@ impl TinyHttpServer {
             return result;
         }
         let mut state = self.state.lock();
-        // Another thread may have restarted the server while this one waited for the lock.
+        // Try to connect again: another thread may have restarted the tiny_http server while this
+        // thread waited for the lock.
         let result = connect();
         if state.is_stopped || !is_dead(&result) {
             return result;
         }
-        // Drop the old server first: dropping it unlinks the socket path, which would remove the
-        // new server's socket.
+        // Drop the old tiny_http server before starting a new one: dropping it unlinks the socket
+        // path, which would remove the new server's socket.
         shut_down(state.http.take());
         state.http = Some(listen(&self.socket)?);
         self.changed.notify_all();
         connect()
     }
 
-    /// Makes each worker thread exit after it finishes its current request.
+    /// Makes each API worker thread exit after it finishes its current request.
     pub fn stop(&self) {
         let mut state = self.state.lock();
         state.is_stopped = true;
@@ -111,7 +113,8 @@ impl TinyHttpServer {
         self.changed.notify_all();
     }
 
-    /// Waits for the next request. Returns `None` once the server has stopped.
+    /// Waits for the next request to the internal tiny_http server. Returns `None` once the server
+    /// has stopped.
     pub fn next_request(&self) -> Option<Request> {
         loop {
             let mut state = self.state.lock();

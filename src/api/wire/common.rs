@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// The envelope of every list response.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct List<T> {
-    /// All results. Lists are not paginated.
+    /// All items of a list response. Lists are not paginated.
     pub items: Vec<T>,
 }
 
@@ -16,6 +16,6 @@ pub(super) fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
 /// The response to a request that has been completed.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct MessageResponse {
-    /// A sentence that describes the result.
+    /// A sentence that describes the result of the API request.
     pub message: String,
 }

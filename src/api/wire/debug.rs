@@ -7,9 +7,9 @@ use super::common::is_zero;
 /// A thread dump or CPU profile of the agent.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 pub struct ThreadSamples {
-    /// Number of times that the threads were sampled.
+    /// Number of times that the agent's threads were sampled for the thread dump or CPU profile.
     pub rounds: u64,
-    /// The stacks that were seen while sampling.
+    /// The stack traces that were seen while sampling the agent's threads.
     pub items: Vec<StackSample>,
 }
 
@@ -17,10 +17,10 @@ pub struct ThreadSamples {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct StackSample {
-    /// The name of the thread.
+    /// The name of the agent thread whose stack was sampled.
     pub thread: String,
-    /// Kernel thread state: `R` (running), `S` (sleeping) or `D` (waiting for disk). Omitted in a
-    /// profile.
+    /// Kernel thread state in a thread dump: `R` (running), `S` (sleeping) or `D` (waiting for
+    /// disk). Omitted in a CPU profile.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state: String,
     /// CPU time used by the thread so far, in milliseconds. Omitted in a profile.

@@ -11,28 +11,29 @@ pub struct ApplyBody {
     pub files: Vec<ApplyFile>,
 }
 
-/// One manifest file.
+/// One manifest file in a request to apply manifests.
 #[derive(Serialize, Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyFile {
-    /// File name to use in error messages.
+    /// The manifest file's name, for use in error messages.
     pub name: String,
-    /// The file's contents, not yet parsed.
+    /// The manifest file's contents, not yet parsed.
     pub text: String,
 }
 
 /// The changes that applying manifests made, or would make in a dry run.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct Applied {
-    /// Revision of the desired state after this request. Every later read reflects at least this
-    /// revision.
+    /// The revision (count of changes) of the desired state after the manifests were applied. Every
+    /// later read reflects at least this revision.
     pub revision: u64,
-    /// The result for each workload, in the order of the manifests.
+    /// The result of applying each workload's manifest, in the order of the manifests.
     pub items: Vec<AppliedWorkload>,
-    /// The result for each registry. Omitted if the manifests define none.
+    /// The result of applying each image registry's manifest. Omitted if the manifests define no
+    /// registry.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub registries: Vec<AppliedRegistry>,
-    /// Warnings about settings that were accepted but may be unintended.
+    /// Warnings about manifest settings that were accepted but may be unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -42,7 +43,7 @@ pub struct Applied {
 pub struct AppliedRegistry {
     /// The name in the registry's manifest, which may differ from its host.
     pub name: String,
-    /// The kind of change: `created`, `updated` or `unchanged`.
+    /// How applying the manifest changed the image registry: `created`, `updated` or `unchanged`.
     pub change: Change,
 }
 
@@ -53,8 +54,9 @@ pub struct AppliedWorkload {
     pub key: String,
     /// The workload's unique ID, which stays the same across updates.
     pub uid: String,
-    /// The workload's generation after the change.
+    /// The workload's generation after its manifest was applied.
     pub generation: u64,
-    /// The kind of change: `created`, `replaced`, `updated`, `unchanged`, `started` or `removed`.
+    /// How applying the manifests changed the workload: `created`, `replaced`, `updated`,
+    /// `unchanged`, `started` or `removed`.
     pub change: Change,
 }

@@ -19,10 +19,11 @@ macro_rules! api_enum {
         $(#[$meta])*
         pub enum $name {
             $(
-                /// A value that is part of the API. See `docs/openapi.yaml`.
+                /// An enum value that the HTTP API defines. See `docs/openapi.yaml` for its
+                /// meaning.
                 $(#[$attribute])* $variant,
             )*
-            /// A value that this version of bargee does not know.
+            /// An enum value in an API response that this version of bargee does not know.
             #[default]
             #[serde(other)]
             Unknown,
@@ -45,12 +46,13 @@ macro_rules! api_enum {
 }
 
 api_enum! {
-    /// The first part of a workload's `State(Substate)`.
+    /// A workload's top-level state, such as `Running` in `Running(Ok)`.
     State { Pending, Running, Stopping, Stopped, Succeeded, Failed, }
 }
 
 api_enum! {
-    /// The second part of a workload's `State(Substate)`. `Failed(Unknown)` is a regular state.
+    /// A workload's substate, such as `Ok` in `Running(Ok)`. In `Failed(Unknown)`, `Unknown` is a
+    /// real substate and not the fallback for an unrecognized value.
     Substate {
         Initial, WaitingToStart, Starting, StartingFailed, Ok, Stopping, WaitingToStop,
         RequestedAtRuntime, DeleteFailed, ExecFailed, Lost,
@@ -90,7 +92,7 @@ api_enum! {
 }
 
 api_enum! {
-    /// The operation that a task carries out.
+    /// The operation that a background task carries out: a workload action or an image pull.
     #[serde(rename_all = "camelCase")]
     Action from task::TaskAction {
         Start, Stop, Restart, Rebuild, Kill, #[serde(rename = "rm")] Remove, Pull,
@@ -98,7 +100,7 @@ api_enum! {
 }
 
 api_enum! {
-    /// The state of a task.
+    /// The state of a background task, such as a workload stop or an image pull.
     #[serde(rename_all = "camelCase")]
     TaskState from task::TaskState { Pending, Running, Done, Failed, Superseded, }
 }

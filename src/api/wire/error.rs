@@ -7,16 +7,17 @@ use super::common::is_zero;
 /// A validation error in a manifest, with its location.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ManifestError {
-    /// The file name given by the client.
+    /// The name of the invalid manifest file, as given by the client.
     pub file: String,
-    /// Line number, starting at 1. Omitted if the error concerns the whole file.
+    /// The line of the error in the manifest file, starting at 1. Omitted if the error concerns the
+    /// whole file.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub line: usize,
     /// Path of the invalid field, such as `spec.ports[1]`. Omitted if the error concerns the whole
     /// document.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub field: String,
-    /// Describes the invalid value and what is allowed instead.
+    /// Describes the invalid manifest value and what is allowed instead.
     pub message: String,
 }
 

@@ -10,33 +10,36 @@ pub struct Transition {
     /// Sequence number, increasing over the life of the store, with a gap after a crash. Pass it as
     /// `?since=` to resume after this event.
     pub seq: u64,
-    /// Time of the transition, in Unix milliseconds.
+    /// Time of the workload's state transition, in Unix milliseconds.
     pub at: u64,
-    /// Time of the transition in milliseconds since the device booted. Unaffected by changes to the
-    /// wall clock.
+    /// Time of the workload's state transition in milliseconds since the device booted. Unaffected
+    /// by changes to the wall clock.
     pub uptime_ms: u64,
-    /// ID of the device boot during which the transition happened.
+    /// ID of the device boot during which the workload's state transition happened.
     pub boot_id: String,
-    /// The kind of event that caused the transition.
+    /// The kind of event that caused the workload's state transition.
     pub reason: TransitionReason,
     /// The unique ID of the workload that changed state.
     pub uid: String,
     /// The workload's `application/name`.
     pub key: String,
-    /// The workload's desired generation at the time of the transition.
+    /// The workload's desired generation at the time of the state transition.
     pub generation: u64,
-    /// The previous `State(Substate)`. Omitted for a new workload.
+    /// The workload's state before the transition, such as `Pending(Starting)`. Omitted for a new
+    /// workload.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub from: String,
-    /// The new `State(Substate)`, or `Removed` once the workload is gone.
+    /// The workload's state after the transition, such as `Running(Ok)`, or `Removed` once the
+    /// workload is gone.
     pub to: String,
-    /// Health after the transition. Omitted if the workload has no health check or is not running.
+    /// The workload's health after the state transition. Omitted if the workload has no health
+    /// check or is not running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<Health>,
-    /// The workload's status message at the time of the transition.
+    /// The workload's status message at the time of the state transition.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// ID of the container that the transition concerns, if any.
+    /// ID of the container that the workload's state transition concerns, if any.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub container_id: String,
 }

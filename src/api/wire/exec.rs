@@ -10,12 +10,12 @@ use super::common::is_zero;
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub struct ExecBody {
-    /// The program and its arguments.
+    /// The program to run in the container, and its arguments.
     pub command: Vec<String>,
-    /// Whether to attach the command's stdin.
+    /// Whether to attach the stdin of the command run in the container.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub stdin: bool,
-    /// Whether to allocate a terminal for the command.
+    /// Whether to allocate a terminal for the command run in the container.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub tty: bool,
     /// Terminal width in columns. Defaults to 80.
@@ -34,7 +34,7 @@ pub struct ExecControl {
     pub cols: u16,
     /// New terminal height in rows.
     pub rows: u16,
-    /// Whether the client has closed the command's stdin.
+    /// Whether the client has closed the exec command's stdin.
     pub eof: bool,
 }
 
@@ -46,7 +46,7 @@ pub struct ExecResult {
     /// not executable, 128 or more if a signal killed it. Omitted if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
-    /// Why the command's exit code is unknown.
+    /// Why the exec command's exit code is unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
 }
@@ -55,14 +55,14 @@ pub struct ExecResult {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct ExecSession {
-    /// Session ID, unique until the agent restarts.
+    /// The exec session's ID, unique until the agent restarts.
     pub id: u64,
-    /// The program and its arguments.
+    /// The program that the exec session runs, and its arguments.
     pub command: Vec<String>,
-    /// Whether the command has a terminal.
+    /// Whether the exec session's command has a terminal.
     pub tty: bool,
-    /// Address of the client that started the session, or `socket` for the Unix socket.
+    /// Address of the client that started the exec session, or `socket` for the Unix socket.
     pub client: String,
-    /// When the session started, in Unix milliseconds.
+    /// When the exec session started, in Unix milliseconds.
     pub started_at: u64,
 }

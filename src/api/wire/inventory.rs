@@ -12,7 +12,7 @@ pub struct Image {
     pub id: String,
     /// The image's tags, or its digest references if it has no tags.
     pub tags: Vec<String>,
-    /// Size in bytes, including layers shared with other images.
+    /// The image's size in bytes, including layers shared with other images.
     pub size: u64,
     /// When the image was built, in Unix milliseconds.
     #[serde(skip_serializing_if = "is_zero")]

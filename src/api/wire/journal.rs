@@ -6,40 +6,44 @@ use serde::{Deserialize, Serialize};
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct JournalEntry {
-    /// The entry's key in the store: `/wal/<node>/<seq in 20 digits>`.
+    /// The journal entry's key in the store: `/wal/<node>/<seq in 20 digits>`.
     pub key: String,
-    /// The entry's sequence number, which is never reused.
+    /// The journal entry's sequence number, which is never reused.
     pub seq: u64,
-    /// The entry type: `create-workload`, `replace-workload`, or an unrecognized value exactly as
-    /// stored.
+    /// The journal entry's type: `create-workload`, `replace-workload`, or an unrecognized value
+    /// exactly as stored.
     #[serde(rename = "type")]
     pub kind: String,
-    /// `create` or `remove`, for entry types that have a direction.
+    /// Whether the journaled operation was to `create` or `remove` a container. Omitted for entry
+    /// types that make no such distinction.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub direction: String,
-    /// The workload's UID. Omitted if the entry cannot be parsed.
+    /// The UID of the workload that the journal entry concerns. Omitted if the entry cannot be
+    /// parsed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub uid: String,
     /// The workload's `application/name`. Omitted if the workload no longer exists.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub workload: String,
-    /// Name of the container that replaying this entry may remove.
+    /// Name of the container that may be removed when the journal entry is replayed to clean up an
+    /// interrupted operation.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub container_name: String,
-    /// Name of the replacement container, for a `replace-workload` entry.
+    /// Name of the new container, if the journal entry records a container replacement
+    /// (`replace-workload`).
     #[serde(skip_serializing_if = "String::is_empty")]
     pub replacement_name: String,
-    /// When the entry was written, in Unix milliseconds.
+    /// When the journal entry was written, in Unix milliseconds.
     pub at: u64,
-    /// Number of replay attempts so far.
+    /// Number of attempts so far to replay the journal entry.
     pub attempts: u32,
-    /// Why the last replay attempt failed.
+    /// Why the last attempt to replay the journal entry failed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
-    /// Whether the current agent process wrote or claimed the entry, meaning that its operation is
-    /// in progress or being retried.
+    /// Whether the current agent process wrote or took over the journal entry, meaning that the
+    /// recorded container operation is in progress or being retried.
     pub claimed: bool,
-    /// The raw text of an entry that cannot be parsed. Omitted in lists.
+    /// The raw text of a journal entry that cannot be parsed. Omitted when entries are listed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub text: String,
 }

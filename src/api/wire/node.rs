@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeResources {
-    /// Number of CPUs.
+    /// Number of CPUs on the device.
     pub cpus: usize,
     /// Total memory that workloads may reserve, in bytes.
     pub memory: u64,
@@ -17,7 +17,8 @@ pub struct NodeResources {
     /// One message for each container limit that differs from its expected value, and for each
     /// damaged row in the store.
     pub differences: Vec<String>,
-    /// Whether the agent was asked to fix the differences by reapplying limits and rewriting rows.
+    /// Whether the agent was asked to reapply container limits that differ from their spec and to
+    /// rewrite damaged rows in the store.
     pub fixed: bool,
 }
 
@@ -25,7 +26,7 @@ pub struct NodeResources {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeUsage {
-    /// Total reserved memory, in bytes.
+    /// Sum of the memory reservations of all workloads, in bytes.
     pub memory_reservation: u64,
     /// Sum of the memory limits in bytes, excluding workloads without a limit.
     pub memory: u64,
@@ -41,13 +42,13 @@ pub struct NodeUsage {
 pub struct NodeWorkload {
     /// The workload's `application/name`.
     pub name: String,
-    /// Reserved memory, in bytes.
+    /// The workload's memory reservation, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_reservation: Option<u64>,
-    /// Memory limit, in bytes.
+    /// The workload's memory limit, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory: Option<u64>,
-    /// CPU limit, as a number of CPUs.
+    /// The workload's CPU limit, as a number of CPUs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpus: Option<f64>,
     /// The CPUs on which the workload may run, such as `0-1,3`.

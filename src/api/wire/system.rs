@@ -47,17 +47,19 @@ pub struct Status {
     pub event_stream: String,
     /// Number of workloads in each state, ignoring substates.
     pub counts: BTreeMap<String, usize>,
-    /// Number of rollouts in progress and unfinished one-off runs, per application.
+    /// Number of rollouts in progress and unfinished `bargee run` workloads, per application.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deploying: BTreeMap<String, usize>,
     /// How full the queue of unfinished background tasks is.
     pub queue: TaskQueue,
     /// The number of unresolved entries in the write-ahead journal of engine operations.
     pub journal: JournalCounts,
-    /// Present while reconciliation is paused.
+    /// The start and end of the current reconciliation pause. Omitted unless reconciliation is
+    /// paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quiesced: Option<QuiescePeriod>,
-    /// Progress of the journal replay, such as `3 of 12`. Omitted once the agent accepts changes.
+    /// Progress of replaying the journal of unfinished container operations at startup, such as `3
+    /// of 12`. Omitted once the agent accepts changes.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub recovering: String,
     /// The configured image registries.
@@ -74,13 +76,13 @@ pub struct Status {
 /// The period for which reconciliation is paused.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuiescePeriod {
-    /// When the pause began, in Unix milliseconds.
+    /// When the reconciliation pause began, in Unix milliseconds.
     pub since: u64,
     /// When reconciliation resumes automatically, in Unix milliseconds.
     pub until: u64,
 }
 
-/// The container engine, as of its last response.
+/// The container engine's name, version and reachability, as of its last response to the agent.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Engine {
@@ -107,9 +109,9 @@ pub struct Engine {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestsDirectory {
-    /// The directory's path on the agent's host.
+    /// The path of the manifests directory on the agent's host.
     pub directory: String,
-    /// Number of manifest files in the directory.
+    /// Number of manifest files in the manifests directory.
     pub files: usize,
     /// Number of manifest files that are still being written or have just changed.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -117,31 +119,33 @@ pub struct ManifestsDirectory {
     /// The first few directory entries that were ignored because they are not manifests.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ignored: Vec<String>,
-    /// Total number of ignored directory entries.
+    /// Total number of entries in the manifests directory that were ignored because they are not
+    /// manifests.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub ignored_count: usize,
 }
 
-/// The size and capacity of the task queue.
+/// The length and capacity of the queue of background tasks, such as workload stops and image
+/// pulls.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TaskQueue {
-    /// Number of unfinished tasks.
+    /// Number of unfinished background tasks, such as workload stops and image pulls.
     pub tasks: usize,
-    /// Maximum number of unfinished tasks. Further requests get HTTP 429.
+    /// Maximum number of unfinished background tasks. Further requests get HTTP 429.
     pub limit: usize,
 }
 
-/// The number of entries in the journal.
+/// The number of entries in the journal of unfinished container operations.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct JournalCounts {
-    /// Total number of journal entries.
+    /// Total number of entries in the journal of unfinished container operations.
     pub entries: usize,
     /// Number of journal entries that failed to replay or cannot be parsed.
     pub failing: usize,
 }
 
-/// Progress of the journal replay, sent as the details of the temporary error that requests get
-/// during recovery.
+/// Progress of replaying the journal of unfinished container operations at startup. Sent as the
+/// details of the temporary error that API requests get meanwhile.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecoveryProgress {
     /// Number of journal entries replayed so far.
@@ -159,12 +163,12 @@ impl fmt::Display for RecoveryProgress {
 /// A node-level problem or notice that needs the operator's attention.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Condition {
-    /// Machine-readable name of the condition.
+    /// Machine-readable name of the node condition, such as `EngineReplaced`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Human-readable description of the condition.
+    /// Human-readable description of the node condition.
     pub message: String,
-    /// When the condition began, in Unix milliseconds.
+    /// When the node condition began, in Unix milliseconds.
     pub since: u64,
 }
 
@@ -185,9 +189,9 @@ pub struct Version {
 /// The response of `/health/live` and `/health/ready`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct HealthResponse {
-    /// Whether the health check passed.
+    /// Whether the agent's liveness or readiness check passed.
     pub ok: bool,
-    /// Why the health check failed.
+    /// Why the agent's liveness or readiness check failed.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
 }

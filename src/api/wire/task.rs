@@ -9,10 +9,10 @@ use super::workload::PullProgress;
 /// The response when an action or an image pull has been accepted as a background task.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct Accepted {
-    /// ID of the task that performs the request.
+    /// ID of the background task that carries out the accepted API request.
     pub task: u64,
-    /// Revision of the desired state after this request. Every later read reflects at least this
-    /// revision.
+    /// The revision (count of changes) of the desired state after the request was accepted. Every
+    /// later read reflects at least this revision.
     pub revision: u64,
 }
 
@@ -23,14 +23,14 @@ pub struct Accepted {
 pub struct Task {
     pub id: u64,
     pub action: Action,
-    /// The workload's UID. Omitted for an image pull.
+    /// The UID of the workload that the background task acts on. Omitted for an image pull.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uid: String,
     /// The workload's `application/name`, or the image reference for a pull.
     pub key: String,
     pub state: TaskState,
-    /// Whether the task is blocked, either because reconciliation is paused or by the workloads in
-    /// `blockedBy`.
+    /// Whether the background task is blocked, either because reconciliation is paused or by the
+    /// dependent workloads listed in `blockedBy`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub blocked: bool,
     /// The dependent workloads that block a removal, as `application/name`.

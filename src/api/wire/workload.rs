@@ -30,7 +30,8 @@ pub struct Workload {
     pub observed_generation: u64,
     pub state: State,
     pub substate: Substate,
-    /// Why the workload is in its state. `state_info` says the same in a sentence.
+    /// Why the workload is in its current state, as one word such as `CrashLoopBackOff`. The
+    /// `state_info` field explains it in a sentence.
     pub reason: Reason,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state_info: String,
@@ -38,14 +39,15 @@ pub struct Workload {
     #[serde(skip_serializing_if = "is_zero")]
     pub quiesced: bool,
     pub runtime_state: RuntimeState,
-    /// When the engine last confirmed the state. Omitted if it has not done so yet.
+    /// When the engine last confirmed the workload's state. Omitted if it has not done so yet.
     #[serde(skip_serializing_if = "is_zero")]
     pub observed_at: u64,
     pub rollout: Rollout,
     /// Whether the manifest defines a health check. A check in the image does not count.
     #[serde(skip_serializing_if = "is_zero")]
     pub has_health_check: bool,
-    /// Omitted if the workload has no health check or is not running.
+    /// The result of the workload's health check. Omitted if the workload has no health check or is
+    /// not running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health: Option<Health>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -66,10 +68,10 @@ pub struct Workload {
     pub created_at: u64,
     #[serde(skip_serializing_if = "is_zero")]
     pub started_at: u64,
-    /// CPU usage in percent of one core.
+    /// The workload's CPU usage in percent of one core.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_usage: Option<f64>,
-    /// Memory usage in bytes.
+    /// The workload's memory usage in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_usage: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -121,21 +123,21 @@ impl Workload {
     }
 }
 
-/// The progress of a workload's desired generation.
+/// The progress of rolling out a workload's desired generation.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Rollout {
     /// How far the rollout has come.
     pub phase: RolloutPhase,
-    /// The generation that `phase` refers to.
+    /// The workload generation that is being, or was, rolled out.
     pub generation: u64,
 }
 
 /// The last change of resource limits that the engine rejected since the agent started.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct RejectedResize {
-    /// The generation that had the rejected limits.
+    /// The workload generation whose resource limits the engine rejected.
     pub generation: u64,
-    /// The engine's error.
+    /// The error with which the engine rejected the new resource limits.
     pub message: String,
 }
 
@@ -147,12 +149,13 @@ pub struct Dependency {
     pub name: String,
     /// The state that the dependency must reach: `running`, `healthy`, `succeeded` or `failed`.
     pub condition: String,
-    /// Whether the dependency currently meets the condition.
+    /// Whether the dependency is currently in the required state, such as `running` or `healthy`.
     pub met: bool,
     /// Whether the workload's start or update is waiting for this dependency.
     #[serde(skip_serializing_if = "is_zero")]
     pub awaited: bool,
-    /// The dependency's `State(Substate)`. Omitted if that workload does not exist.
+    /// The dependency's current state, such as `Running(Ok)`. Omitted if that workload does not
+    /// exist.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state: String,
     /// When the agent saw the dependency enter its current state, in Unix milliseconds.
@@ -171,11 +174,12 @@ pub struct Dependency {
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PullProgress {
-    /// Bytes downloaded so far.
+    /// Bytes of the image downloaded so far.
     pub done_bytes: u64,
-    /// Total bytes to download, or 0 if not known yet.
+    /// Total bytes that the image pull has to download, or 0 if not known yet.
     pub total_bytes: u64,
-    /// Milliseconds since the pull last made progress. Omitted unless the pause is unusually long.
+    /// Milliseconds since the image pull last made progress. Omitted unless the pause is unusually
+    /// long.
     #[serde(skip_serializing_if = "is_zero")]
     pub stalled_ms: u64,
 }
@@ -186,10 +190,10 @@ pub struct PullProgress {
 pub struct FailedUpdate {
     /// The generation that failed to roll out.
     pub generation: u64,
-    /// Why the update failed.
+    /// Why the workload's update failed.
     pub message: String,
-    /// Whether the agent retries the update automatically. If not, only a rebuild or a newer
-    /// generation triggers another attempt.
+    /// Whether the agent retries the failed update automatically. If not, only `bargee rebuild` or
+    /// a newer generation of the workload triggers another attempt.
     #[serde(default)]
     pub will_retry: bool,
     /// The last lines of output from the failed container.

@@ -13,13 +13,13 @@ const START_HINT: &str = "start the agent with `systemctl start bargee` or `barg
 pub(crate) enum ApiError {
     /// The agent responded with this HTTP error status.
     Rejected(u16, ErrorDetail),
-    /// The connection failed or the response was invalid.
+    /// The connection to the agent failed, or its response was invalid.
     NoResponse(CliError),
 }
 
 impl ApiError {
-    /// Converts the error, with `hint` replacing the default hint for a 404, which is about
-    /// workloads.
+    /// Converts an API error to a CLI error. For a 404, `hint` replaces the default hint, which
+    /// suggests listing workloads.
     pub(crate) fn with_not_found_hint(self, hint: &str) -> CliError {
         CliError::from(self).with_not_found_hint(hint)
     }
@@ -86,7 +86,8 @@ pub(crate) fn stream_error(stream: &str, error: &io::Error) -> CliError {
         .with_hint("run `bargee status` to check the agent and the container engine")
 }
 
-/// Returns true if the agent rejected a request because it is replaying its journal.
+/// Returns true if the agent rejected a request because it is still replaying its journal of
+/// unfinished container operations after a restart.
 pub(crate) fn is_recovering(detail: &ErrorDetail) -> bool {
     detail.read::<RecoveryProgress>().is_some()
 }
@@ -103,7 +104,8 @@ fn io_error_kind(error: &ureq::Error) -> Option<ErrorKind> {
 mod tests {
     use super::*;
 
-    /// Uses synthetic errors because tests may run as root, which is never denied access.
+    /// Checks the exit codes for socket errors. The errors are synthetic because tests may run as
+    /// root, which is never denied access to the socket.
     #[test]
     fn permission_denied_has_its_own_exit_code() {
         let exit = |kind: ErrorKind| {

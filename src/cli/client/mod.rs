@@ -27,7 +27,7 @@ pub(crate) fn workload_path(name: &str) -> String {
     format!("/v1/ms/{}", encode(name))
 }
 
-/// A method with its path and, for `Post`, a JSON body.
+/// An HTTP request to the agent: a method with its path and, for `Post`, a JSON body.
 #[derive(Clone, Copy)]
 pub(crate) enum Request<'a> {
     Get(&'a str),
@@ -41,7 +41,7 @@ enum ResponseKind {
     Stream,
 }
 
-/// Connects on the first request.
+/// The CLI's HTTP client for the agent's Unix socket. Connects on the first request.
 #[derive(Clone)]
 pub(crate) struct Client {
     agent: Agent,
@@ -75,7 +75,8 @@ impl Client {
         Ok(self.send(request, ResponseKind::Stream)?.into_body().into_reader())
     }
 
-    /// Streams `source` as the request body. `source_error` converts an error in reading it.
+    /// Posts a request whose body is streamed from `source`, and parses the JSON response.
+    /// `source_error` converts a failure to read `source` into a CLI error.
     pub(crate) fn upload<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -93,8 +94,8 @@ impl Client {
         }
     }
 
-    /// Posts `json` and upgrades to a bidirectional stream. Also returns the bytes that arrived
-    /// together with the response headers.
+    /// Posts `json` to the agent and upgrades the connection to a bidirectional stream. Also
+    /// returns the bytes that arrived together with the response headers.
     pub(crate) fn upgrade(
         &self,
         path: &str,
@@ -142,7 +143,8 @@ impl Client {
                 self.agent.configure_request(builder.body(body)?).timeout_global(timeout)
             }
             ResponseKind::Stream => {
-                // With `close`, a truncated stream is distinguishable from a complete one.
+                // With `Connection: close`, a truncated streaming response is distinguishable from
+                // a complete one.
                 let request = builder.header("connection", "close").body(body)?;
                 self.agent.configure_request(request).timeout_recv_response(timeout)
             }

@@ -1,4 +1,5 @@
-//! `bargee adopt`.
+//! Implements `bargee adopt`, which takes over existing containers after the agent's store was
+//! lost.
 
 use clap::builder::NonEmptyStringValueParser;
 

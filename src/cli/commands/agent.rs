@@ -24,9 +24,9 @@ pub(crate) struct Args {
 /// The flags of `bargee agent`, which override the environment and the config file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AgentFlags {
-    /// The value of `--config`.
+    /// The path of the config file, from the `--config` flag.
     pub config: Option<PathBuf>,
-    /// Overrides of individual settings.
+    /// The agent settings that command-line flags override.
     pub overrides: Flags,
 }
 

@@ -1,4 +1,4 @@
-//! `bargee completion`.
+//! Implements `bargee completion`, which prints a shell completion script.
 
 use clap_complete::Shell;
 
@@ -21,7 +21,8 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) fn run(self, mut cli: clap::Command, io: &mut Io) -> Result {
-        // `generate` panics on write errors such as a closed pipe, so it writes to a buffer.
+        // `clap_complete::generate` panics on write errors such as a closed pipe, so write the
+        // completion script to a buffer first.
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut cli, "bargee", &mut script);
         io.print(&String::from_utf8_lossy(&script))

@@ -1,4 +1,5 @@
-//! `bargee config`. Loads the configuration locally, as the agent would.
+//! Implements `bargee config`, which checks or shows the agent's configuration. Loads the
+//! configuration locally, as the agent would.
 
 use serde::{Serialize, Serializer, ser::SerializeMap};
 
@@ -45,8 +46,8 @@ impl Command {
     }
 }
 
-/// Serializes dotted keys as nested maps, so that the output is a valid config file. The keys of a
-/// section must be adjacent.
+/// Serializes settings with dotted keys, such as `log.level`, as nested maps, so that the output is
+/// a valid config file. The keys of a section must be adjacent.
 struct Nested<'a>(Vec<(&'a str, &'a str)>);
 
 impl Serialize for Nested<'_> {

@@ -1,4 +1,4 @@
-//! `bargee confirm`.
+//! Implements `bargee confirm`, which acknowledges a node condition that blocks reconciliation.
 
 use crate::api::http::query::encode;
 use crate::cli::context::Context;

@@ -1,5 +1,6 @@
-//! `bargee debug`. The agent reports raw addresses; this command resolves them with the symbols of
-//! an unstripped build, which does not have to be on the device.
+//! Implements `bargee debug`, which shows the agent's thread stacks or a CPU profile. The agent
+//! reports raw addresses; this command resolves them with the symbols of an unstripped build, which
+//! does not have to be on the device.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -97,12 +98,13 @@ impl Command {
     }
 }
 
-/// Function names by start address. `None` marks a data symbol, which ends the preceding function.
+/// A binary's symbol table: function names by start address. `None` marks a data symbol, which ends
+/// the preceding function.
 #[derive(Default)]
 struct Symbols(BTreeMap<u64, Option<String>>);
 
 impl Symbols {
-    /// Uses `nm`, which can read binaries of any architecture.
+    /// Reads the symbol table of `binary` with `nm`, which can read binaries of any architecture.
     fn read(binary: &Path) -> Result<Self> {
         let mut nm = process::Command::new("nm");
         let output = nm.args(["--demangle", "--defined-only"]).arg(binary).output();
@@ -121,7 +123,8 @@ impl Symbols {
     /// Returns the functions of `stack`, innermost first. Unknown functions appear as addresses.
     fn resolve(&self, stack: &StackSample) -> Vec<String> {
         let resolve = |(depth, address): (usize, &u64)| {
-            // A return address points after the call, possibly into the next function.
+            // Look up a stack frame's return address minus one, because the address points after
+            // the call and possibly into the next function.
             let call_site = address.saturating_sub(u64::from(depth > 0));
             match self.0.range(..=call_site).next_back() {
                 Some((_, Some(name))) => name.clone(),
@@ -136,7 +139,8 @@ fn parse_nm_line(line: &str) -> Option<(u64, Option<String>)> {
     let mut fields = line.splitn(3, ' ');
     let (address, kind, name) = (fields.next()?, fields.next()?, fields.next()?);
     let is_function = "tTwWi".contains(kind);
-    // ARM mapping symbols such as `$x` and `$d` occur inside functions.
+    // Skip ARM mapping symbols such as `$x` and `$d`: they occur inside functions and would hide
+    // the function's name.
     if is_function && name.starts_with('$') {
         return None;
     }
@@ -161,7 +165,7 @@ fn print_threads(cx: &mut Context, stacks: &ThreadSamples, symbols: &Symbols) ->
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Samples {
-    /// Samples in the function or in anything that it called.
+    /// The number of CPU profile samples in a function or in anything that it called.
     total: u64,
     own: u64,
 }
@@ -175,7 +179,7 @@ fn print_profile(cx: &mut Context, stacks: &ThreadSamples, symbols: &Symbols) ->
         if let Some(innermost) = names.first() {
             functions.entry(innermost.clone()).or_default().own += stack.samples;
         }
-        // A recursive function counts once per stack.
+        // In the CPU profile's totals, a recursive function counts only once per sampled stack.
         for name in BTreeSet::from_iter(names) {
             functions.entry(name).or_default().total += stack.samples;
         }
@@ -191,7 +195,8 @@ fn print_profile(cx: &mut Context, stacks: &ThreadSamples, symbols: &Symbols) ->
     cx.io.println("")?;
     cx.print_table(["SHARE", "THREAD"], rows.collect())?;
 
-    // Library functions that only call other functions would crowd out the interesting ones.
+    // Omit library functions that only call other functions from the CPU profile, because they
+    // would crowd out the interesting ones.
     functions.retain(|name, samples| samples.own > 0 || name.contains("bargee"));
     let mut ranked: Vec<_> = functions.into_iter().collect();
     ranked.sort_by_key(|(_, samples)| *samples);

@@ -1,4 +1,4 @@
-//! `bargee deploy`.
+//! Implements `bargee deploy`, which creates or updates workloads from manifests.
 
 use std::path::PathBuf;
 

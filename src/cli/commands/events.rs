@@ -1,4 +1,4 @@
-//! `bargee events`.
+//! Implements `bargee events`, which shows workload state changes.
 
 use std::io::{self, BufRead, BufReader};
 
@@ -34,7 +34,7 @@ impl Args {
         let mut last_seq = self.since;
         for line in BufReader::new(cx.stream(Request::Get(&path))?).lines() {
             let line = line.map_err(read_error)?;
-            // Empty lines are keep-alives.
+            // Empty lines in the agent's event stream are keep-alives.
             if line.is_empty() {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! `bargee exec`.
+//! Implements `bargee exec`, which runs a command in a running workload.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::Shutdown;
@@ -101,8 +101,8 @@ impl Args {
     }
 }
 
-/// Makes termination signals close the connection instead of killing the process, so that the
-/// terminal mode is restored. The returned cell receives the signal number.
+/// Makes termination signals close the `bargee exec` connection instead of killing the process, so
+/// that the terminal mode is restored. The returned cell receives the signal number.
 fn disconnect_on_signal(stream: &UnixStream) -> io::Result<Arc<OnceLock<i32>>> {
     let stream = stream.try_clone()?;
     let caught = Arc::new(OnceLock::new());
@@ -114,8 +114,8 @@ fn disconnect_on_signal(stream: &UnixStream) -> io::Result<Arc<OnceLock<i32>>> {
     Ok(caught)
 }
 
-/// Sends frames to the agent from several threads. Send errors are not reported, because a broken
-/// connection also ends the output.
+/// Sends the input of `bargee exec` (stdin and terminal resizes) to the agent from several threads.
+/// Send errors are not reported, because a broken connection also ends the output.
 #[derive(Clone)]
 struct InputSender(Arc<Mutex<UnixStream>>);
 
@@ -127,8 +127,9 @@ impl InputSender {
         })
     }
 
-    /// Reads the process's real stdin: a blocking read cannot be canceled, so this thread may
-    /// outlive the borrowed `Io`.
+    /// Forwards stdin to the command in the container. Reads the process's real stdin instead of
+    /// the CLI's borrowed `Io`, because a blocking read cannot be canceled and this thread may
+    /// outlive the borrow.
     fn forward_stdin(self) -> io::Result<()> {
         let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
         loop {
@@ -149,7 +150,7 @@ impl InputSender {
     }
 }
 
-/// Copies the command's output to stdout and stderr until the frame with the exit status.
+/// Copies an exec command's output to stdout and stderr, until the agent sends the exit status.
 fn copy_output(stream: impl Read, io: &mut Io) -> Result {
     let read_error = |error: io::Error| stream_error("the command's output", &error);
     let mut frames = Frames::new(stream);

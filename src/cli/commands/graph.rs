@@ -1,4 +1,4 @@
-//! `bargee graph`.
+//! Implements `bargee graph`, which shows the dependencies between workloads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,8 @@ impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let mut workloads = WorkloadsByKey::new();
         for workload in cx.get::<List<Workload>>("/v1/ms")?.items {
-            // A workload that is being removed can share its key with its replacement.
+            // A workload that is being removed can share its `application/name` with its
+            // replacement. The dependency graph shows the replacement.
             if workload.desired_state != DesiredState::Deleted
                 || !workloads.contains_key(&workload.key())
             {
@@ -54,14 +55,15 @@ struct Graph<'a> {
 #[derive(Serialize)]
 struct Node<'a> {
     name: &'a str,
-    /// `None` for a dependency that does not exist.
+    /// The workload's state in the dependency graph, or `None` for a dependency that does not
+    /// exist.
     #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     health: Option<Health>,
 }
 
-/// `from` depends on `to`.
+/// An edge of the dependency graph: workload `from` depends on workload `to`.
 #[derive(Serialize)]
 struct Edge<'a> {
     from: &'a str,
@@ -88,7 +90,8 @@ impl<'a> Graph<'a> {
         Self { workloads: nodes, dependencies: edges }
     }
 
-    /// Renders the graph for Graphviz. Missing workloads and unmet dependencies are dashed.
+    /// Renders the dependency graph for Graphviz. Missing workloads and unmet dependencies are
+    /// dashed.
     fn to_dot(&self) -> String {
         let escape = |text: &str| sanitize(text).replace('\\', "\\\\").replace('"', "\\\"");
         let mut dot = String::from("digraph bargee {\n  node [shape=box];\n");
@@ -118,7 +121,9 @@ impl<'a> Tree<'a> {
     fn render(workloads: &'a WorkloadsByKey) -> String {
         let dependencies = workloads.values().flat_map(|workload| &workload.dependencies);
         let depended_on: BTreeSet<_> = dependencies.map(|dependency| &dependency.name).collect();
-        // The agent rejects cycles, but one would have no root, so the other workloads follow.
+        // Print the roots of the dependency tree first, then any workload not yet shown. The agent
+        // rejects dependency cycles, but a cycle would have no root and would otherwise be left
+        // out.
         let (roots, others): (Vec<_>, Vec<_>) =
             workloads.keys().partition(|name| !depended_on.contains(name));
         let mut tree = Self { workloads, expanded: BTreeSet::new(), text: String::new() };
@@ -130,7 +135,8 @@ impl<'a> Tree<'a> {
         tree.text
     }
 
-    /// Completes the current line with a workload, then adds its dependencies below it.
+    /// Completes the current line of the dependency tree with a workload's name and state, then
+    /// adds its dependencies below it.
     fn add(&mut self, name: &'a str, suffix: &str, indent: &str) {
         let workload = self.workloads.get(name);
         let state = workload.map_or_else(|| "missing".to_owned(), Workload::state_and_health);

@@ -1,4 +1,4 @@
-//! `bargee image`.
+//! Implements `bargee image`, which lists, pulls, loads, removes and prunes images.
 
 use std::cmp::Reverse;
 use std::fs::File;
@@ -143,7 +143,8 @@ fn load(cx: &mut Context, file: &Path) -> Result {
     let result = cx.client.upload("/v1/images:load", &mut archive, read_error);
     drop(archive);
     let loaded: List<Image> = result.map_err(|error| match error {
-        // The default hint blames the engine, but the archive is just as likely to be the cause.
+        // Omit the default hint for a 503, which blames the engine: an invalid image archive is
+        // just as likely to be why loading failed.
         ApiError::Rejected(503, detail) => CliError::failed(detail.message),
         error => error.into(),
     })?;

@@ -1,4 +1,4 @@
-//! `bargee inspect`.
+//! Implements `bargee inspect`, which shows the full status and manifest of workloads.
 
 use crate::api::wire::Workload;
 use crate::cli::client::workload_path;

@@ -1,4 +1,5 @@
-//! `bargee journal`.
+//! Implements `bargee journal`, which inspects and repairs the journal of unfinished container
+//! operations.
 
 use crate::api::wire::{JournalEntry, List};
 
@@ -89,7 +90,8 @@ fn fetch(cx: &mut Context, seq: u64) -> Result<JournalEntry> {
     cx.get(&format!("/v1/journal/{seq}")).map_err(|error| error.with_not_found_hint(LIST_HINT))
 }
 
-/// Falls back to the UID if the workload no longer exists.
+/// Returns the name of the workload that a journal entry concerns, or its UID if the workload no
+/// longer exists.
 fn workload_name(entry: &JournalEntry) -> &str {
     if entry.workload.is_empty() { &entry.uid } else { &entry.workload }
 }

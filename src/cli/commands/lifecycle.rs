@@ -88,7 +88,8 @@ impl Command {
             completed: Vec::new(),
             errors: ErrorCollector::default(),
         };
-        // A second request for the same workload would supersede the first.
+        // Skip duplicate workload names, because a second request for the same workload would
+        // supersede the first.
         let mut seen = BTreeSet::new();
         for name in names.iter().filter(|name| seen.insert(*name)) {
             batch.submit(cx, name)?;
@@ -151,21 +152,24 @@ struct SubmittedTask<'a> {
     accepted_ms: u64,
 }
 
-/// The tasks of one command. A failure for one workload does not stop the others.
+/// The background tasks that one command, such as `bargee stop`, submits for its workloads. A
+/// failure for one workload does not stop the others.
 struct Batch<'a> {
     command: &'a Command,
     wait: bool,
-    /// Tasks that have not been waited for yet, oldest first.
+    /// The tasks submitted to the agent that the command has not yet waited for, oldest first.
     submitted: VecDeque<SubmittedTask<'a>>,
-    /// Collected only for JSON and YAML output.
+    /// The finished background tasks, collected only for JSON and YAML output.
     completed: Vec<Task>,
     errors: ErrorCollector,
 }
 
 impl<'a> Batch<'a> {
-    /// Submits the action for one workload, retrying while the agent's task queue is full.
+    /// Asks the agent to perform the command's action, such as a stop, on one workload. Retries
+    /// while the agent's task queue is full.
     fn submit(&mut self, cx: &mut Context, name: &'a str) -> Result {
-        // The agent remembers a limited number of finished tasks, so collect results in time.
+        // The agent remembers a limited number of finished tasks, so collect the oldest task's
+        // result before submitting more.
         if self.wait && self.submitted.len() >= limits::TASK_QUEUE {
             self.wait_for_oldest(cx)?;
         }

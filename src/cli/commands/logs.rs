@@ -1,4 +1,4 @@
-//! `bargee logs`.
+//! Implements `bargee logs`, which shows the logs of a workload.
 
 use std::io::{ErrorKind, Read};
 
@@ -79,7 +79,8 @@ impl Args {
             };
             path += &format!("&since={unix_ms}");
         }
-        // Not `io::copy`: each chunk must be flushed, and read and write errors differ.
+        // Copy the log to stdout without `io::copy`, because each chunk must be flushed, and read
+        // errors must be reported differently from write errors.
         let mut log = cx.stream(Request::Get(&path))?;
         let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
         loop {

@@ -1,5 +1,5 @@
-//! One module per command, with its arguments, help text and `run`. Doc comments on clap types
-//! are the help text. Commands do not import each other.
+//! The CLI commands, one module each, with the command's arguments, help text and `run` method. Doc
+//! comments on clap types are the help text. Commands do not import each other.
 
 pub(crate) mod adopt;
 pub(crate) mod agent;

@@ -1,4 +1,5 @@
-//! `bargee node`.
+//! Implements `bargee node`, which shows the device's CPU and memory capacity, reservations and
+//! limits.
 
 use crate::api::wire::{NodeResources, NodeWorkload};
 use crate::cli::context::Context;

@@ -1,4 +1,4 @@
-//! `bargee ps`.
+//! Implements `bargee ps`, which lists workloads.
 
 use crate::api::wire::{List, Reason, State, Workload};
 use crate::cli::context::Context;
@@ -61,7 +61,8 @@ fn row(cx: &Context, workload: &Workload) -> [String; 9] {
 
 fn message(workload: &Workload) -> String {
     let pull = workload.pull_progress.map(describe_pull).unwrap_or_default();
-    // `state_info` mentions a failed update only if nothing else is wrong.
+    // Report a failed update separately, because the workload's status message (`state_info`)
+    // mentions it only if nothing else is wrong.
     let failed_update = match &workload.failed_update {
         Some(update) if workload.reason != Reason::RolledBack => {
             format!("generation {} failed: {}", update.generation, update.message)

@@ -1,4 +1,4 @@
-//! `bargee quiesce` and `bargee resume`.
+//! Implements `bargee quiesce` and `bargee resume`, which pause and resume reconciliation.
 
 use crate::cli::context::Context;
 use crate::cli::error::Result;

@@ -1,4 +1,4 @@
-//! `bargee registry`.
+//! Implements `bargee registry`, which lists and removes image registries.
 
 use crate::api::http::query::encode;
 use crate::api::wire::{List, Registry};

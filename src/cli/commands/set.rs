@@ -1,4 +1,4 @@
-//! `bargee set`.
+//! Implements `bargee set`, which changes the resource limits of a workload.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -63,7 +63,8 @@ struct Resources {
     pids: Option<Value>,
 }
 
-/// Converts a value to the type that it would have in a manifest. The agent validates it.
+/// Converts a resource limit given on the command line to the JSON type that it would have in a
+/// manifest. The agent validates it.
 fn parse_limit(text: &str) -> Result<Value, std::convert::Infallible> {
     Ok(match text {
         "none" => Value::Null,
@@ -91,7 +92,8 @@ impl Args {
     }
 }
 
-/// Omits file and line, which refer to a manifest that the agent generated.
+/// Converts the agent's validation errors for `bargee set` to a CLI error. Omits the file and line,
+/// which refer to a manifest that the agent generated.
 fn validation_error(detail: ErrorDetail) -> CliError {
     let problems: Vec<ManifestError> = detail.read().unwrap_or_default();
     let messages: Vec<_> =
@@ -99,13 +101,15 @@ fn validation_error(detail: ErrorDetail) -> CliError {
     CliError::failed(if messages.is_empty() { detail.message } else { messages.join("; ") })
 }
 
-/// Waits until the running container has the limits of `item`'s generation.
+/// Waits until the workload's running container has the resource limits that `bargee set` just
+/// applied as `item`'s generation.
 fn wait_for_resize(cx: &mut Context, item: &AppliedWorkload) -> Result {
     let key = &item.key;
     let start_ms = cx.io.clock.now_ms();
     loop {
         let workload: Workload = cx.get(&workload_path(&item.uid))?;
-        // The agent undoes a rejected resize by creating another generation.
+        // If the engine rejects new resource limits, the agent restores the old ones as another
+        // generation of the workload.
         if workload.generation > item.generation {
             let rejected =
                 workload.rejected_resize.filter(|resize| resize.generation == item.generation);

@@ -1,4 +1,4 @@
-//! `bargee status`.
+//! Implements `bargee status`, which shows the status of the agent and the container engine.
 
 use crate::api::wire::{Engine, ManifestsDirectory, Status};
 use crate::cli::context::Context;

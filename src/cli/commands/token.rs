@@ -1,4 +1,4 @@
-//! `bargee token`.
+//! Implements `bargee token`, which rotates the tokens for API access over TCP.
 
 use crate::api::wire::Token;
 use crate::cli::context::Context;

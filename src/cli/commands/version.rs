@@ -1,4 +1,4 @@
-//! `bargee version`.
+//! Implements `bargee version`, which shows the versions of the CLI and the agent.
 
 use serde::Serialize;
 

@@ -1,4 +1,4 @@
-//! `bargee volume`.
+//! Implements `bargee volume`, which lists and removes named volumes.
 
 use std::cmp::Reverse;
 

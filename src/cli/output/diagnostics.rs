@@ -7,11 +7,12 @@ use crate::cli::error::CliError;
 use crate::cli::io::Io;
 use crate::cli::text::{self, sanitize};
 
-/// Longer lines are probably minified or generated, so showing them would not help.
+/// The longest manifest line that is quoted in a validation error. Longer lines are probably
+/// minified or generated, so showing them would not help.
 const MAX_SOURCE_LINE_BYTES: usize = 200;
 
-/// Prints each problem of a 422 response and returns a summary error. `files` supplies the source
-/// lines.
+/// Prints each manifest validation error in the agent's HTTP 422 response, and returns a summary
+/// error. `files` supplies the manifest lines to quote.
 pub(crate) fn report(detail: &ErrorDetail, files: &[ApplyFile], io: &mut Io) -> CliError {
     let problems: Vec<ManifestError> = detail.read().unwrap_or_default();
     if problems.is_empty() {
@@ -30,7 +31,7 @@ fn render(problem: &ManifestError, source_line: Option<&str>) -> String {
     let ManifestError { file, line, field, message } = problem;
     let location = if *line > 0 { format!("{file}:{line}") } else { file.clone() };
     let title = sanitize(&text::join_nonempty(&[&location, field, message], ": "));
-    // The agent reports no column, so the whole line is underlined.
+    // The agent reports no column for a manifest error, so the whole line is underlined.
     let snippet = source_line.map(sanitize).map(|source| {
         let span = source.len() - source.trim_start().len()..source.trim_end().len();
         Snippet::source(source).line_start(*line).annotation(AnnotationKind::Primary.span(span))
@@ -44,9 +45,10 @@ fn source_line<'a>(problem: &ManifestError, source: &'a str) -> Option<&'a str> 
     (is_useful && !may_contain_secret(problem, line, source)).then_some(line)
 }
 
-/// Errors end up in CI logs, so registry credentials and environment values are never shown.
+/// Returns true if a manifest line may contain registry credentials or environment values. Such
+/// lines are never quoted in errors, which end up in CI logs.
 fn may_contain_secret(problem: &ManifestError, line: &str, source: &str) -> bool {
-    // A syntax error has no field, so it could be anywhere in the file.
+    // A YAML syntax error names no field, so check the whole manifest file for signs of secrets.
     let context = if problem.field.is_empty() { source } else { &problem.field };
     source.contains("Registry")
         || [line, context].iter().any(|text| text.contains("env") || text.contains("password"))

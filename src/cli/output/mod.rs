@@ -16,7 +16,7 @@ use super::text::sanitize;
 
 const COLUMN_GAP: u16 = 2;
 
-/// The value of `--output`. Only `graph` supports `Tree` and `Dot`.
+/// The output format selected with `--output`. Only `bargee graph` supports `Tree` and `Dot`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum Format {
     Table,
@@ -54,7 +54,7 @@ pub(crate) fn reformat_json(json: &str, format: Format) -> io::Result<String> {
     if format == Format::Json {
         return Ok(serde_json::to_string_pretty(&data)? + "\n");
     }
-    // One line per value, so that the output can be searched with grep.
+    // Keep each YAML value on one line, so that the output can be searched with grep.
     let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
     serde_saphyr::to_string_with_options(&data, options).map_err(io::Error::other)
 }
@@ -77,8 +77,8 @@ pub(crate) fn print_table<const N: usize>(
     io.print(&(table.trim_fmt() + "\n"))
 }
 
-/// Wraps cells between words if possible, and otherwise within words. The first column is never
-/// wrapped, because it has the names that users copy into the next command.
+/// Fits a table to the terminal by wrapping cells, between words if possible. The first column is
+/// never wrapped, because it has the names that users copy into the next command.
 fn fit_to_width(table: &mut Table, width: u16) {
     table.set_width(width).set_content_arrangement(ContentArrangement::Dynamic);
     let longest_word = |column| {

@@ -23,27 +23,28 @@ pub(crate) fn describe_pull(pull: PullProgress) -> String {
     }
 }
 
-/// One line of a [`LiveDisplay`]. A pull of known size gets a progress bar.
+/// One line of the progress display on a terminal. An image pull of known size gets a progress bar.
 pub(crate) struct Row {
     pub(crate) text: String,
     pub(crate) pull: Option<PullProgress>,
 }
 
-/// Lines that are redrawn in place and erased on drop. Draws on the process's real stderr.
+/// Progress lines that are redrawn in place on the process's real stderr, and erased on drop.
 pub(crate) struct LiveDisplay {
     target: MultiProgress,
     bars: Vec<ProgressBar>,
 }
 
 impl LiveDisplay {
-    /// Returns `None` unless stderr is a terminal that supports cursor movement.
+    /// Creates a progress display, or returns `None` unless stderr is a terminal that supports
+    /// cursor movement.
     pub(crate) fn new(io: &Io) -> Option<Self> {
         let target = MultiProgress::new();
         (io.stderr_is_terminal && !target.is_hidden()).then(|| Self { target, bars: Vec::new() })
     }
 
     pub(crate) fn draw(&mut self, rows: &[Row]) {
-        // Dropping a bar erases its line.
+        // Dropping a surplus progress bar erases its line from the terminal.
         self.bars.resize_with(rows.len(), || self.target.add(ProgressBar::no_length()));
         for (bar, row) in self.bars.iter().zip(rows) {
             let pull = row.pull.unwrap_or_default();
@@ -61,8 +62,8 @@ impl LiveDisplay {
     }
 }
 
-/// The progress of a single transfer. Without a terminal, prints at most one line every few
-/// seconds, because the user may be on a slow link.
+/// Reports the progress of one image transfer. Without a terminal, prints at most one line every
+/// few seconds, because the user may be on a slow link.
 pub(crate) struct TransferProgress<'a> {
     display: Option<LiveDisplay>,
     clock: &'a dyn Clock,

@@ -53,7 +53,8 @@ pub(crate) fn wait_for_rollouts(
     report_failures(cx, &watches)
 }
 
-/// Fetches the unfinished workloads with a single request.
+/// Fetches, in one API request, the status of the workloads that `deploy --wait` is still waiting
+/// for.
 fn fetch(cx: &mut Context, watches: &[RolloutWatch]) -> Result<Vec<Workload>> {
     let unfinished: Vec<_> = watches.iter().filter(|watch| !watch.is_finished()).collect();
     match unfinished.as_slice() {
@@ -67,7 +68,8 @@ fn fetch(cx: &mut Context, watches: &[RolloutWatch]) -> Result<Vec<Workload>> {
     }
 }
 
-/// Fails the workloads whose dependencies cannot be met without the user's help.
+/// Ends the wait with an error for each deployed workload whose dependencies cannot be met without
+/// the user's help.
 fn fail_blocked(watches: &mut [RolloutWatch], workloads: &[Workload]) {
     for workload in workloads {
         let reason = workload.dependencies.iter().find_map(|dependency| {
@@ -82,7 +84,8 @@ fn fail_blocked(watches: &mut [RolloutWatch], workloads: &[Workload]) {
     }
 }
 
-/// Returns a summary row, followed by a row for each unfinished workload.
+/// Returns the progress lines of `deploy --wait`: a summary, then one line for each workload that
+/// is not ready yet.
 fn rows(watches: &[RolloutWatch]) -> Vec<Row> {
     let finished = watches.iter().filter(|watch| watch.is_finished()).count();
     let mut rows = vec![Row { text: format!("{finished} of {} done", watches.len()), pull: None }];
@@ -95,7 +98,8 @@ fn rows(watches: &[RolloutWatch]) -> Vec<Row> {
     rows
 }
 
-/// Prints a line for each workload whose stage differs from its entry in `printed`.
+/// Prints a progress line for each deployed workload whose status differs from the one last printed
+/// for it, as recorded in `printed`.
 fn print_changes(io: &mut Io, watches: &[RolloutWatch], printed: &mut [String]) {
     for (watch, printed) in watches.iter().zip(printed) {
         let stage = match watch.state() {

@@ -17,7 +17,8 @@ pub(crate) enum Blocker {
 }
 
 impl Blocker {
-    /// Returns the current blocker, or `None` if there is none or the status is unavailable.
+    /// Asks the agent whether reconciliation is paused or the container engine is unreachable.
+    /// Returns `None` if neither is the case or the request fails.
     pub(crate) fn current(cx: &mut Context) -> Option<Self> {
         let status = cx.status().ok()?;
         if status.quiesced.is_some() {
@@ -40,7 +41,8 @@ impl Blocker {
         }
     }
 
-    /// Returns an error that reads `<consequence>: <reason>`.
+    /// Returns the CLI error for a blocked request, in the form `<consequence>: <why the agent is
+    /// blocked>`.
     pub(crate) fn error(self, consequence: &str) -> CliError {
         CliError::new(Exit::Conflict, format!("{consequence}: {}", self.reason()))
             .with_hint(self.hint())

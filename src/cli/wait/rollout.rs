@@ -9,26 +9,29 @@ use crate::cli::text::{self, join_nonempty};
 use crate::domain::time::Millis;
 use crate::limits;
 
-/// The stage at which an update counts as ready.
+/// The point at which `deploy --wait` considers an updated workload ready.
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum WaitFor {
-    // The update can no longer be rolled back.
+    // Wait until the workload's update can no longer be rolled back.
     #[default]
     Complete,
-    // The rule for a first deploy also applies to updates, which may still be rolled back.
+    // Wait only until the updated workload is running and healthy, as for a first deploy. The
+    // update may still be rolled back.
     Running,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum WaitState {
     Waiting {
-        /// Changes only when something happens, so each value is worth a line of output.
+        /// The workload's deploy status without counters or timers, so that every change is worth a
+        /// line of output.
         stage: String,
-        /// Counters and timers that change with every poll.
+        /// The part of a workload's progress line that changes with every poll: counters and
+        /// timers.
         detail: String,
     },
     Ready(&'static str),
-    /// The complete error message.
+    /// The deploy failed or timed out. Holds the complete error message.
     Failed(String),
 }
 
@@ -48,7 +51,8 @@ pub(crate) struct RolloutWatch {
     pub(crate) failed_output: Vec<String>,
     generation: u64,
     wait_for: WaitFor,
-    /// The workload was pruned, so the wait ends when it is gone.
+    /// True if `deploy --prune` is removing the workload, so the wait ends when the workload is
+    /// gone.
     pruned: bool,
     run: Option<Run>,
     update_failed_at_ms: Option<u64>,
@@ -61,9 +65,9 @@ pub(crate) struct RolloutWatch {
 struct Run {
     container_id: String,
     started_at: u64,
-    /// Uses the client's monotonic clock, unlike `started_at`.
+    /// When the CLI first saw this run of the container, on the CLI's monotonic clock.
     first_seen_ms: u64,
-    /// True if only the minimum uptime is missing.
+    /// True if the container meets every readiness condition except the minimum uptime.
     awaiting_uptime: bool,
 }
 
@@ -96,7 +100,8 @@ impl RolloutWatch {
         self.update_failed_at_ms.is_some()
     }
 
-    /// Updates an unfinished watch from a poll. `None` means that the workload no longer exists.
+    /// Updates the state of the wait for a deployed workload from its latest polled status. `None`
+    /// means that the workload no longer exists.
     pub(crate) fn observe(&mut self, workload: Option<&Workload>, now_ms: u64) {
         self.state = match workload {
             Some(workload) if self.pruned => describe_wait(workload),
@@ -106,14 +111,15 @@ impl RolloutWatch {
         };
     }
 
-    /// Fails the watch unless it has finished.
+    /// Ends the wait for the deployed workload with an error, unless the wait has already ended.
     pub(crate) fn fail(&mut self, reason: &str) {
         if !self.is_finished() {
             self.state = self.failure(reason);
         }
     }
 
-    /// Fails the watch with a timeout unless it has finished.
+    /// Ends the wait for the deployed workload with a timeout error, unless the wait has already
+    /// ended.
     pub(crate) fn time_out(&mut self, timeout: Millis) {
         let WaitState::Waiting { stage, detail } = &self.state else { return };
         let suffix = match &self.run {
@@ -146,7 +152,8 @@ impl RolloutWatch {
             DesiredState::Deleted => return self.failure("the workload is being removed"),
             _ => {}
         }
-        // The first poll after an apply may still show an old failure, so require two in a row.
+        // The first status poll after a deploy may still show the workload's previous failure, so
+        // require two failed polls in a row.
         let failed =
             workload.state == State::Failed || workload.runtime_state == RuntimeState::Failed;
         if std::mem::replace(&mut self.failed_in_last_poll, failed) && failed {
@@ -160,7 +167,8 @@ impl RolloutWatch {
         }
     }
 
-    /// Fails the watch, after briefly waiting for the agent to collect the container's output.
+    /// Reports a workload's update as failed, after briefly waiting for the agent to collect the
+    /// container's output.
     fn evaluate_failed_update(&mut self, update: &FailedUpdate, now_ms: u64) -> WaitState {
         let retry = if update.will_retry { " (will be retried)" } else { "" };
         let reason =
@@ -233,7 +241,8 @@ fn describe_wait(workload: &Workload) -> WaitState {
     let state = workload.full_state();
     if !workload.error_message.is_empty() {
         let stage = format!("{state}: {}", workload.error_message);
-        // `state_info` includes the countdown to the next attempt.
+        // The workload's `state_info` message counts down to the next retry, so it must not trigger
+        // a new progress line.
         let detail =
             workload.pull_progress.map_or_else(|| workload.state_info.clone(), describe_pull);
         return WaitState::Waiting { stage, detail };
@@ -244,14 +253,16 @@ fn describe_wait(workload: &Workload) -> WaitState {
     }
     let message = &workload.state_info;
     if workload.next_attempt_at > 0 {
-        // The message counts down, so it must not be part of the stage.
+        // The status message counts down to the next retry, so keep it out of `stage`, where every
+        // change prints a new progress line.
         return WaitState::Waiting { stage: state, detail: message.to_owned() };
     }
     let detail = workload.pull_progress.map(describe_pull).unwrap_or_default();
     WaitState::Waiting { stage: join_nonempty(&[&state, message], ": "), detail }
 }
 
-/// Describes the awaited dependencies. Unlike `state_info`, the result contains no timers.
+/// Describes the dependencies that the workload is waiting for. Unlike the agent's status message,
+/// the result contains no timers.
 fn awaited_dependencies(workload: &Workload) -> Vec<String> {
     let describe = |Dependency { name, condition, state, .. }: &Dependency| match state.as_str() {
         "" => format!("{name}, which does not exist"),
@@ -280,7 +291,8 @@ mod tests {
         RolloutWatch::new(&AppliedWorkload { key, uid, generation: 2, change }, WaitFor::Complete)
     }
 
-    /// Feeds `(time, status)` polls to a new watch for generation 2.
+    /// Simulates `deploy --wait` for generation 2 of a workload, with the given `(time, status)`
+    /// poll results.
     fn poll(polls: &[(u64, &Workload)]) -> RolloutWatch {
         let mut watch = watch_for(Change::Replaced);
         for (now_ms, workload) in polls {
@@ -462,7 +474,8 @@ mod tests {
             awaited,
             ..Dependency::default()
         };
-        // The name of the dependency that is met is a prefix of the awaited one.
+        // `shop/db` is a prefix of `shop/db2`, but only `shop/db2` must be reported as an awaited
+        // dependency.
         let web = Workload {
             state_info: "waiting for shop/db2 to be running".into(),
             dependencies: vec![

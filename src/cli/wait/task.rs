@@ -10,8 +10,9 @@ use crate::cli::text::join_nonempty;
 use crate::domain::time::Millis;
 use crate::limits;
 
-/// Waits until the task for the workload `name` has succeeded. Returns early if the task is
-/// blocked, because that can last indefinitely. The timeout counts from `accepted_ms`.
+/// Waits until the agent's background task for the workload `name`, such as a stop, has succeeded.
+/// Returns early if the task is blocked, because that can last indefinitely. The timeout counts
+/// from `accepted_ms`.
 pub(crate) fn wait_for_action(
     cx: &mut Context,
     name: &str,
@@ -53,7 +54,8 @@ pub(crate) fn wait_for_pull(cx: &mut Context, image: &str, id: u64) -> Result<Ta
     let mut progress = TransferProgress::new(cx.io);
     loop {
         let task = match cx.get::<Task>(&format!("/v1/tasks/{id}")) {
-            // A restarted agent reuses task IDs.
+            // A restarted agent reuses task IDs, so check that the task is still the pull of this
+            // image.
             Ok(task) if task.action == Action::Pull && task.key == image => task,
             Ok(_) | Err(ApiError::Rejected(404, _)) => {
                 let message = format!("{image}: the pull was interrupted by an agent restart");
@@ -80,7 +82,8 @@ pub(crate) fn wait_for_pull(cx: &mut Context, image: &str, id: u64) -> Result<Ta
     }
 }
 
-/// Sleeps and then doubles the delay. Polling starts fast, because most tasks take milliseconds.
+/// Sleeps between two polls of a background task, then doubles the delay. Polling starts fast,
+/// because most tasks take milliseconds.
 fn back_off(cx: &Context, delay_ms: &mut u64) {
     cx.io.clock.sleep_ms(*delay_ms);
     *delay_ms = (*delay_ms * 2).min(limits::TASK_POLL_MS);

@@ -19,7 +19,8 @@ pub(crate) enum PendingChange {
     UpdateSpec(Uid, Arc<WorkloadManifest>, OldManifests),
     /// Sets new resource limits. The previous manifest is restored if the engine rejects them.
     SetResources(Uid, Arc<WorkloadManifest>),
-    /// Restores the given manifest, which was in effect before a resize that the engine rejected.
+    /// Restores the manifest that was in effect before the container engine rejected a change of
+    /// the workload's resource limits.
     UndoResize(Uid, Arc<WorkloadManifest>),
     /// Updates the workload's origin: its manifest moved to another file, or the manifests
     /// directory moved.
@@ -32,7 +33,8 @@ pub(crate) enum PendingChange {
     AcceptEngine(Uid),
     /// Replaces the full set of configured registries.
     Registries(Arc<Registries>),
-    /// Leaves the containers on previous engines in place. Carries the resulting migration state.
+    /// Skips removing the containers left on previously used container engines. Carries the
+    /// resulting state of the engine migration.
     SkipCleanup(EngineMigration),
 }
 
@@ -62,14 +64,14 @@ impl PendingChange {
         }
     }
 
-    /// Returns true if this change frees a key, or changes a dependency or a registry, so that a
-    /// definition which a source had rejected may now be acceptable.
+    /// Returns true if this change frees a workload name, or changes a dependency or a registry, so
+    /// that a manifest rejected earlier because of a conflict may now be acceptable.
     pub fn may_resolve_conflicts(&self) -> bool {
         matches!(self, Self::UpdateSpec(..) | Self::Registries(_))
             || matches!(self, Self::Action(_, action) if action.is_removal())
     }
 
-    /// Returns true if this change applies a new manifest for `key`.
+    /// Returns true if this change applies a new manifest to the workload named `key`.
     pub fn applies_manifest_for(&self, key: &WorkloadKey) -> bool {
         match self {
             Self::Insert(record) => record.manifest.key == *key,
@@ -121,14 +123,14 @@ pub(crate) fn classify_change(workload: &Workload, manifest: &WorkloadManifest) 
     (next_generation(workload.record()), change)
 }
 
-/// Returns a generation higher than both the record's and the current container's, so that the new
-/// spec always counts as newer.
+/// Returns a generation higher than those of the stored workload and its current container, so that
+/// a new spec always counts as newer.
 pub(super) fn next_generation(record: &WorkloadRecord) -> u64 {
     let container_generation = record.current.as_ref().map_or(0, |current| current.generation);
     record.generation.max(container_generation) + 1
 }
 
-/// Applies a change to the record of the workload that it affects.
+/// Applies a change of the desired state to the stored record of the affected workload.
 pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange) {
     match change {
         PendingChange::Insert(_) | PendingChange::Registries(_) | PendingChange::SkipCleanup(_) => {
@@ -142,8 +144,8 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
             record.one_off = None;
         }
         PendingChange::SetResources(_, manifest) => {
-            // After several resizes in a row that the engine has not applied yet, keep the manifest
-            // from before the first one.
+            // If the resource limits change several times before the engine applies them, keep the
+            // manifest from before the first change as the one to restore.
             let before =
                 record.pre_resize_manifest.take().unwrap_or_else(|| record.manifest.clone());
             set_manifest(record, manifest);
@@ -184,7 +186,8 @@ fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
     record.manifest = manifest.clone();
     record.pre_resize_manifest = None;
     if let Some(current) = &mut record.current {
-        // The resize backoff applied to the old limits, so clear it for the new spec.
+        // The delay before retrying a failed resource limit change belongs to the old limits, so
+        // clear it for the new spec.
         current.resources.retry_at = None;
     }
     record.errors.failed_update = None;
@@ -199,7 +202,8 @@ fn set_desired_running(record: &mut WorkloadRecord) {
     }
 }
 
-/// Sets the desired state to running, and forgets earlier failures and a one-off run's timeout.
+/// Sets the workload's desired state to running, and forgets its earlier failures and any timeout
+/// of a `bargee run` job.
 fn allow_fresh_start(record: &mut WorkloadRecord) {
     record.desired = Desired::Running;
     record.runs.next_start = NextStart::Fresh;

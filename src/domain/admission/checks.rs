@@ -1,4 +1,5 @@
-//! Checks that a set of changes leaves a valid desired state, whichever source it comes from.
+//! Checks that a set of changes leaves a valid desired state, whether they come from the API or
+//! from the manifests directory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,8 +67,8 @@ pub(crate) fn find_cycle(cx: &Cx, changes: &[PendingChange]) -> Option<Vec<Workl
     cycle::find(new.keys().copied(), depends_on)
 }
 
-/// Returns the workload with this key and source whose removal is still blocked by its
-/// dependents. Such a removal can still be canceled.
+/// Returns the workload named `key`, managed by `source`, whose removal is still blocked by
+/// workloads that depend on it. Such a removal can still be canceled.
 pub(crate) fn find_blocked_removal<'a>(
     cx: &'a Cx,
     key: &WorkloadKey,
@@ -79,8 +80,8 @@ pub(crate) fn find_blocked_removal<'a>(
     })
 }
 
-/// Checks that `all` is not too many registries and has no host under two names. Returns the change
-/// that makes it the set of configured registries, or `None` if it already is.
+/// Returns the change that replaces the configured image registries with `all`, or `None` if they
+/// are equal. Fails if `all` has too many registries, or two for the same host.
 pub(crate) fn plan_registry_change(
     registries: &Registries,
     all: Registries,

@@ -22,7 +22,8 @@ pub(crate) use change::{PendingChange, change_record, classify_change, summarize
 pub(crate) use checks::{check_workloads, find_blocked_removal, find_cycle, plan_registry_change};
 pub(crate) use validator::Validator;
 
-/// The validated changes that follow from an API request, and the reply once they are durable.
+/// The validated changes to the desired state that an API request asks for, and the reply to send
+/// once they are committed.
 #[derive(Debug)]
 pub(crate) struct Proposal {
     pub changes: Vec<PendingChange>,
@@ -44,14 +45,16 @@ impl From<Response> for Proposal {
 /// The result of validating an API request.
 pub(crate) type Verdict = Result<Proposal, Rejection>;
 
-/// The reply to an API request whose changes are durable.
+/// The reply to send to an API client once its requested changes are committed to the store.
 #[derive(Debug)]
 pub(crate) enum Reply {
     Response(Response),
-    /// Open a task for the action on this workload, and respond with the task's ID.
+    /// Create a background task that tracks the requested action on this workload, and respond with
+    /// the task's ID.
     Task {
         uid: Uid,
-        /// The task's message on success, if there is no more specific one.
+        /// The message that the background task reports on success, unless there is a more specific
+        /// one.
         done_message: String,
     },
 }
@@ -59,12 +62,14 @@ pub(crate) enum Reply {
 /// The requester of a change to the desired state, which is notified of the commit's outcome.
 #[derive(Debug)]
 pub(crate) enum Requester {
-    /// An API client, which gets the reply on success and a rejection on failure.
+    /// An API client requested the change. It gets the reply if the commit succeeds, and a
+    /// rejection otherwise.
     Api(RequestId, Reply),
-    /// A workload source, which is told to retry on failure. The summary is logged on success.
+    /// A source of manifests, such as the manifests directory, requested the change and is told to
+    /// retry if the commit fails. `summary` is logged on success.
     Source { source: Source, summary: String },
-    /// The agent itself, which detects the need for the change again if the commit fails. The
-    /// summary is logged on success.
+    /// The agent itself requested the change, and detects the need for it again if the commit
+    /// fails. `summary` is logged on success.
     Internal { summary: String },
 }
 
@@ -88,7 +93,8 @@ impl Admission {
         self.in_flight.is_none()
     }
 
-    /// Queues a request behind the commit in flight, or rejects it if the queue is full.
+    /// Queues an API request until the running store commit has finished, or rejects it if the
+    /// queue is full.
     pub fn enqueue(&mut self, cx: &mut Cx, request_id: RequestId, request: Request) {
         if self.queue.len() >= limits::REQUEST_QUEUE {
             let text = "too many changes are waiting for the store; retry in a few seconds";
@@ -97,12 +103,14 @@ impl Admission {
         self.queue.push_back((request_id, request));
     }
 
-    /// Takes the next queued request, unless a commit is in flight.
+    /// Takes the next queued API request, unless a change to the desired state is still being
+    /// committed.
     pub fn next_request(&mut self) -> Option<(RequestId, Request)> {
         if self.is_idle() { self.queue.pop_front() } else { None }
     }
 
-    /// Rejects all queued requests, because the agent has started to drain.
+    /// Rejects all queued API requests, because the agent has started to stop all workloads for
+    /// shutdown.
     pub fn reject_queued(&mut self, cx: &mut Cx) {
         for (request_id, _) in self.queue.drain(..) {
             cx.out.reject(request_id, draining_rejection());
@@ -120,7 +128,8 @@ impl Admission {
         }
     }
 
-    /// Commits changes that the agent itself has decided on. `summary` is logged on success.
+    /// Commits changes to the desired state that the agent itself has decided on. `summary` is
+    /// logged on success.
     pub fn commit_internal(&mut self, cx: &mut Cx, changes: Vec<PendingChange>, summary: String) {
         self.commit(cx, ChangeSet { changes, requester: Requester::Internal { summary } });
     }
@@ -149,7 +158,8 @@ impl Admission {
         self.in_flight = Some(change_set);
     }
 
-    /// Unfreezes the workloads of the commit that has finished, and returns its changes.
+    /// Resumes reconciling the workloads that were on hold during a desired-state commit, and
+    /// returns the changes of that commit.
     pub fn on_committed(&mut self, cx: &mut Cx) -> Option<ChangeSet> {
         let change_set = self.in_flight.take()?;
         for uid in change_set.changes.iter().filter_map(PendingChange::uid) {

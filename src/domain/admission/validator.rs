@@ -55,8 +55,8 @@ impl Validator<'_> {
             }
             let uid = record.uid.clone();
             let (generation, mut change) = match classify_change(workload, &manifest) {
-                // Applying a manifest to a one-off run turns it into a regular workload, even if
-                // the spec is unchanged.
+                // Applying a manifest to a job created by `bargee run` turns it into a regular
+                // workload, even if the spec is unchanged.
                 (_, Change::Unchanged) if record.one_off.is_some() => {
                     (next_generation(record), Change::UpdatedInPlace)
                 }
@@ -94,9 +94,9 @@ impl Validator<'_> {
         Ok(Proposal::new(changes, Response::Applied(applied, registries)))
     }
 
-    /// Returns the workloads that `--prune` removes: those with the same source and applications as
-    /// the applied manifests that are missing from them. One-off runs are never pruned, because
-    /// they never came from a file.
+    /// Returns the workloads that `deploy --prune` removes: those that have the same source and
+    /// application as an applied manifest, but no manifest in the request. Jobs created by `bargee
+    /// run` are never pruned, because they never came from a file.
     fn records_to_prune(&self, apply: &Apply) -> Vec<&WorkloadRecord> {
         let kept: BTreeSet<&WorkloadKey> =
             apply.manifests.iter().map(|manifest| &manifest.key).collect();
@@ -109,8 +109,8 @@ impl Validator<'_> {
         self.cx.workloads.active().map(Workload::record).filter(is_pruned).collect()
     }
 
-    /// Creates a one-off run. The request is idempotent, because a client that missed the response
-    /// retries with the same `uid`.
+    /// Creates the run-once workload for `bargee run`. The request is idempotent, because a client
+    /// that missed the response retries with the same `uid`.
     pub fn run(&self, manifest: Arc<WorkloadManifest>, uid: Uid, one_off: OneOffRun) -> Verdict {
         let key = manifest.key.clone();
         if manifest.spec.restart.policy != RestartPolicy::Never {
@@ -137,7 +137,8 @@ impl Validator<'_> {
         Ok(Proposal::new(changes, response))
     }
 
-    /// Plans a change of only the resource limits of a workload at `generation`.
+    /// Plans a change of only a workload's resource limits. Rejects it if the workload is no longer
+    /// at `generation`.
     pub fn set_resources(&self, uid: Uid, generation: u64, manifest: &WorkloadManifest) -> Verdict {
         let (workload, key) = (self.active_workload(&uid)?, manifest.key.clone());
         if !workload.record().source.is_editable() {
@@ -154,8 +155,8 @@ impl Validator<'_> {
             );
             return Err(Rejection::Conflict(text));
         }
-        // Keep the existing secret digests. A secret file may have changed, but this request must
-        // change only the limits.
+        // Keep the stored hashes of the workload's secret files. A secret file may have changed,
+        // but this request must change only the resource limits.
         let manifest =
             Arc::new(manifest.with_secret_digests_from(&workload.record().manifest).into_owned());
         let (generation, change) = classify_change(workload, &manifest);
@@ -169,7 +170,8 @@ impl Validator<'_> {
         Ok(Proposal::new(changes, response))
     }
 
-    /// Plans an action on one workload, and first on the given `dependents` of it.
+    /// Plans an action, such as stop or remove, on a workload. The action is applied first to
+    /// `dependents`, the workloads that depend on it.
     pub fn action(&self, action: &WorkloadAction, uid: &Uid, dependents: Vec<Uid>) -> Verdict {
         let mut all = dependents;
         let keys = self.cx.workloads.format_keys(&all);
@@ -220,8 +222,8 @@ impl Validator<'_> {
         }
     }
 
-    /// Builds the rejection of a request to change a workload that another source manages.
-    /// Each workload key belongs to exactly one source.
+    /// Builds the rejection of a request to change a workload that another source, such as the
+    /// manifests directory, manages. Each workload belongs to exactly one source.
     fn source_conflict(&self, record: &WorkloadRecord) -> Rejection {
         let (key, source) = (&record.manifest.key, record.source.as_str());
         Rejection::Conflict(match &record.origin {
@@ -286,7 +288,8 @@ impl Validator<'_> {
             _ => None,
         }));
         let restored = restored.map(|workload| (workload.uid(), Some(&workload.record().manifest)));
-        // Restored workloads come first, so that a new manifest for one of them takes precedence.
+        // Workloads whose removal is canceled come first, so that a new manifest for one of them
+        // overrides its old one in the capacity check.
         self.resources.check_capacity(self.cx, restored.chain(manifests), overcommit)
     }
 }

@@ -90,8 +90,8 @@ mod tests {
             message(&[("a", "m"), ("m", "n"), ("n", "m")]),
             "dependency cycle: shop/m -> shop/n -> shop/m"
         );
-        // A search that loses track of its position on the path would wrongly report `b` as part of
-        // the cycle.
+        // A depth-first search that loses track of its current path would wrongly report workload
+        // `b` as part of the dependency cycle.
         assert_eq!(
             message(&[("a", "m"), ("c", "b"), ("m", "a"), ("m", "b"), ("m", "c")]),
             "dependency cycle: shop/a -> shop/m -> shop/a"

@@ -1,5 +1,5 @@
 //! Enforces dependencies between workloads. This module delays starts; its submodules order
-//! removals, updates and drains, and find cycles and conditions that can never be met.
+//! removals, updates and stops at shutdown, and find cycles and conditions that can never be met.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,13 +26,14 @@ pub(crate) use update::release_affected_dependents;
 /// it touches.
 #[derive(Debug, Default)]
 pub(crate) struct DependencyGraph {
-    /// The workloads that depend on each key, whether or not a workload with that key exists. Only
-    /// current manifests count, not those of older revisions.
+    /// Maps a workload name to the workloads that depend on it, whether or not a workload with that
+    /// name exists. Only current manifests count, not earlier versions.
     dependents: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
 }
 
 impl DependencyGraph {
-    /// Returns the workloads that depend on `key`, each with its dependency on that key.
+    /// Returns the workloads that depend on the workload named `key`, each with the dependency that
+    /// it declares.
     fn dependents_of<'a>(
         &self,
         cx: &'a Cx,
@@ -43,22 +44,22 @@ impl DependencyGraph {
             .filter_map(|other| Some((other, *other.record().manifest.spec.depends_on.get(key)?)))
     }
 
-    /// Adds a new or changed workload to the dependency index. Marks its dependencies as due,
-    /// because their readiness is only tracked while they have dependents.
+    /// Adds a new or changed workload to the dependency index. Queues its dependencies for
+    /// reconciliation, because their readiness is only tracked while they have dependents.
     pub fn index(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         for key in workload.record().manifest.spec.depends_on.keys() {
             self.dependents.entry(key.clone()).or_default().insert(uid.clone());
         }
         let mut due = dependencies_of(cx, workload);
-        // A blocked removal of an older workload with the same key must not keep the new one
-        // waiting, so plan it again.
+        // A blocked removal of an older workload with the same name must not keep the new workload
+        // waiting, so reconcile the older one again.
         due.extend(cx.workloads.being_removed(workload.key()).map(Workload::uid).cloned());
         due.iter().for_each(|other| cx.workloads.mark(other));
     }
 
-    /// Removes a workload from the dependency index before it is deleted or its spec changes. Marks
-    /// as due the workloads whose stop or removal it may have blocked.
+    /// Removes a workload from the dependency index before it is deleted or its spec changes.
+    /// Queues for reconciliation the workloads whose stop or removal it may have blocked.
     pub fn unindex(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         let blocked = blocked_dependencies(cx, workload);
@@ -87,8 +88,8 @@ impl DependencyGraph {
         }
     }
 
-    /// Records whether the workload's old revision should keep being restarted while its new
-    /// revision waits for dependencies.
+    /// Records whether the workload's old version should keep being restarted while its updated
+    /// version waits for dependencies.
     pub fn update_old_revision_active(&self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
         if cx.workloads.get_mut(uid).is_some_and(|workload| workload.reconsider_old_revision(now))
@@ -130,8 +131,8 @@ impl DependencyGraph {
             && !workload.is_alive()
             && will_start(cx, workload);
         if !is_waiting && !workload.is_pulling() && !is_state_known && !is_stopped_for_update {
-            // Keep the recorded waits until the in-flight operation has finished and the engine is
-            // ready.
+            // Keep reporting the workloads that this workload was waiting for, until its running
+            // engine operation has finished and the engine is ready.
             return;
         }
         let wants_start = workload.record().desired == Desired::Running
@@ -146,8 +147,8 @@ impl DependencyGraph {
         let blockers =
             if is_waiting { self.find_blocking_dependents(cx, workload) } else { Vec::new() };
         let should_run = workload.record().desired == Desired::Running;
-        // While the update itself waits for dependencies, its dependents are not kept stopped for
-        // it.
+        // While a workload's update waits for its own dependencies, the workloads that depend on it
+        // are not kept stopped.
         let is_updating = waits_for.is_empty()
             && (is_waiting && should_run
                 || workload.is_deferred(Deferral::StartSlot)
@@ -158,8 +159,8 @@ impl DependencyGraph {
         }
     }
 
-    /// Recomputes the workload's readiness as its dependents see it. If it changed, marks the
-    /// workloads that wait on it as due.
+    /// Recomputes the workload's readiness as its dependents see it. If it changed, queues the
+    /// workloads that wait on it for reconciliation.
     pub fn notify_dependents(&self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         let Some(status) = workload.status() else { return };

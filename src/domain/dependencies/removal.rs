@@ -1,5 +1,5 @@
-//! Makes dependents stop before their dependencies: in a removal, in a cascading stop, and in a
-//! drain.
+//! Makes dependent workloads stop before their dependencies: in a removal, in a cascading stop, and
+//! when the agent stops all workloads at shutdown.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,8 +80,8 @@ pub(super) fn needs_dependencies(cx: &Cx, workload: &Workload) -> bool {
 
 /// Returns true if the workload is going to be started or retried.
 pub(super) fn will_start(cx: &Cx, workload: &Workload) -> bool {
-    // Without a current container, the last exit may belong to an older revision, so it does
-    // not mean the workload has finished.
+    // If the workload has no current container, its last recorded exit may belong to an older
+    // version, so it does not mean the workload has finished.
     let is_done = workload.has_finished() && workload.record().current.is_some();
     let stays_down =
         is_done || workload.retries_exhausted() || workload.gave_up_on_crash_loop(cx.env.context());
@@ -97,7 +97,8 @@ pub(super) fn blocked_dependencies(cx: &Cx, workload: &Workload) -> Vec<Uid> {
     all
 }
 
-/// Assigns each workload its rank in the drain's stop order.
+/// Assigns each workload its position in the order in which workloads are stopped at shutdown:
+/// dependents before their dependencies.
 pub(crate) fn assign_drain_ranks(cx: &mut Cx) {
     cx.workloads.iter_mut().for_each(|workload| workload.reset_drain_rank());
     let mut dependents: BTreeMap<Uid, usize> = BTreeMap::new();

@@ -6,9 +6,8 @@ use crate::domain::spec::{Condition, CrashLoopPolicy, HealthCheck, RestartPolicy
 use crate::domain::status::{RuntimeState, State, WorkloadStatus};
 
 impl Condition {
-    /// Returns a message if the workload `other` will never meet this condition on its own. The
-    /// message gives the reason and the fix. Returns `None` if the condition is met or may still be
-    /// met.
+    /// Returns a message with the reason and the fix if the workload `other` will never meet this
+    /// dependency condition on its own. Returns `None` if the condition is met or may still be met.
     pub fn unsatisfiable_reason(self, other: Option<&WorkloadStatus>) -> Option<String> {
         let Some(status) = other else {
             return Some("the workload does not exist; deploy it".to_owned());
@@ -30,13 +29,14 @@ impl Condition {
         })
     }
 
-    /// Returns true if the other workload's spec rules out this condition, whatever happens to its
-    /// container.
+    /// Returns true if a dependency's spec rules out the condition that its dependent waits for,
+    /// whatever happens to its container.
     pub fn is_ruled_out_by_spec(self, status: &WorkloadStatus) -> bool {
         !self.is_met_by(Some(status)) && self.spec_conflict(status).is_some()
     }
 
-    /// Returns the reason if the other workload's spec can never meet this condition.
+    /// Returns the reason if a dependency's spec rules out the awaited condition, such as `healthy`
+    /// without a health check.
     fn spec_conflict(self, status: &WorkloadStatus) -> Option<&'static str> {
         let spec = &status.manifest.spec;
         match self {
@@ -83,8 +83,8 @@ fn terminal_reason(status: &WorkloadStatus) -> Option<(&'static str, &'static st
         (State::PendingStartingFailed, RuntimeState::Failed) => {
             Some(("the engine rejected it and it will not be retried", "rebuild"))
         }
-        // Only the `Unknown` runtime state is permanent. A restart performed by the engine itself
-        // ends on its own.
+        // A dependency in the `Unknown` runtime state, such as a paused container, needs the user's
+        // help. One that the engine is restarting recovers on its own.
         (State::FailedUnknown, RuntimeState::Unknown) => {
             Some(("it is paused or in another state that bargee does not manage", "restart"))
         }
@@ -153,8 +153,8 @@ pub(crate) mod tests {
         for condition in [Condition::Running, Condition::Succeeded, Condition::Failed] {
             assert_eq!(condition.unsatisfiable_reason(Some(&running)), None, "{condition:?}");
         }
-        // The condition is met while the container still runs, even though a stop has been
-        // requested.
+        // The `running` dependency condition is met while the container still runs, even though a
+        // stop has been requested.
         let stopping = WorkloadStatus { desired: Desired::Stopped, ..running };
         assert_eq!(Condition::Running.unsatisfiable_reason(Some(&stopping)), None);
     }
@@ -223,7 +223,8 @@ pub(crate) mod tests {
             let text = Running.unsatisfiable_reason(Some(&job(state, runtime))).unwrap();
             assert!(text.contains(&format!("`bargee {command} shop/db`")), "{text}");
         }
-        // In these states the workload is retried automatically.
+        // A dependency that is restarting or queued is retried automatically, so it may still meet
+        // the `running` condition.
         for (state, runtime) in [
             (State::FailedUnknown, RuntimeState::Restarting),
             (State::PendingStartingFailed, RuntimeState::Queued),

@@ -14,16 +14,16 @@ use crate::domain::time::{BootInstant, Millis};
 use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
-/// Returns true if `decision` takes down the workload's current revision for an update, so that
-/// dependents must be handled first according to their `onUpdate` setting.
+/// Returns true if `decision` takes down the workload's running container for an update, so that
+/// dependent workloads must be handled first according to their `onUpdate` setting.
 fn replaces_running_revision(workload: &Workload, decision: &Decision) -> bool {
     let is_replacement = matches!(
         decision,
         Decision::Stop(Slot::Current) | Decision::Start(Slot::Next) | Decision::RetireForUpdate
     );
-    // Do not wait for dependents in urgent cases. A container that has exited is of no use to them.
-    // If the container stops anyway (restart, rebuild or failed health check), waiting only
-    // prolongs the downtime. A rollback must not be delayed either.
+    // An urgent update does not wait for dependent workloads. A container that has exited is of no
+    // use to them. If the container stops anyway (restart, rebuild or failed health check), waiting
+    // only prolongs the downtime. A rollback must not be delayed either.
     let has_exited = !workload.may_be_running(Slot::Current);
     let is_requested =
         workload.rebuild_pending() || workload.record().requests.restart.is_pending();
@@ -42,13 +42,13 @@ struct AffectedDependents {
     /// True if the update must wait for a dependent that it may not stop, until that dependent
     /// exits or the user stops it.
     must_wait: bool,
-    /// The earliest time at which the update stops waiting for one of the dependents.
+    /// The earliest time at which a workload's update stops waiting for a dependent job to finish.
     until: Option<BootInstant>,
 }
 
 impl DependencyGraph {
-    /// Returns true if no dependent blocks `decision`. Otherwise marks the blocking dependents that
-    /// may be stopped, so that they stop for the update.
+    /// Returns true if no dependent workload blocks the update step `decision`. Otherwise requests
+    /// a stop of the blocking dependents that may be stopped for the update.
     pub(super) fn stop_dependents_for_update(
         &self,
         cx: &mut Cx,
@@ -64,8 +64,9 @@ impl DependencyGraph {
             self.find_affected_dependents(cx, workload);
         let running = cx.workloads.select(&all).filter(|other| other.is_alive());
         let running: BTreeSet<Uid> = running.map(Workload::uid).cloned().collect();
-        // Release the dependents that no longer depend on this workload. If the update must wait
-        // for some dependent, release all of them, so that they are not down during that wait.
+        // Allow workloads that were stopped for this update to start again if they no longer depend
+        // on the updated workload. If the update must wait for some dependent, allow all of them to
+        // start, so that they are not down during that wait.
         for other in previous.iter().filter(|other| must_wait || !all.contains(other)) {
             release_from_update(cx, other, uid);
         }
@@ -106,12 +107,13 @@ impl DependencyGraph {
                 let restarts = match edge.on_update {
                     OnUpdate::Ignore => continue,
                     OnUpdate::Restart => true,
-                    // The dependent is about to be replaced anyway, so it can be stopped.
+                    // This dependent workload has its own update pending, so it can be stopped for
+                    // its dependency's update despite `onUpdate: wait`.
                     OnUpdate::Wait => workload.dependencies().readiness.update_pending,
                 };
-                // A dependent with its own pending update is not stopped until that update is
-                // ready, so that it is stopped only once.
-                // Neither is a job, which would have to start over.
+                // A dependent workload with its own pending update is not stopped until that update
+                // is ready, so that it is stopped only once. A running job is not stopped either,
+                // because it would have to start over.
                 let may_be_job =
                     workload.is_alive() && !workload.dependencies().readiness.update_pending;
                 let policy = may_be_job.then_some(workload.record().manifest.spec.restart.policy);
@@ -133,8 +135,9 @@ impl DependencyGraph {
     }
 }
 
-/// Returns until when a running workload that restarts only on failure counts as a job. It may also
-/// be a service, so it counts only for its first 10 minutes.
+/// Returns the time until which a running workload with restart policy `on-failure` is treated as a
+/// job, which updates of its dependencies wait for. It may also be a service, so this lasts only
+/// for its first 10 minutes.
 fn job_deadline(cx: &Cx, workload: &Workload) -> Option<BootInstant> {
     let since = workload.running_since(cx.env.context()).unwrap_or(cx.now());
     Some(since + Millis(limits::MAX_JOB_RUNTIME_MS)).filter(|until| *until > cx.now())
@@ -161,7 +164,7 @@ fn release_from_update(cx: &mut Cx, uid: &Uid, other: &Uid) {
     }
 }
 
-/// Returns the updates for which `workload` is stopped, as unmet dependencies for its status.
+/// Returns the dependencies whose updates keep `workload` stopped, for display in its status.
 pub(super) fn awaited_updates(cx: &Cx, workload: &Workload) -> Vec<UnmetDependency> {
     let updated = cx.workloads.select(&workload.dependencies().stopped_for);
     let unmet = updated.map(|other| UnmetDependency {

@@ -18,8 +18,8 @@ impl EngineMonitor {
         self.identity.invalidate();
         self.stream_up = true;
         self.stream_since = cx.now();
-        // The engine's capabilities were unknown during the outage. With live restore, the outage
-        // did not stop any container.
+        // The engine's capabilities were unknown while it was unreachable. If it has live restore,
+        // which keeps containers running without the daemon, the outage did not stop any container.
         self.missed_events &= !info.capabilities.live_restore;
         self.identity.set_reported_kind(&info.name);
         cx.env.capabilities = info.capabilities;
@@ -29,8 +29,8 @@ impl EngineMonitor {
         // Only a container list can show what happened before the event stream was opened.
         self.next_list_at = Some(cx.now());
         self.list_in_flight = None;
-        // A container whose process was lost may have been restarted while the stream was down. A
-        // list cannot show that, because it says `running` either way.
+        // A container whose process had disappeared may have been restarted while the event stream
+        // was down. A container list cannot show that, because it says `running` either way.
         cx.workloads.mark_if(Workload::recheck_lost_processes);
     }
 
@@ -62,7 +62,8 @@ impl EngineMonitor {
     }
 
     pub fn on_stream_lost(&mut self) {
-        // A stream that could not even be opened says nothing new about the engine's identity.
+        // Only losing an open event stream suggests that the engine may have been replaced. A
+        // failed attempt to open one says nothing new.
         if self.stream_up {
             self.identity.invalidate();
             self.list_in_flight = None;
@@ -105,8 +106,9 @@ impl EngineMonitor {
         handle_container_event(cx, event);
     }
 
-    /// Returns the deadline by which a start that the agent made at `now` must appear on the event
-    /// stream, or `None` if the stream is down. A missed deadline marks the stream as unreliable.
+    /// Returns the deadline by which a container start made at `now` must appear on the engine's
+    /// event stream, or `None` if the stream is down. A missed deadline marks the stream as
+    /// unreliable.
     pub fn start_event_deadline(&self, now: BootInstant) -> Option<BootInstant> {
         self.stream_up.then(|| now + Millis(limits::START_EVENT_MS))
     }
@@ -115,7 +117,8 @@ impl EngineMonitor {
         let now = cx.now();
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
         let Some(deadline) = workload.take_missed_start_event(now) else { return };
-        // An event stream that was opened after the start could not have reported it.
+        // An event stream that was opened after the container started could not have reported that
+        // start.
         let was_open = self.stream_since + Millis(limits::START_EVENT_MS) <= deadline;
         if self.stream_up && was_open && !self.stream_unreliable {
             self.stream_unreliable = true;
@@ -161,8 +164,8 @@ impl EngineMonitor {
     }
 }
 
-/// Handles a hint that a container has changed: flags it for inspection and marks its workload
-/// as due.
+/// Handles an engine event for a container: flags the container for inspection and queues its
+/// workload for reconciliation.
 fn handle_container_event(cx: &mut Cx, event: &ContainerEvent) {
     // The container's ID is not indexed until its create call returns, so fall back to the workload
     // UID in the event.

@@ -15,19 +15,21 @@ use crate::domain::status::ConditionType;
 use crate::domain::workload::Workload;
 
 impl EngineMonitor {
-    /// Records the stores of the other live agents on this host, whose containers are ignored.
+    /// Records the state database IDs of other bargee agents running on this host, so that their
+    /// containers are ignored.
     pub fn set_peer_agents(&mut self, stores: BTreeSet<StoreId>) {
         self.peer_agents = stores;
     }
 
-    /// Returns the name of the foreign container that keeps a workload with this key from starting.
+    /// Returns the name of the container that keeps the workload named `key` from starting, because
+    /// it was created for that workload name with another state database.
     pub fn foreign_container(&self, cx: &Cx, key: &WorkloadKey) -> Option<&str> {
         let found = self.unclaimed.get(key).filter(|_| !cx.store.is_complete())?;
         Some(found.labels.container_name.as_str())
     }
 
-    /// Marks a new store as complete, meaning that it has a record of every container of this node,
-    /// once no unrecorded containers remain.
+    /// Marks a new state database as complete, meaning that it has a record of every container of
+    /// this node, once no unrecorded containers remain.
     pub(super) fn mark_store_complete_if_possible(&self, cx: &mut Cx) {
         if cx.store.is_complete() || !self.unclaimed.is_empty() {
             return;
@@ -36,9 +38,9 @@ impl EngineMonitor {
         cx.commit(CommitKind::MarkComplete, vec![Write::MarkComplete]);
     }
 
-    /// While the store is new, lets a workload adopt a container that another store created with
-    /// the same key and spec. With `force`, which the user requests, the spec may differ. Returns
-    /// the name of the adopted container.
+    /// While the state database is new, lets a workload adopt a container that was created with
+    /// another database for the same workload name and spec. With `force`, which the user requests,
+    /// the spec may differ. Returns the name of the adopted container.
     pub fn adopt(&mut self, cx: &mut Cx, uid: &Uid, force: bool) -> Option<ContainerName> {
         if cx.store.is_complete() || self.unclaimed.is_empty() {
             return None;
@@ -57,8 +59,8 @@ impl EngineMonitor {
         }
         let (key, mut container) = (key.clone(), ContainerRecord::from_summary(found));
         if force {
-            // The user wants this store's spec to win, even if the other store had reached a higher
-            // generation.
+            // In a forced adoption the user wants the current manifest to win, even if the adopted
+            // container is labeled with a higher generation.
             container.generation = container.generation.min(workload.record().generation);
         }
         let (name, id) = (container.name.clone(), found.id.clone());
@@ -70,8 +72,8 @@ impl EngineMonitor {
         Some(name)
     }
 
-    /// Adopts containers that another store created, even if their spec differs from the
-    /// workload's.
+    /// Handles `bargee adopt`: takes over containers that were created with another state database,
+    /// even if their spec differs from the workload's.
     pub fn handle_adopt(&mut self, cx: &mut Cx, uid: Option<Uid>) -> Outcome {
         let uids: Vec<Uid> = match uid {
             Some(uid) if !cx.workloads.contains(&uid) => {
@@ -106,7 +108,8 @@ impl EngineMonitor {
         Ok(Response::Done(text))
     }
 
-    /// Reports the containers that a new store does not know as a node condition.
+    /// Sets a node condition that lists the containers unknown to a new or repaired state database,
+    /// or clears it if there are none.
     pub fn update_foreign_condition(&self, cx: &mut Cx) {
         if !cx.store.is_complete() && !self.unclaimed.is_empty() {
             let names = self.unclaimed.values().map(|found| found.labels.container_name.as_str());

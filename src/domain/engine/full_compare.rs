@@ -15,8 +15,8 @@ use crate::domain::status::ConditionType;
 use crate::domain::workload::{Comparison, Slot, Workload};
 
 impl EngineMonitor {
-    /// Compares all workloads with a container list. Returns the containers of this store that
-    /// belong to no workload, or `None` if the list failed or is outdated.
+    /// Compares all workloads with the engine's container list. Returns this agent's containers
+    /// that belong to no workload, or `None` if the list call failed or is outdated.
     pub fn on_container_list(
         &mut self,
         cx: &mut Cx,
@@ -31,7 +31,8 @@ impl EngineMonitor {
         self.next_list_at = Some(cx.now() + interval);
         let items = match result {
             Ok(items) => items,
-            // A failed list says nothing about any container, so only the connection state changes.
+            // A failed container list call says nothing about any container, so only the engine's
+            // connection state changes.
             Err(error) => {
                 if !self.stream_up && error.kind == EngineErrorKind::Unreachable {
                     self.next_list_at = None;
@@ -40,8 +41,8 @@ impl EngineMonitor {
                 return None;
             }
         };
-        // Clear the condition only after the event stream has been up for a while, so that a
-        // flapping stream is logged once.
+        // Clear the `EventStreamDegraded` node condition only after the event stream has been up
+        // for a while, so that a flapping stream is logged once.
         let is_stable = cx.now().since(self.stream_since) >= cx.env.timing.stable;
         if trusted && is_stable && cx.out.conditions.clear(ConditionType::EventStreamDegraded) {
             cx.out.info("the engine's event stream is stable again; polling stopped");
@@ -68,8 +69,9 @@ impl EngineMonitor {
             if let Some(workload) = owner_of(cx, summary) {
                 by_workload.entry(workload.uid().clone()).or_default().push(summary);
             } else if !summary.misnamed && labels.node == cx.env.node {
-                // A container with another node name is not this agent's, even if it has this
-                // store's ID: it belongs to an agent that runs with a copy of this store.
+                // A container labeled with another node name is not this agent's, even if it has
+                // the ID of this agent's state database: it belongs to an agent that runs with a
+                // copy of that database.
 
                 if !self.peer_agents.contains(&labels.store) {
                     unclaimed.insert(labels.key.clone(), summary.clone());
@@ -100,15 +102,16 @@ impl EngineMonitor {
             for candidate in workload.untracked().to_vec() {
                 cx.workloads.index_container(&candidate.id, &uid);
             }
-            // Until the current container has been inspected, the untracked ones may be either
-            // duplicates or the workload's only containers.
+            // Until the workload's recorded container has been inspected, other containers with its
+            // labels may be either duplicates or its only containers.
             if is_inspected {
                 resolve_untracked(cx, journal, &uid);
             }
         }
         let before = mem::replace(&mut self.unclaimed, unclaimed);
         for key in before.keys() {
-            // A workload may be waiting for the foreign container with its key to disappear.
+            // A workload may be waiting for the removal of a container that was created under its
+            // name with another state database.
             cx.workloads.mark_key(key);
         }
         orphans

@@ -18,38 +18,43 @@ use crate::domain::time::BootInstant;
 use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
-/// Tracks whether the responding engine is the one that holds this store's containers.
+/// Tracks whether the responding container engine is still the installation that holds this agent's
+/// containers.
 #[derive(Debug, Default)]
 pub(crate) struct EngineIdentity {
-    /// The ID of the engine that holds this store's containers.
+    /// The ID of the engine installation that holds this agent's containers.
     known_id: Option<EngineId>,
     /// The kind of engine: Docker, Podman or containerd.
     kind: Option<EngineKind>,
-    /// True if the store has the current engine kind.
+    /// True if the state database records the current kind of container engine.
     kind_persisted: bool,
     /// True if the engine kind has to be written to the store, because an engine responded and the
     /// stored kind is out of date.
     kind_needs_write: bool,
-    /// True if the store has `known_id`.
+    /// True if the ID of the engine that holds this agent's containers has been written to the
+    /// state database.
     id_persisted: bool,
     /// The ID reported by the engine that is currently responding.
     reported_id: Option<EngineId>,
-    /// True if a container list has been checked since the engine last could have been replaced.
+    /// True if the engine's containers have been checked since the last disconnect, during which
+    /// the engine could have been replaced.
     pub(super) verified: bool,
-    /// The workloads that are waiting for their original engine to return.
+    /// The workloads whose containers vanished when the container engine was replaced, and that are
+    /// waiting for the original engine to return.
     waiting: BTreeSet<Uid>,
-    /// The earliest time at which one of the waiting workloads gives up on its original engine.
+    /// The earliest time at which a workload stops waiting for a replaced container engine to
+    /// return.
     pub(super) wait_deadline: Option<BootInstant>,
-    /// True if the set of waiting workloads or one of their specs has changed, so that the node
-    /// condition must be updated.
+    /// True if the workloads waiting for a replaced container engine, or their specs, have changed,
+    /// so that the `EngineReplaced` node condition must be updated.
     changed: bool,
     /// True if the engine ID may have changed since it was last compared with the stored one.
     id_needs_check: bool,
 }
 
 impl EngineIdentity {
-    /// Creates the state from the engine ID and kind in the store. A `configured` kind takes
-    /// precedence over the stored one.
+    /// Creates the engine identity tracker from the engine ID and kind in the store. A `configured`
+    /// kind takes precedence over the stored one.
     pub fn new(
         known_id: Option<EngineId>,
         known_kind: Option<EngineKind>,
@@ -85,22 +90,25 @@ impl EngineMonitor {
     /// Records the ID that the responding engine reports.
     pub fn set_reported_id(&mut self, id: Option<EngineId>) {
         self.identity.reported_id = id;
-        // The node condition for the waiting workloads includes the reported engine ID.
+        // The message of the `EngineReplaced` node condition includes the reported engine ID, so it
+        // must be refreshed.
         self.identity.changed |= !self.identity.waiting.is_empty();
     }
 
     /// Records that a workload's desired state has changed, which may change how long it waits for
-    /// its original engine.
+    /// a replaced container engine to return.
     pub fn on_spec_changed(&mut self, uid: &Uid) {
         self.identity.changed |= self.identity.waiting.contains(uid);
     }
 
-    /// Removes a workload from those waiting for their original engine.
+    /// Removes a workload from the set of workloads that wait for a replaced container engine to
+    /// return.
     pub fn stop_waiting(&mut self, uid: &Uid) {
         self.identity.changed |= self.identity.waiting.remove(uid);
     }
 
-    /// Returns the workloads that are waiting for their original engine to return.
+    /// Returns the workloads whose containers vanished when the container engine was replaced, and
+    /// that are waiting for the original engine to return.
     pub fn lost_workloads<'a>(&self, cx: &'a Cx) -> Vec<&'a Uid> {
         let waiting = cx.workloads.select(&self.identity.waiting);
         waiting.filter(|workload| workload.is_engine_lost()).map(Workload::uid).collect()
@@ -118,8 +126,8 @@ impl EngineMonitor {
         self.identity.kind_persisted = written;
     }
 
-    /// Resumes a workload's wait for its original engine after an agent restart. After a reboot,
-    /// the wait starts over.
+    /// After an agent restart, resumes a workload's wait for a replaced container engine to return.
+    /// After a reboot, the wait starts over.
     pub fn restore_wait(&mut self, cx: &Cx, workload: &mut Workload) {
         let Some(since) = &workload.record().engine_lost_since else { return };
         if since.boot != cx.env.boot {
@@ -142,10 +150,11 @@ impl EngineMonitor {
             return;
         }
         self.identity.id_needs_check = true;
-        // Requests that arrived in the meantime were waiting for this verification.
+        // Reconcile all workloads, because requests may have been held until the engine's identity
+        // was verified.
         cx.workloads.mark_all();
-        // The new container of an update does not count, because it may have just been created on a
-        // replacement engine.
+        // A container created for an update does not prove that this is the original engine,
+        // because it may have just been created on a replacement engine.
         let present = items.iter().filter_map(|summary| {
             let record = owner_of(cx, summary)?.record();
             let is_new = record.next.as_ref().is_some_and(|next| next.matches(summary));
@@ -170,8 +179,8 @@ impl EngineMonitor {
                 self.identity.waiting.insert(uid);
             }
             self.identity.changed = true;
-            // Persist this immediately, because any container created on this engine from now on
-            // would make it look like the original one.
+            // Persist immediately that the engine was replaced, because any container created on
+            // the new engine from now on would make it look like the original one.
             cx.store.expedite_flush();
         }
     }
@@ -189,15 +198,16 @@ impl EngineMonitor {
             return false;
         }
         // An engine that used to report an ID and no longer does is suspicious, so one missing
-        // container is enough.
+        // container is enough to consider it replaced.
         let id_missing = known_id.is_some() && reported_id.is_none();
         let threshold = if id_missing { 1 } else { limits::ENGINE_REPLACED_CONTAINERS };
-        // Containers of finished jobs are routinely pruned, so their absence proves nothing.
+        // Containers of finished jobs are routinely pruned, so their absence does not prove that
+        // the engine was replaced.
         recorded.len() >= threshold && !cx.workloads.select(recorded).all(Workload::has_finished)
     }
 
-    /// Ends the wait for the original engine for the workloads that match `filter`, and returns
-    /// them.
+    /// Makes the workloads that match `filter` stop waiting for a replaced container engine to
+    /// return, and returns them.
     fn end_wait(&mut self, cx: &mut Cx, filter: impl Fn(&Workload) -> bool) -> Vec<Uid> {
         let ended = cx.workloads.select(&self.identity.waiting).filter(|workload| filter(workload));
         let ended: Vec<Uid> = ended.map(Workload::uid).cloned().collect();
@@ -205,8 +215,8 @@ impl EngineMonitor {
         ended
     }
 
-    /// Ends the wait for the original engine for workloads whose wait has timed out. Only workloads
-    /// without named volumes time out.
+    /// Makes workloads stop waiting for a replaced container engine to return once their wait has
+    /// timed out. Only workloads without named volumes time out.
     pub fn expire_waits(&mut self, cx: &mut Cx) {
         let now = cx.now();
         if !self.is_ready() || self.identity.wait_deadline.is_none_or(|at| at > now) {
@@ -224,8 +234,8 @@ impl EngineMonitor {
         }
     }
 
-    /// Ends a workload's wait for its original engine, so that its container is recreated on the
-    /// current one.
+    /// Ends a workload's wait for a replaced container engine to return, so that its container is
+    /// recreated on the current engine.
     pub fn accept_replacement(&mut self, cx: &mut Cx, uid: &Uid) {
         cx.update_and_mark(uid, |workload, _| workload.clear_engine_lost());
         self.stop_waiting(uid);

@@ -11,13 +11,14 @@ use crate::domain::workload::Workload;
 
 impl EngineMonitor {
     /// Returns the inspect result for a container of `workload`, with the state replaced by
-    /// `ProcessLost` if the process of that run is known to be gone.
+    /// `ProcessLost` if the container's process is known to be gone.
     pub fn override_if_lost(
         &self,
         workload: &Workload,
         details: ContainerDetails,
     ) -> ContainerDetails {
-        // If the loss was detected before the agent restarted, only the recorded exit shows it.
+        // If the container's process was found missing before the agent restarted, only the stored
+        // exit reason shows that.
         let is_lost = self.lost_processes.get(&details.id) == Some(&details.started_at_ns)
             || workload
                 .exit_of(&details)

@@ -2,8 +2,8 @@
 //! one that has the containers.
 //!
 //! Workloads keep running on the old engine until the new one has all their images. Then all
-//! workloads are stopped, as in a drain, the store forgets their containers, the old containers are
-//! removed, and everything starts on the new engine.
+//! workloads are stopped, the store forgets their containers, the old containers are removed, and
+//! everything starts on the new engine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,11 +19,12 @@ use crate::domain::workload::restart::backoff;
 /// An image that the migration's target engine does not have yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MissingImage {
-    /// Why the image is not available.
+    /// Why the image is not available on the container engine being migrated to.
     pub reason: String,
-    /// Number of failed attempts to get the image.
+    /// Number of failed attempts to get the image onto the container engine being migrated to.
     attempts: u32,
-    /// Earliest time of the next attempt to get the image.
+    /// Earliest time of the next attempt to get the image onto the container engine being migrated
+    /// to.
     retry_at: BootInstant,
 }
 
@@ -49,15 +50,17 @@ impl MissingImage {
 /// the old engine.
 #[derive(Debug)]
 pub struct MigrationInputs<'a> {
-    /// The old engine, which has the containers now.
+    /// The container engine to migrate from, which has the containers now.
     pub from: EngineKind,
     /// The engine to migrate to.
     pub to: EngineKind,
-    /// Status of the agent, which is still connected to the old engine.
+    /// The node status during an engine migration, while the agent is still connected to the old
+    /// engine.
     pub status: &'a NodeStatus,
     /// Status of every workload.
     pub workloads: &'a [Arc<WorkloadStatus>],
-    /// For each image checked so far, whether the new engine has it, or why it does not.
+    /// For each image checked so far, whether the container engine being migrated to has it, or why
+    /// it does not.
     pub images: &'a BTreeMap<Image, Result<(), MissingImage>>,
     /// True if any container process is still alive, whether or not the old engine responds.
     pub has_live_processes: bool,
@@ -65,29 +68,30 @@ pub struct MigrationInputs<'a> {
     pub retry_at: Option<BootInstant>,
     /// The current time on the boot clock.
     pub now: BootInstant,
-    /// How long to wait for the old engine when it is unreachable.
+    /// How long an engine migration waits for the old container engine when it is unreachable.
     pub old_engine_wait: Millis,
 }
 
 /// The next step of an engine migration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MigrationDecision {
-    /// The migration cannot proceed yet, for the given reason.
+    /// The migration to another container engine cannot proceed yet, for the given reason.
     Wait(String),
-    /// Wait, with the given message, until the user confirms that these named volumes stay on the
-    /// old engine.
+    /// Hold the engine migration and show the given message until the user confirms that these
+    /// named volumes stay on the old engine.
     AwaitConfirmation(String, BTreeSet<String>),
-    /// Make sure that the new engine has this image.
+    /// Make sure that the container engine being migrated to has this image.
     EnsureImage {
-        /// The image that a workload needs on the new engine.
+        /// The image that a workload needs on the container engine being migrated to.
         image: Image,
-        /// False if the workload's pull policy is `never`, so the image must already be there.
+        /// False if the workload's pull policy is `never`, so the image must already be on the
+        /// engine being migrated to.
         may_pull: bool,
     },
     /// Stop all running containers, then switch to the new engine.
     DrainAndSwitch,
-    /// Switch to the new engine without a drain, because the old engine is unreachable and none of
-    /// its containers run.
+    /// Switch to the new container engine without stopping workloads first, because the old engine
+    /// is unreachable and none of its containers run.
     SwitchWithoutDrain,
 }
 
@@ -99,8 +103,9 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
     if status.quiesced.is_some() {
         return Wait("reconciliation is paused; run `bargee resume` to continue".to_owned());
     }
-    // Workloads that never ran on the old engine do not block the migration. The check uses the
-    // observed generation because some engines keep no container between two runs.
+    // Workloads that never ran on the old engine do not block the engine migration. They are
+    // recognized by an observed generation of 0, because some engines keep no container between two
+    // runs.
     let must_migrate = |workload: &&Arc<WorkloadStatus>| {
         let should_run =
             workload.desired == Desired::Running && workload.state != State::SucceededOk;
@@ -199,8 +204,9 @@ pub fn switch_engine_writes(
 }
 
 impl WorkloadRecord {
-    /// Forgets the record's containers. The current container's revision is kept to recreate it
-    /// from, so the migration does not count as a restart and finished jobs do not run again.
+    /// Makes a workload record forget its containers for an engine migration. The current
+    /// container's spec is kept to recreate it from, so the migration does not count as a restart
+    /// and finished jobs do not run again.
     fn detach_containers(&mut self) {
         if let Some(current) = &mut self.current {
             current.id = None;

@@ -14,29 +14,32 @@ use crate::domain::time::BootInstant;
 use crate::domain::timing::Timing;
 use crate::domain::workload::restart::backoff;
 
-/// The two engines of a migration.
+/// The source and target of a migration between container engines.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EngineSwitch {
-    /// The engine that has the containers now.
+    /// The container engine to migrate from, which has the containers now.
     pub from: EngineKind,
     pub to: EngineKind,
 }
 
-/// Decides the steps of one engine migration, up to the switch.
+/// Decides the steps of a migration between container engines, up to the point where the agent
+/// switches to the new engine.
 #[derive(Debug)]
 pub(crate) struct MigrationPlanner {
     switch: EngineSwitch,
     timing: Timing,
-    /// For each image checked so far, whether the new engine has it, or why it does not.
+    /// For each image checked so far, whether the container engine being migrated to has it, or why
+    /// it does not.
     images: BTreeMap<Image, Result<(), MissingImage>>,
     /// The container ID and PID of each workload, as stored when the agent started.
     recorded_processes: Vec<(ContainerId, u32)>,
-    /// When to try the switch again, if the previous attempt failed.
+    /// When to retry switching to the new container engine, if the previous attempt failed.
     retry_at: Option<BootInstant>,
 }
 
 impl MigrationPlanner {
-    /// Creates the planner. `failures` is the number of attempts that have failed in a row.
+    /// Creates the planner for an engine migration. `failures` is the number of migration attempts
+    /// that have failed in a row.
     pub(crate) fn new(
         switch: EngineSwitch,
         records: &[WorkloadRecord],
@@ -52,7 +55,7 @@ impl MigrationPlanner {
         Self { switch, timing, images: BTreeMap::new(), recorded_processes, retry_at }
     }
 
-    /// Decides the next step. Call this only once the new engine responds.
+    /// Decides the next step of the engine migration. Call this only once the new engine responds.
     pub(crate) fn decide(
         &self,
         status: &NodeStatus,
@@ -78,7 +81,8 @@ impl MigrationPlanner {
         })
     }
 
-    /// Returns what to tell the user while `decision` is carried out, if anything.
+    /// Returns the progress message to show the user while the engine migration step `decision` is
+    /// carried out, if any.
     pub(crate) fn progress(&self, decision: &MigrationDecision) -> Option<MigrationProgress> {
         let (from, to) = (self.switch.from.as_str(), self.switch.to.as_str());
         let pending = |reason: &str| format!("migration from {from} to {to} is pending: {reason}");
@@ -97,7 +101,8 @@ impl MigrationPlanner {
         })
     }
 
-    /// Records the result of [`MigrationDecision::EnsureImage`]. The error is shown to the user.
+    /// Records the result of getting an image onto the container engine being migrated to. An error
+    /// is shown to the user.
     pub(crate) fn record_image(
         &mut self,
         image: Image,

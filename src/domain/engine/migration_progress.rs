@@ -20,12 +20,13 @@ pub(super) struct MigrationState {
     /// Set while the migration waits for the user's confirmation: the target engine, and the named
     /// volumes that would be left behind.
     pending_confirmation: Option<(EngineKind, BTreeSet<String>)>,
-    /// The named volumes that the user has agreed to leave on the old engine.
+    /// The named volumes that the user has agreed to leave on the old container engine in a
+    /// migration.
     pub(super) confirmed_volumes: BTreeSet<String>,
 }
 
 impl MigrationState {
-    /// Creates the state from the migration data in the store.
+    /// Restores the progress of an engine migration from the data in the store.
     pub(super) fn new(persisted: EngineMigration) -> Self {
         Self { persisted, ..Self::default() }
     }
@@ -59,7 +60,8 @@ impl EngineMonitor {
                     cx.out.conditions.clear(ConditionType::OldEngineCleanupPending);
                 }
             }
-            // The user may have canceled the cleanup with `bargee confirm` in the meantime.
+            // The user may have run `bargee confirm` in the meantime to skip removing the old
+            // engine's containers.
             MigrationProgress::CleanupFailed(_)
                 if self.migration.persisted.old_engines.is_empty() => {}
             MigrationProgress::CleanupFailed(reason) => {
@@ -87,8 +89,8 @@ impl EngineMonitor {
         Some(format!("migrating to {to}; named volumes will start empty there"))
     }
 
-    /// Returns the migration state to commit in order to skip the cleanup of previous engines, and
-    /// a message for the user.
+    /// Returns the engine migration state to commit in order to skip removing the containers left
+    /// on previous engines, and a message for the user.
     pub fn plan_cleanup_skip(&self) -> (EngineMigration, String) {
         let mut after = self.migration.persisted.clone();
         let engines = mem::take(&mut after.old_engines).into_keys().map(EngineKind::as_str);
@@ -96,13 +98,13 @@ impl EngineMonitor {
         (after, format!("skipped the cleanup of the containers left on {engines}"))
     }
 
-    /// Forgets the containers on previous engines, after the user's confirmation has been
-    /// committed.
+    /// Forgets the containers left on previously used container engines, once the user's
+    /// confirmation to skip their removal has been committed.
     pub fn on_cleanup_skipped(&mut self, cx: &mut Cx) {
         self.migration.persisted.old_engines.clear();
         cx.out.conditions.clear(ConditionType::OldEngineCleanupPending);
-        // A progress report during the confirmation's commit has stored the list of previous
-        // engines again.
+        // Write the migration state again, because a progress report that arrived while the user's
+        // confirmation was being committed may have stored the outdated list of previous engines.
         self.persist_migration(cx);
     }
 

@@ -34,22 +34,24 @@ pub(crate) struct EngineMonitor {
     stream_up: bool,
     /// When the event stream was opened.
     stream_since: BootInstant,
-    /// True if a start made by the agent did not appear on the event stream. The stream is then
-    /// treated as down until it delivers an event again; merely reopening it is not enough.
+    /// True if a container start made by the agent did not appear on the engine's event stream. The
+    /// stream is then treated as down until it delivers an event again; merely reopening it is not
+    /// enough.
     stream_unreliable: bool,
-    /// True if the event stream was lost in an engine outage. Exits first seen in the next
-    /// container list then count as interruptions.
+    /// True if the event stream was lost in an engine outage. Container exits first seen in the
+    /// next container list are then attributed to the outage, not to the workload.
     missed_events: bool,
     /// True once a container list has succeeded since the agent started.
     listed: bool,
-    /// The container list call in flight, and the activity counter when it was sent. Workloads with
-    /// later activity cannot rely on that list.
+    /// The container list call in flight, and the value of the workload activity counter when it
+    /// was sent. The list is outdated for workloads that had an operation or event since then.
     list_in_flight: Option<(ListId, u64)>,
     next_list_at: Option<BootInstant>,
     last_list_id: u64,
-    /// The stores of other agents that are running on this host.
+    /// The state database IDs of other bargee agents that are running on this host.
     peer_agents: BTreeSet<StoreId>,
-    /// This node's containers that appear in no record of this store, by workload key.
+    /// The containers labeled with this node's name that the state database has no record of, by
+    /// workload name.
     unclaimed: BTreeMap<WorkloadKey, ContainerSummary>,
 
     /// Containers that the engine reports as running although their process is gone, each with the
@@ -60,7 +62,7 @@ pub(crate) struct EngineMonitor {
 }
 
 impl EngineMonitor {
-    /// Creates the state of an engine that has not been contacted yet.
+    /// Creates the monitor for a container engine that has not been contacted yet.
     pub fn new(now: BootInstant, identity: EngineIdentity, migration: EngineMigration) -> Self {
         Self {
             unreachable_since: Some(now),
@@ -87,8 +89,8 @@ impl EngineMonitor {
         self.missed_events
     }
 
-    /// Returns when the next container list is due, or a workload stops waiting for its original
-    /// engine.
+    /// Returns when the containers must next be listed, or when a workload stops waiting for a
+    /// replaced container engine to return, whichever is first.
     pub fn next_deadline(&self) -> Option<BootInstant> {
         let list = self.next_list_at.filter(|_| self.list_in_flight.is_none());
         list.into_iter().chain(self.identity.wait_deadline.filter(|_| self.is_ready())).min()

@@ -32,14 +32,15 @@ pub(crate) struct PidChecker {
     round: u64,
     /// True once at least one container process has been found.
     found_any: bool,
-    /// The containers and PIDs that were not found in the previous round.
+    /// The containers whose PID was not found in the previous process liveness check, each with
+    /// that PID.
     missing: BTreeSet<(ContainerId, u32)>,
 }
 
 impl PidChecker {
-    /// Runs one round of checks and returns the processes that were missing in two consecutive
-    /// rounds. Once a minute a round checks every PID; the other rounds recheck only the PIDs that
-    /// were missing last time.
+    /// Checks that container processes still exist, and returns those that were missing in two
+    /// consecutive calls. Every PID is checked once a minute; the other calls recheck only the PIDs
+    /// that were missing last time.
     pub(crate) fn check<'a>(
         &mut self,
         running: impl Iterator<Item = (&'a ContainerId, u32)>,

@@ -16,12 +16,13 @@ use crate::domain::workload::{Slot, Workload};
 /// The pending and running removals of exited containers and unused networks.
 #[derive(Debug, Default)]
 pub(crate) struct GarbageCollector {
-    /// The workloads that have an exited container to remove at the end of the pass.
+    /// The workloads that have an exited container to remove at the end of the reconcile pass.
     workloads: BTreeSet<QueueKey>,
-    /// The containers that have this store's labels but appear in no workload record, if a
-    /// container list was received during this pass.
+    /// This agent's containers that appear in no workload record, if a container list was received
+    /// during this reconcile pass.
     orphans: Option<Vec<ContainerSummary>>,
-    /// True while the deferred removals are being executed.
+    /// True while the container removals that were deferred to the end of the reconcile pass are
+    /// being executed.
     is_sweeping: bool,
     /// The applications whose network is being removed.
     networks_being_removed: BTreeSet<DnsLabel>,
@@ -44,8 +45,8 @@ impl GarbageCollector {
         // The removal of a container that may still be running is not deferred, because it blocks
         // its replacement.
         let removes = matches!(decision, Decision::ReadOutput | Decision::Remove);
-        // On containerd a restart begins with this removal, so deferring it would change the order
-        // in which workloads start.
+        // On containerd a restart begins with removing the exited container, so deferring that
+        // removal would change the order in which workloads start.
         let begins_restart = engine.recreate_on_restart
             && workload.has_no_container()
             && workload.record().desired == Desired::Running;
@@ -59,18 +60,21 @@ impl GarbageCollector {
         defer
     }
 
-    /// Remembers the orphaned containers of a container list until the end of the pass.
+    /// Remembers the listed containers that belong to no workload, so that they are handled at the
+    /// end of the reconcile pass.
     pub fn defer_orphans(&mut self, orphans: Vec<ContainerSummary>) {
         self.orphans = Some(orphans);
     }
 
-    /// Returns the workloads with deferred removals. Nothing more is deferred until `end_sweep`.
+    /// Returns the workloads whose container removals were deferred to the end of the reconcile
+    /// pass. No further removal is deferred until `end_sweep` is called.
     pub fn begin_sweep(&mut self) -> BTreeSet<QueueKey> {
         self.is_sweeping = true;
         mem::take(&mut self.workloads)
     }
 
-    /// Returns the orphaned containers, if a container list was received since the last sweep.
+    /// Ends the cleanup phase of a reconcile pass. Returns the containers that belong to no
+    /// workload, if a container list was received since the previous cleanup.
     pub fn end_sweep(&mut self) -> Option<Vec<ContainerSummary>> {
         self.is_sweeping = false;
         self.orphans.take()
@@ -88,7 +92,8 @@ impl GarbageCollector {
         OperationKind::RemoveNetwork(app_network_name(&cx.env.store, application))
     }
 
-    /// Removes the networks of applications that lost an orphaned container and have no workloads.
+    /// Removes the network of each application that has no workloads and whose leftover container
+    /// was just removed.
     pub fn remove_unused_networks(&mut self, cx: &mut Cx) {
         for application in mem::take(&mut self.network_candidates) {
             if cx.workloads.of_application(&application).next().is_none() {
@@ -113,8 +118,8 @@ impl GarbageCollector {
         self.finish_network_removal(cx, &application);
     }
 
-    /// Records that the removal of an application's network has finished or failed, and marks the
-    /// workloads that were waiting for it as due.
+    /// Records that the removal of an application's network has finished or failed, and queues the
+    /// workloads that were waiting for it for reconciliation.
     pub fn finish_network_removal(&mut self, cx: &mut Cx, application: &DnsLabel) {
         self.networks_being_removed.remove(application);
         cx.workloads.mark_if(|workload| {

@@ -25,7 +25,8 @@ pub(crate) struct ImageManager {
 }
 
 impl ImageManager {
-    /// Creates the manager from the registries and the pulled images in the store.
+    /// Creates the image manager from the stored registries and the stored set of images that
+    /// bargee pulled.
     pub fn new(registries: Arc<Registries>, managed: ManagedImages) -> Self {
         Self { registries, managed: Arc::new(managed), ..Self::default() }
     }

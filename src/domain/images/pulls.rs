@@ -1,6 +1,6 @@
-//! Schedules image pulls: one per image and a few at a time. One registry never gets all slots, so
-//! that a hanging registry does not block the others. A pull is canceled when nothing waits for it
-//! anymore, and gives up its slot when it stalls.
+//! Schedules image pulls: one per image and a few at a time. One registry never gets all concurrent
+//! pulls, so that a hanging registry does not block the others. A pull is canceled when nothing
+//! waits for it anymore, or when it stalls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -23,7 +23,7 @@ use crate::limits;
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
     last_id: u64,
-    /// The pulls, in the order in which they were requested.
+    /// The queued and running image pulls, in the order in which they were requested.
     all: BTreeMap<PullId, Pull>,
     by_image: BTreeMap<Image, PullId>,
     by_waiter: BTreeMap<Waiter, PullId>,
@@ -32,7 +32,7 @@ pub(super) struct Pulls {
 /// A workload or a user's task that waits for an image. Each waits for at most one image at a time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Waiter {
-    /// The task of a user who requested the pull directly.
+    /// The background task of a user who requested the image pull with `bargee image pull`.
     Task(TaskId),
     Workload(Uid),
 }
@@ -53,8 +53,9 @@ struct Pull {
 }
 
 impl Pulls {
-    /// Adds a waiter to the pull of `image`, which is queued first if it does not exist. The pull
-    /// gets the longest stall timeout of its waiters. Returns the pull's phase.
+    /// Registers a workload or task as waiting for the pull of `image`, and queues that pull if it
+    /// does not exist yet. The pull gets the longest stall timeout of its waiters. Returns the
+    /// pull's phase.
     fn join(&mut self, waiter: Waiter, image: &Image, stall_timeout: Millis) -> PullPhase {
         let id = *self.by_image.entry(image.clone()).or_insert_with(|| {
             self.last_id += 1;
@@ -75,7 +76,8 @@ impl Pulls {
         pull.phase
     }
 
-    /// Removes a waiter from its pull, and cancels the pull if that was the last one.
+    /// Stops a workload or task from waiting for its image pull, and cancels the pull if nothing
+    /// else waits for it.
     fn leave(&mut self, out: &mut Outbox, waiter: &Waiter) {
         let Some(id) = self.by_waiter.remove(waiter) else { return };
         let Some(pull) = self.all.get_mut(&id) else { return };
@@ -87,7 +89,7 @@ impl Pulls {
         }
     }
 
-    /// Removes a pull, which frees its slot.
+    /// Forgets an image pull, so that it no longer counts against the limit on concurrent pulls.
     fn remove(&mut self, id: PullId) -> Option<Pull> {
         let pull = self.all.remove(&id)?;
         self.by_image.remove(&pull.image);
@@ -101,8 +103,8 @@ impl Pulls {
         self.all.get(self.by_waiter.get(&Waiter::Workload(uid.clone()))?)
     }
 
-    /// Returns the next queued pull for which both a global slot and a slot for its registry are
-    /// free.
+    /// Returns the next queued image pull that can start without exceeding the overall or the
+    /// per-registry limit on concurrent pulls.
     fn next(&self) -> Option<PullId> {
         let busy = |pull: &&Pull| pull.phase != PullPhase::Queued;
         if self.all.values().filter(busy).count() >= limits::PULLERS {
@@ -142,7 +144,8 @@ impl ImageManager {
     pub fn begin_pull(&mut self, cx: &mut Cx, tasks: &mut Tasks, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         let image = workload.image_to_pull();
-        // The stall timeout doubles with each earlier stall, up to a maximum.
+        // The image pull's no-progress timeout doubles with each earlier stalled pull of this
+        // workload, up to a maximum.
         let factor = 2_u64.saturating_pow(workload.pull().stalls);
         let timeout =
             cx.env.timing.pull_stall.0.saturating_mul(factor).min(limits::PULL_STALL_MAX_MS);
@@ -188,8 +191,8 @@ impl ImageManager {
         self.abort(cx, tasks, waiters, "the agent is shutting down");
     }
 
-    /// Removes the given waiters from their pulls, fails their tasks with `reason`, and cancels
-    /// each pull that has no other waiter.
+    /// Stops the given workloads and tasks from waiting for their image pulls, fails the tasks with
+    /// `reason`, and cancels each pull that nothing else waits for.
     fn abort(&mut self, cx: &mut Cx, tasks: &mut Tasks, waiters: Vec<Waiter>, reason: &str) {
         for waiter in waiters {
             match &waiter {
@@ -218,7 +221,7 @@ impl ImageManager {
         self.start_queued_pulls(cx, tasks);
     }
 
-    /// Starts queued pulls while slots are free.
+    /// Starts queued image pulls until the limit on concurrent pulls is reached.
     pub fn start_queued_pulls(&mut self, cx: &mut Cx, tasks: &mut Tasks) {
         if cx.env.suspended {
             return;

@@ -63,7 +63,8 @@ impl ImageManager {
         }
         let outcome = match result {
             Ok(()) => "ok",
-            // An unreachable engine or a panic says nothing about the registry.
+            // A pull that failed because the engine was unreachable or the puller panicked says
+            // nothing about the registry's health.
             Err(EngineErrorKind::Unreachable | EngineErrorKind::Panicked) => return,
             Err(kind) => kind.pull_error_reason().map_or("failed", |reason| reason.as_str()),
         };

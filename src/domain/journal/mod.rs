@@ -35,15 +35,16 @@ pub(crate) struct Journal {
     entries: BTreeMap<Seq, Arc<Entry>>,
     /// The journal entries that failed or cannot be read.
     failing: BTreeSet<Seq>,
-    /// The journal entry for each container name, until the commit that resolves it is sent.
+    /// The write-ahead journal entry for each container name, until the commit that deletes the
+    /// finished entry is sent.
     by_container_name: HashMap<ContainerName, Seq>,
     /// The journal changes contained in each commit that is in flight.
     in_flight: BTreeMap<CommitId, Transaction>,
-    /// Journal entries to resolve with each workload's next commit, because an earlier attempt to
-    /// resolve them failed.
+    /// Finished journal entries to delete with each workload's next commit, because an earlier
+    /// attempt to delete them failed.
     pending_resolutions: BTreeMap<Uid, Vec<Seq>>,
-    /// Journal entries whose stored copy may be out of date or may still carry the token of an
-    /// earlier agent process.
+    /// Journal entries whose stored copy may be out of date, or may still name an earlier agent
+    /// process as its owner.
     unclaimed: BTreeSet<Seq>,
     /// Journal entries that are being dropped at the user's request. No further writes are made for
     /// them.
@@ -53,8 +54,8 @@ pub(crate) struct Journal {
     retry_at: Option<BootInstant>,
     replay: Replay,
     orphan_cleanup: OrphanCleanup,
-    /// Containers that have this store's labels but appear in no workload record, each with the
-    /// time it was first listed.
+    /// This agent's containers that appear in no workload record, each with the time it was first
+    /// listed.
     orphan_candidates: BTreeMap<ContainerId, BootInstant>,
 }
 
@@ -70,16 +71,19 @@ struct Transaction {
 /// The data that must be durable before an engine operation is sent.
 #[derive(Debug)]
 pub(crate) enum WriteAhead {
-    /// No write is needed, because the operation's effect can be observed again after a crash.
+    /// Nothing has to be stored before the engine operation, because its effect can be observed
+    /// again after a crash.
     Nothing,
-    /// The workload's record.
+    /// The workload's record must be stored before the engine operation is sent.
     Record,
-    /// The workload's record, and a journal entry that describes the operation.
+    /// The workload's record and a journal entry that describes the engine operation must be stored
+    /// before the operation is sent.
     Intent(Intent),
 }
 
 impl WriteAhead {
-    /// Returns `Record` if `is_needed` is true, and `Nothing` otherwise.
+    /// Requires the workload's record to be stored before the engine operation if `is_needed` is
+    /// true, and no write otherwise.
     pub fn record_if(is_needed: bool) -> Self {
         if is_needed { Self::Record } else { Self::Nothing }
     }
@@ -95,14 +99,14 @@ impl Journal {
         JournalCounts { entries: self.entries.len(), failing: self.failing.len() }
     }
 
-    /// Returns true if there is a journal entry for this container name that is not already being
-    /// resolved.
+    /// Returns true if the write-ahead journal has an entry for this container name that is not
+    /// already being deleted as finished.
     pub fn has_entry_for(&self, name: &ContainerName) -> bool {
         self.by_container_name.contains_key(name)
     }
 
-    /// Returns the journal's next timer. Orphan cleanup timers count only if `engine_available` is
-    /// true.
+    /// Returns when the write-ahead journal next has work to do. Timers for removing orphaned
+    /// containers count only if `engine_available` is true.
     pub fn next_deadline(&self, engine_available: bool) -> Option<BootInstant> {
         let cleanup = self.orphan_cleanup.next_deadline().filter(|_| engine_available);
         [self.replay.next_deadline(), cleanup, self.retry_at].into_iter().flatten().min()
@@ -121,7 +125,7 @@ impl Journal {
         self.entries.get(&seq)?.intent.container_name()
     }
 
-    /// Returns true if the journal entry exists and is not being resolved.
+    /// Returns true if the journal entry exists and is not already being deleted as finished.
     fn is_unresolved(&self, seq: Seq) -> bool {
         self.container_name(seq).and_then(|name| self.by_container_name.get(name)) == Some(&seq)
     }
@@ -145,8 +149,8 @@ impl Journal {
         self.remove_entry(seq).inspect(|_| cx.out.emit(Effect::PublishEntry(seq, None)))
     }
 
-    /// Adds the resolutions of the workload's finished journal entries, so that they are committed
-    /// together with its record.
+    /// Adds the deletion of the workload's finished journal entries to `transaction`, so that it is
+    /// committed together with the workload's record.
     fn resolve_for(&mut self, cx: &mut Cx, transaction: &mut Transaction, uid: &Uid) {
         let mut seqs = self.pending_resolutions.remove(uid).unwrap_or_default();
         let names = cx.workloads.get_mut(uid).into_iter().flat_map(Workload::take_resolved_names);
@@ -154,9 +158,9 @@ impl Journal {
         seqs.into_iter().for_each(|seq| self.resolve(transaction, seq));
     }
 
-    /// Commits the records of the given workloads, the journal resolutions that follow from them,
-    /// and a new journal entry for `intent` if one is given. That entry is published once it is
-    /// durable.
+    /// Commits the records of the given workloads, the deletion of their finished journal entries,
+    /// and a new journal entry for the planned operation `intent`, if any. The new entry becomes
+    /// visible in the API once it is durable.
     pub fn commit_records<'a>(
         &mut self,
         cx: &mut Cx,
@@ -183,7 +187,7 @@ impl Journal {
         self.commit(cx, kind, transaction)
     }
 
-    /// Commits the deletion of a workload's record, and resolves its finished journal entries.
+    /// Commits the deletion of a workload's record and of its finished journal entries.
     pub fn commit_deletion(&mut self, cx: &mut Cx, uid: &Uid) -> CommitId {
         cx.store.cancel_flush(uid);
         let mut transaction = Transaction::default();
@@ -200,7 +204,7 @@ impl Journal {
         commit
     }
 
-    /// Resolves the workload's finished journal entries, unless another commit is about to do so.
+    /// Deletes the workload's finished journal entries, unless another commit is about to do so.
     /// This is not delayed, because a container that is still in the journal after a crash gets
     /// removed.
     pub fn resolve_finished_entries(&mut self, cx: &mut Cx, uid: &Uid) {
@@ -211,14 +215,15 @@ impl Journal {
         }
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
         let has_resolved = workload.retain_resolved_names(|name| self.has_entry_for(name));
-        // The commit that deletes the workload's record is about to resolve its entries too.
+        // The commit that deletes the workload's record is about to delete its finished journal
+        // entries too.
         let is_being_deleted = workload.record().desired == Desired::Deleted && workload.is_busy();
         if workload.has_pending_commit() || is_being_deleted || !has_resolved {
             return;
         }
         if cx.store.is_failing() {
-            // The next flush of the workload's record resolves the entries, once the store
-            // recovers.
+            // Once the store recovers, the next write of the workload's record also deletes its
+            // finished journal entries.
             return workload.mark_dirty();
         }
         self.commit_records(cx, CommitKind::Bookkeeping, [uid], None);
@@ -252,8 +257,8 @@ impl Journal {
         }
     }
 
-    /// Defers resolving a journal entry to the next write of its workload's record, or to the
-    /// journal's next retry if the workload is gone.
+    /// Defers deleting a finished journal entry to the next write of its workload's record, or to
+    /// the journal's next retry if the workload is gone.
     fn defer_resolution(&mut self, cx: &mut Cx, seq: Seq) {
         let uid = self.entries.get(&seq).and_then(|entry| entry.intent.uid()).cloned();
         let Some(uid) = uid else { return };
@@ -261,8 +266,9 @@ impl Journal {
         self.pending_resolutions.entry(uid).or_default().push(seq);
     }
 
-    /// Retries the journal claims and resolutions that failed. Resolutions for a workload that
-    /// still exists wait for the next write of its record instead.
+    /// Retries the failed writes that take over journal entries from an earlier agent process or
+    /// delete finished ones. Deletions for a workload that still exists wait for the next write of
+    /// its record instead.
     pub fn retry_failed_writes(&mut self, cx: &mut Cx) {
         if self.retry_at.take_if(|at| *at <= cx.now()).is_none() {
             return;
@@ -309,8 +315,8 @@ impl Journal {
         }
     }
 
-    /// Rewrites the given journal entries in the store with their current contents and this
-    /// process's token.
+    /// Rewrites the given journal entries in the store with their current contents, and with this
+    /// agent process as their owner.
     fn claim_entries(&mut self, cx: &mut Cx, seqs: &[Seq]) {
         let mut transaction = Transaction::default();
         let seqs = seqs.iter().filter(|seq| !self.dropping.contains(seq));

@@ -1,6 +1,7 @@
-//! Removes containers that belong to no workload: creates that finished after the agent gave up on
-//! them, containers named by a journal entry whose workload is gone, and orphans. Each is
-//! inspected, stopped and removed independently, without blocking any workload.
+//! Removes containers that belong to no workload: those whose create call finished after the agent
+//! gave up on it, those named by a journal entry whose workload is gone, and unrecorded ones with
+//! this agent's labels. Each is inspected, stopped and removed independently, without blocking any
+//! workload.
 
 use std::collections::{BTreeMap, HashMap};
 use std::mem;
@@ -20,7 +21,8 @@ use crate::limits;
 #[derive(Debug, Default)]
 pub(super) struct OrphanCleanup {
     items: BTreeMap<ContainerName, Orphan>,
-    /// The containers waiting for their next engine operation, ordered by when it is due.
+    /// The orphaned containers waiting for the next step of their removal, ordered by the time of
+    /// that step.
     queue: PriorityQueue<ContainerName, BootInstant>,
     operations: HashMap<OperationId, ContainerName>,
 }
@@ -31,20 +33,23 @@ pub(super) struct Orphan {
     container: Option<ContainerId>,
     /// The container's application, whose network may become unused once the container is removed.
     application: Option<DnsLabel>,
-    /// True if an interrupted create may still complete, so that the name must be checked once more
-    /// later.
+    /// True if the engine may still complete an interrupted create call, so that the container's
+    /// name must be inspected once more later.
     may_be_created_late: bool,
-    /// True once the stop signal has been sent.
+    /// True once the stop signal has been sent to the orphaned container.
     signaled: bool,
-    /// The number of failed attempts, which determines the backoff.
+    /// The number of failed attempts to remove the orphaned container, which determines the retry
+    /// delay.
     failed_attempts: usize,
 
-    /// True if the container is waiting because the last attempt failed.
+    /// True if the orphaned container is waiting for a retry because the last attempt to remove it
+    /// failed.
     is_retry: bool,
 }
 
 impl Orphan {
-    /// Returns the state of the container that a replayed journal entry names.
+    /// Creates the removal state for a container that is named by a journal entry replayed at
+    /// startup.
     pub(super) fn from_intent(intent: &Intent) -> Self {
         match intent {
             Intent::Remove { container, .. } | Intent::Replace { container, .. } => {
@@ -67,7 +72,7 @@ impl OrphanCleanup {
         self.queue.remove(name);
     }
 
-    /// Makes the container's next operation due immediately, if it is only waiting to retry a
+    /// Retries the removal of an orphaned container immediately, if it is only waiting after a
     /// failed attempt.
     pub(super) fn retry_now(&mut self, name: &ContainerName, now: BootInstant) {
         if self.items.get(name).is_some_and(|item| item.is_retry) {
@@ -134,7 +139,7 @@ impl Journal {
             Ok(OperationResult::Signaled) => {
                 self.orphan_cleanup.queue.set(&name, now + Millis(limits::STOP_GRACE_MS));
             }
-            // The container was removed or never existed.
+            // The orphaned container was removed or never existed, so its cleanup is finished.
             Ok(_) => self.finish_orphan_cleanup(cx, &name),
             Err(error) => {
                 item.failed_attempts = item.failed_attempts.saturating_add(1);
@@ -147,8 +152,8 @@ impl Journal {
         emptied
     }
 
-    /// Stops or removes an inspected orphan. The container is touched only if it has this store's
-    /// labels and no workload owns it.
+    /// Stops or removes an orphaned container after inspecting it. The container is touched only if
+    /// it has this agent's labels and no workload owns it.
     fn on_orphan_found(&mut self, cx: &mut Cx, name: ContainerName, details: &ContainerDetails) {
         let labels = details.labels.as_ref();
         let ours = labels
@@ -185,9 +190,9 @@ impl Journal {
         }
     }
 
-    /// Removes containers that have this store's labels but appear in no record and no journal
-    /// entry, once they have been listed for two full compares. Never runs while the store is new
-    /// or may be missing records.
+    /// Removes containers that have this agent's labels but appear in no workload record and no
+    /// journal entry, once they have been listed for two periodic resyncs. Never runs while the
+    /// state database is new or may be missing records.
     pub fn sweep_orphans(&mut self, cx: &mut Cx, orphans: &[ContainerSummary]) {
         if cx.env.suspended {
             return;

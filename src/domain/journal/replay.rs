@@ -20,19 +20,21 @@ use crate::util::text::count_of;
 pub(super) struct Replay {
     /// The number of readable journal entries found at startup.
     total: usize,
-    /// The replayed entries that still keep the agent from accepting changes.
+    /// The journal entries being replayed at startup that still keep the agent from accepting
+    /// changes.
     blocking: BTreeSet<Seq>,
-    /// The entries found at startup that have not been resolved yet.
+    /// The journal entries found at startup whose operations have not been finished yet.
     pub(super) unresolved: BTreeSet<Seq>,
     /// The replay deadline of each journal entry: 32 s after the first engine operation for its
     /// container was sent.
     deadlines: PriorityQueue<Seq, BootInstant>,
-    /// True once the agent accepts changes.
+    /// True once the journal replay at startup no longer keeps the agent from accepting changes to
+    /// the desired state.
     accepts_changes: bool,
-    /// When the replay stops waiting for an unreachable engine.
+    /// When the journal replay at startup stops waiting for an unreachable container engine.
     engine_deadline: Option<BootInstant>,
-    /// The latest time at which the agent starts accepting changes, whether or not the replay has
-    /// finished.
+    /// The latest time at which a starting agent accepts changes to the desired state, whether or
+    /// not the journal replay has finished.
     overall_deadline: BootInstant,
 }
 
@@ -64,7 +66,8 @@ impl Journal {
         self.replay.accepts_changes
     }
 
-    /// Returns the progress of the replay, or `None` once the agent accepts changes.
+    /// Returns the progress of the journal replay at startup, or `None` once the agent accepts
+    /// changes to the desired state.
     pub fn replay_progress(&self) -> Option<ReplayProgress> {
         let replay = &self.replay;
         let done = replay.total - replay.blocking.len();
@@ -98,14 +101,14 @@ impl Journal {
             self.publish_entry(cx, entry);
             let Some((uid, name)) = intent.uid().zip(intent.container_name()) else { continue };
             if let Some(before) = self.by_container_name.insert(name.clone(), seq) {
-                // A commit with an unknown outcome left an older entry for the same container. The
-                // newer entry supersedes it.
+                // A commit with an unknown outcome left an older journal entry for the same
+                // container. The newer entry supersedes it.
                 self.replay.unblock(before);
                 self.retry_at = Some(cx.now());
                 self.defer_resolution(cx, before);
             }
-            // Schedule the removal of the container. If the workload's record owns it, the entry is
-            // only resolved.
+            // Schedule the removal of the container that the replayed journal entry names. If the
+            // workload's record owns that container, only the entry is deleted.
             if cx.workloads.contains(uid) {
                 cx.update_and_mark(uid, |workload, _| workload.replay(&intent));
             } else {
@@ -128,15 +131,17 @@ impl Journal {
         }
     }
 
-    /// Starts accepting changes once every replayed journal entry is resolved, has failed, or only
-    /// awaits a recheck for a late create, and after 60 s at the latest.
+    /// Ends the startup recovery and accepts changes to the desired state once every replayed
+    /// journal entry has finished, has failed, or only waits to see if the engine completes an
+    /// interrupted create. Waits 60 s at most.
     pub fn check_replay(&mut self, cx: &mut Cx, engine_ready: bool) {
         if self.replay.accepts_changes {
             return;
         }
         if cx.env.suspended {
-            // Nothing is inspected or removed while reconciliation is suspended, and nothing is
-            // created that could conflict with an unfinished entry, so accept changes right away.
+            // While reconciliation is paused, no container is inspected or removed, and none is
+            // created that could conflict with an unfinished journal entry, so accept changes right
+            // away.
             self.replay.accepts_changes = true;
             if let Some(left) = self.replay.unblock_all() {
                 let text = "journal replay is deferred until reconciliation resumes";
@@ -181,8 +186,8 @@ impl Journal {
         }
     }
 
-    /// Schedules a later inspect of `name`, because the engine may still complete an interrupted
-    /// create. The wait does not block the replay or any workload.
+    /// Schedules a later inspect of the container `name`, because the engine may still complete an
+    /// interrupted create call. The wait does not block the journal replay or any workload.
     pub(super) fn schedule_late_create_check(&mut self, cx: &mut Cx, name: ContainerName) {
         let Some(&seq) = self.by_container_name.get(&name) else { return };
         self.replay.unblock(seq);

@@ -24,15 +24,17 @@ use crate::util::text::count_of;
 pub(super) struct Drain {
     per_container: Option<Millis>,
     started_at: BootInstant,
-    /// The workloads that are still running, in stop order.
+    /// The workloads that the agent still has to stop before it exits, in stop order.
     remaining: PriorityQueue<Uid, DrainRank>,
     total: usize,
-    /// The rank whose workloads are currently being stopped.
+    /// The position in the shutdown order of the group of workloads that is currently being
+    /// stopped.
     current_rank: Option<DrainRank>,
-    /// True once the drain has timed out. All remaining workloads are then killed, in no particular
-    /// order.
+    /// True once stopping all workloads at shutdown has timed out. All remaining workloads are then
+    /// killed, in no particular order.
     timed_out: bool,
-    /// When the drain gives up, set while stops can be neither persisted nor sent.
+    /// When the agent gives up stopping workloads at shutdown. Set only while the store cannot be
+    /// written or the engine is unreachable.
     blocked_until: Option<BootInstant>,
     finished: bool,
 }
@@ -43,7 +45,8 @@ impl Drain {
         self.started_at + Millis(limits::DRAIN_TIMEOUT_MS + wait)
     }
 
-    /// Returns true if it is the workload's turn to stop.
+    /// Returns true if it is the workload's turn to stop while the agent stops all workloads at
+    /// shutdown.
     pub(super) fn may_stop(&self, workload: &Workload) -> bool {
         !self.finished && (self.timed_out || self.current_rank == Some(workload.drain_rank()))
     }
@@ -54,8 +57,8 @@ impl Drain {
 }
 
 impl NodeMode {
-    /// Returns the signal that stops a container: the `configured` one, unless a drain has timed
-    /// out.
+    /// Returns the signal that stops a container: the `configured` one, or `SIGKILL` once stopping
+    /// all workloads at shutdown has timed out.
     pub fn stop_signal(&self, configured: Option<&String>) -> Signal {
         if self.drain.as_ref().is_some_and(|drain| drain.timed_out) {
             return Signal::Kill;
@@ -63,14 +66,14 @@ impl NodeMode {
         configured.map(|name| Signal::from_name(name)).unwrap_or_default()
     }
 
-    /// Returns the grace period for a stop during a drain: the `configured` one, unless the drain
-    /// overrides it. Returns `None` if the agent is not draining.
+    /// Returns a container's stop grace period while the agent stops all workloads at shutdown:
+    /// `configured`, unless the shutdown settings override it. Returns `None` at any other time.
     pub fn drain_grace(&self, configured: Millis) -> Option<Millis> {
         Some(self.drain.as_ref()?.per_container.unwrap_or(configured))
     }
 
-    /// Starts a drain. `per_container` overrides the grace period of every stop, including the
-    /// stops that are already in progress.
+    /// Starts a drain, which stops all workloads before the agent exits. `per_container` overrides
+    /// the grace period of every stop, including the stops that are already in progress.
     pub fn begin_drain(&mut self, cx: &mut Cx, per_container: Option<Millis>) {
         assign_drain_ranks(cx);
         let mut remaining = PriorityQueue::default();
@@ -96,7 +99,8 @@ impl NodeMode {
         cx.workloads.mark_all();
     }
 
-    /// Recomputes the drain's stop order after the desired state has changed.
+    /// Recomputes the order in which workloads are stopped at shutdown, after the desired state has
+    /// changed.
     pub fn reorder_drain(&mut self, cx: &mut Cx) {
         let Some(drain) = &mut self.drain else { return };
         assign_drain_ranks(cx);
@@ -106,8 +110,8 @@ impl NodeMode {
         }
     }
 
-    /// Updates the drain's set of remaining workloads, depending on whether this workload has
-    /// stopped or is running again.
+    /// Updates the set of workloads still to be stopped at shutdown, depending on whether this
+    /// workload has stopped or is running again.
     pub fn update_drain_progress(&mut self, cx: &Cx, uid: &Uid) {
         let (Some(drain), Some(workload)) = (&mut self.drain, cx.workloads.get(uid)) else {
             return;
@@ -119,15 +123,15 @@ impl NodeMode {
         }
     }
 
-    /// Removes a deleted workload from the drain.
+    /// Removes a deleted workload from the set of workloads still to be stopped at shutdown.
     pub fn remove_from_drain(&mut self, workload: &Workload) {
         if let Some(drain) = &mut self.drain {
             drain.remaining.remove(workload.uid());
         }
     }
 
-    /// Marks the remaining workloads to be killed if the drain has just timed out. Returns true if
-    /// so, in which case a reconcile pass must follow.
+    /// Marks the remaining workloads to be killed if stopping all workloads at shutdown has just
+    /// timed out. Returns true if so, in which case a reconcile pass must follow.
     pub fn check_drain_timeout(&mut self, cx: &mut Cx) -> bool {
         let now = cx.now();
         let is_overdue =
@@ -140,8 +144,8 @@ impl NodeMode {
         true
     }
 
-    /// Marks the workloads of the next rank as due if the current rank has stopped. Returns true if
-    /// the rank changed, in which case a reconcile pass must follow.
+    /// At shutdown, queues the next group of workloads for stopping once the current group has
+    /// stopped. Returns true if the group changed, in which case a reconcile pass must follow.
     pub fn advance_drain_rank(&mut self, cx: &mut Cx) -> bool {
         let Some(drain) = self.drain.as_mut().filter(|drain| !drain.finished) else { return false };
         let next = drain.remaining.lowest();
@@ -153,8 +157,8 @@ impl NodeMode {
         true
     }
 
-    /// Ends the drain once all workloads have stopped, or when it has been blocked or has waited
-    /// for killed workloads for too long.
+    /// Lets the agent exit once it has stopped all workloads. Gives up if the engine or the store
+    /// has been unavailable for too long, or if killed workloads do not exit in time.
     pub fn finish_drain_if_done(&mut self, cx: &mut Cx, engine_ready: bool) {
         let Some(drain) = self.drain.as_mut().filter(|drain| !drain.finished) else { return };
         let (now, give_up_at) = (cx.now(), cx.deadline_in(limits::DRAIN_BLOCKED_MS));
@@ -189,7 +193,8 @@ impl NodeMode {
     }
 }
 
-/// Returns the rejection for a request that arrives while the agent is draining.
+/// Returns the rejection for an API request that arrives while the agent is stopping all workloads
+/// to shut down.
 pub(crate) fn draining_rejection() -> Rejection {
     let text = "the agent is shutting down and accepts no changes; its workloads are being stopped \
              and will start again when the agent does";

@@ -25,13 +25,14 @@ impl NodeMode {
         self.quiesced.as_ref()
     }
 
-    /// Returns true from the start of a drain until the agent exits.
+    /// Returns true from the moment the agent starts stopping all workloads for shutdown until it
+    /// exits.
     pub fn is_draining(&self) -> bool {
         self.drain.is_some()
     }
 
-    /// Returns the mode in which to plan a workload. In a drain, that includes whether it is this
-    /// workload's turn to stop.
+    /// Returns whether the workload is reconciled normally, paused, or being stopped for shutdown.
+    /// At shutdown, the result also says whether it is this workload's turn to stop.
     pub fn mode_for(&self, workload: &Workload) -> Mode {
         match (&self.drain, &self.quiesced) {
             (Some(drain), _) => Mode::Draining { may_stop: drain.may_stop(workload) },
@@ -40,7 +41,8 @@ impl NodeMode {
         }
     }
 
-    /// Returns when the quiesce expires or the drain runs out of time.
+    /// Returns when the pause of reconciliation expires, or when stopping all workloads at shutdown
+    /// times out.
     pub fn next_deadline(&self) -> Option<BootInstant> {
         let quiesce = self.quiesced.as_ref().map(|quiesced| quiesced.until);
         quiesce.into_iter().chain(self.drain.as_ref().and_then(Drain::next_deadline)).min()

@@ -15,8 +15,8 @@ use crate::domain::tasks::Tasks;
 use crate::domain::time::Millis;
 
 impl NodeMode {
-    /// Restores the quiesce recorded in the store, unless it has expired or the host has rebooted.
-    /// Called once at startup, before any event is handled.
+    /// Restores the pause of reconciliation recorded in the store, unless it has expired or the
+    /// host has rebooted. Called once at startup, before any event is handled.
     pub fn restore_quiesce(&mut self, cx: &mut Cx, stored: Option<Quiesce>) {
         let Some(stored) = stored else { return };
         let is_rebooted = stored.boot != cx.env.boot;
@@ -38,7 +38,8 @@ impl NodeMode {
         cx.commit(CommitKind::Quiesce(request_id, Some(quiesce)), vec![write]);
     }
 
-    /// Commits the end of a pause. The request is answered once the commit has finished.
+    /// Commits the end of a pause of reconciliation. The API request is answered once the commit
+    /// has finished.
     pub fn handle_resume(&self, cx: &mut Cx, request_id: RequestId) {
         if self.quiesced.is_none() && !cx.store.has_quiesce_in_flight() {
             let text = "reconciliation is not paused, so there is nothing to resume".to_owned();
@@ -47,7 +48,8 @@ impl NodeMode {
         cx.commit(CommitKind::Quiesce(request_id, None), vec![Write::Quiesce(None)]);
     }
 
-    /// Handles the result of committing a quiesce or resume request, and responds to the request.
+    /// Handles the result of committing a request to pause or resume reconciliation, and responds
+    /// to the request.
     pub fn on_quiesce_written(
         &mut self,
         cx: &mut Cx,
@@ -57,9 +59,10 @@ impl NodeMode {
         result: Result<(), CommitError>,
     ) {
         if (result.is_err() || self.drain.is_some()) && !cx.store.has_quiesce_in_flight() {
-            // Overwrite the stored quiesce with the intended state, because a failed commit may
-            // have been written anyway. Also, a draining agent relies on its successor to restart
-            // the workloads, so the successor must not start paused.
+            // Overwrite the stored pause of reconciliation with the intended state, because a
+            // failed commit may have been written anyway. Also, an agent that stops all workloads
+            // at shutdown relies on the next agent process to restart them, so that process must
+            // not start paused.
             let intended = self.quiesced.clone().filter(|_| quiesce.is_some());
             cx.commit(CommitKind::Bookkeeping, vec![Write::Quiesce(intended)]);
         }
@@ -84,7 +87,7 @@ impl NodeMode {
         cx.out.respond(request_id, response);
     }
 
-    /// Rejects a kill request while reconciliation is quiesced. A signal is not desired state that
+    /// Rejects a kill request while reconciliation is paused. A signal is not desired state that
     /// could be queued, so it is sent immediately or not at all.
     pub fn check_signal_not_quiesced(&self, cx: &Cx) -> Result<(), Rejection> {
         let Some(quiesced) = &self.quiesced else { return Ok(()) };
@@ -96,7 +99,8 @@ impl NodeMode {
     }
 
     fn begin_quiesce(&mut self, cx: &mut Cx, tasks: &mut Tasks, quiesce: Quiesce) -> String {
-        // Round the remaining time up, because the commit took a moment.
+        // Round the pause's remaining time up, because storing it took a moment and the message
+        // should show the requested duration.
         let duration =
             Millis::seconds(quiesce.until.since(cx.now()).0.div_ceil(1_000)).to_compact_string();
         let qualifier = if self.quiesced.is_some() { "another " } else { "" };
@@ -113,11 +117,11 @@ impl NodeMode {
         text
     }
 
-    /// Ends the quiesce if it has expired.
+    /// Resumes reconciliation if its pause has expired.
     pub fn end_quiesce_if_expired(&mut self, cx: &mut Cx) {
         if self.quiesced.as_ref().is_some_and(|quiesced| quiesced.is_expired(cx.env.context())) {
-            // An expired quiesce in the store has no effect, so clearing it is optional. Skip that
-            // if it could overwrite a longer quiesce that is being committed.
+            // An expired pause of reconciliation in the store has no effect, so clearing it is
+            // optional. Skip that if it could overwrite a longer pause that is being committed.
             if !cx.store.has_quiesce_in_flight() {
                 cx.commit(CommitKind::Bookkeeping, vec![Write::Quiesce(None)]);
             }

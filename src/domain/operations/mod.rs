@@ -1,7 +1,8 @@
 //! Tracks the engine operations in flight for workloads, and limits how many run at a time.
 //!
-//! A workload has at most one operation in flight. Container starts share a few slots, and all
-//! workloads whose engine calls have been timing out share a single slot.
+//! A workload has at most one operation in flight. Only a few containers start at once, and all
+//! workloads whose engine calls have been timing out may have only one operation in flight between
+//! them.
 
 use rustc_hash::FxHashMap;
 
@@ -18,7 +19,8 @@ mod start_limiter;
 
 pub(crate) use new_container::new_container;
 
-/// The engine operations in flight for workloads, and the workloads waiting for a start slot.
+/// The engine operations in flight for workloads, and the workloads held back by the limit on
+/// concurrent container starts.
 #[derive(Debug)]
 pub(crate) struct Operations {
     owners: FxHashMap<OperationId, Uid>,
@@ -30,7 +32,8 @@ pub(crate) struct Operations {
 }
 
 impl Operations {
-    /// Creates the state with nothing in flight. `seed` determines the generated container names.
+    /// Creates the tracker of engine operations, with none in flight. `seed` determines the
+    /// generated container names.
     pub fn new(seed: u64) -> Self {
         Self {
             owners: FxHashMap::default(),
@@ -46,7 +49,7 @@ impl Operations {
         self.owners.keys().copied().collect()
     }
 
-    /// Generates the name for a new container of the workload with this key.
+    /// Generates the name for a new container of the workload named `key`.
     pub fn next_container_name(&mut self, key: &WorkloadKey) -> ContainerName {
         self.name_generator.next_name(&key.name)
     }
@@ -80,8 +83,8 @@ impl Operations {
         Some(id)
     }
 
-    /// Records that an operation has finished, and marks its workload as due. Returns the workload
-    /// and the operation, or `None` if no workload is waiting for the result.
+    /// Records that an engine operation has finished, and queues its workload for reconciliation.
+    /// Returns the workload and the operation, or `None` if no workload is waiting for the result.
     pub fn finish(
         &mut self,
         cx: &mut Cx,
@@ -98,8 +101,9 @@ impl Operations {
         Some((uid, in_flight))
     }
 
-    /// Forgets an operation and frees its slots. If it had the slot for workloads whose engine
-    /// calls time out, marks those workloads as due.
+    /// Forgets an engine operation, so that it no longer counts against the concurrency limits. If
+    /// it was the one operation allowed among workloads whose engine calls time out, queues those
+    /// workloads for reconciliation.
     fn release(&mut self, cx: &mut Cx, operation: OperationId) {
         self.owners.remove(&operation);
         self.start_limiter.end(operation);
@@ -120,8 +124,9 @@ impl Operations {
         cx.workloads.mark(uid);
     }
 
-    /// Ends the waits of a workload's operation that have taken too long. A start stops waiting for
-    /// the store. A read of a failed update's output is abandoned, and its late result is ignored.
+    /// Ends the overdue waits of a workload's engine operation. A container start stops waiting for
+    /// its store commit. A read of a failed update's logs is abandoned, and its late result is
+    /// ignored.
     pub fn end_overdue_waits(&mut self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
@@ -133,8 +138,8 @@ impl Operations {
         }
     }
 
-    /// Returns true if the workload must wait because its engine calls have been timing out. All
-    /// such workloads share a single operation slot.
+    /// Returns true if the workload must wait because its engine calls have been timing out. Only
+    /// one such workload may have an operation in flight at a time.
     pub fn must_wait_for_slow_slot(&self, workload: &Workload) -> bool {
         workload.calls_time_out() && self.slow_operation.is_some()
     }

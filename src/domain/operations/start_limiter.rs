@@ -1,9 +1,9 @@
 //! Limits concurrent container starts to a few, regardless of the number of workers. Other starts
-//! wait in the order given by the manifests. Stops, removals and inspects never wait here.
+//! wait in the order given by the manifests. Stops, removals and inspects are not limited.
 //!
 //! The creates and inspects that precede starts run in parallel and finish in any order. To keep
 //! the start order that the manifests set with `schedule`, a start also waits, for a bounded time,
-//! while such a call is in flight for a workload of a lower rank, which should start earlier.
+//! while such a call is in flight for a workload that should start earlier.
 
 use std::collections::BTreeSet;
 
@@ -28,14 +28,15 @@ fn prepares_start(workload: &Workload, kind: InFlightKind) -> bool {
     may_precede_start && workload.record().desired == Desired::Running && !workload.calls_time_out()
 }
 
-/// The container starts in flight, and the workloads waiting for a start slot.
+/// The container starts in flight, and the workloads held back by the limit on concurrent starts.
 #[derive(Debug, Default)]
 pub(super) struct StartLimiter {
     in_flight: BTreeSet<OperationId>,
-    /// The workloads waiting for a start slot. Some may no longer need to start, so each is planned
-    /// again when its turn comes.
+    /// The workloads held back by the limit on concurrent container starts. Some may no longer need
+    /// to start, so each is reconciled again when its turn comes.
     waiting: BTreeSet<QueueKey>,
-    /// The operations in flight that may be followed by a start, by the rank of their workload.
+    /// The engine operations in flight that may be followed by a container start, sorted by their
+    /// workload's position in the start order.
     preparations: PriorityQueue<OperationId, Rank>,
     /// When the first queued start stops waiting for the creates and inspects of workloads that
     /// should start before it.
@@ -47,7 +48,8 @@ impl StartLimiter {
         self.in_flight.len() >= limits::MAX_CONCURRENT_STARTS
     }
 
-    /// Records an operation that was sent for `workload`, if it is a start or prepares one.
+    /// Tracks an engine operation that was sent for `workload`, if it starts a container or
+    /// prepares a start.
     pub fn begin(&mut self, id: OperationId, kind: InFlightKind, workload: &Workload) {
         if matches!(kind, InFlightKind::Start(_)) {
             self.in_flight.insert(id);
@@ -56,21 +58,24 @@ impl StartLimiter {
         }
     }
 
-    /// Frees the start slot of an operation that has finished or was never sent, if it had one.
+    /// Stops counting an engine operation that has finished or was never sent against the limit on
+    /// concurrent container starts.
     pub fn end(&mut self, operation: OperationId) {
         self.in_flight.remove(&operation);
         self.preparations.remove(&operation);
     }
 
-    /// Returns true if a workload of a lower rank than `rank` is still preparing its start.
+    /// Returns true if a workload that comes before position `rank` in the start order is still
+    /// preparing its container.
     fn is_preparing_below(&self, rank: Rank) -> bool {
         self.preparations.lowest().is_some_and(|lowest| lowest < rank)
     }
 }
 
 impl Operations {
-    /// Returns true if the workload may start now. Otherwise it waits, because no slot is free or
-    /// another workload comes first, and is planned again when its turn comes.
+    /// Returns true if the workload may start its container now. Otherwise it waits, because too
+    /// many starts are in flight or another workload comes first, and is reconciled again when its
+    /// turn comes.
     pub fn try_acquire_start_slot(&mut self, cx: &mut Cx, uid: &Uid) -> bool {
         let Some(workload) = cx.workloads.get_mut(uid) else { return false };
         let (limiter, key) = (&mut self.start_limiter, QueueKey::of(workload));
@@ -81,14 +86,16 @@ impl Operations {
         }
         limiter.waiting.insert(key);
         workload.defer(Deferral::StartSlot);
-        // Write the record in the meantime, so that the start will not have to wait for the store.
+        // Write the workload's record while its container start is queued, so that the start will
+        // not have to wait for the store.
         if workload.is_dirty() {
             cx.store.expedite_flush();
         }
         false
     }
 
-    /// Takes the first workload that is waiting for a start slot, if it may start now.
+    /// Takes the first workload held back by the limit on concurrent container starts, if it may
+    /// start now.
     pub fn next_start(&mut self, now: BootInstant) -> Option<Uid> {
         let limiter = &mut self.start_limiter;
         let deadline = limiter.order_deadline.take();
@@ -98,13 +105,14 @@ impl Operations {
             limiter.order_deadline = Some(deadline);
             return None;
         }
-        // The creates and inspects that exceeded the wait may hang, so later starts do not wait for
-        // them either.
+        // Create and inspect calls that have delayed this container start for too long may be
+        // hanging, so later starts do not wait for them either.
         while limiter.preparations.pop_if(|lowest| *lowest < rank).is_some() {}
         limiter.waiting.pop_first().map(|key| key.uid)
     }
 
-    /// Returns when `next_start` has to be called again if nothing else happens.
+    /// Returns when the first queued container start stops waiting for workloads that should start
+    /// before it.
     pub fn next_deadline(&self) -> Option<BootInstant> {
         self.start_limiter.order_deadline
     }

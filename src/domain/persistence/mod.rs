@@ -17,44 +17,47 @@ use crate::domain::time::{BootInstant, Millis};
 pub(crate) enum CommitKind {
     /// A change to the desired state, such as an apply or a stop request.
     DesiredState,
-    /// A workload's record, written ahead of an engine operation.
+    /// A commit of a workload's record that must be durable before an engine operation is sent.
     BeforeOperation(Uid, OperationId),
-    /// The observed state of several workloads.
+    /// A batched commit of the observed state of several workloads.
     ObservedState(BTreeSet<Uid>),
     /// The deletion of a workload's record.
     DeleteRecord(Uid),
-    /// A write whose result needs no handling of its own, such as resolving or claiming journal
-    /// entries.
+    /// A commit whose result needs no special handling, such as one that deletes finished journal
+    /// entries or takes them over from an earlier agent process.
     Bookkeeping,
     /// The journal entry written ahead of removing an orphaned container.
     OrphanRemoval(ContainerName, ContainerId),
     /// The deletion of a journal entry at the user's request.
     DropEntry(RequestId, Seq),
-    /// The flag that the store is complete, meaning that it knows every container it created.
+    /// A commit that marks the state database as complete, meaning that it knows every container
+    /// that the agent created.
     MarkComplete,
-    /// A user's request to quiesce reconciliation (`Some`) or to resume it (`None`).
+    /// A commit of a user's request to pause reconciliation (`Some`) or to resume it (`None`).
     Quiesce(RequestId, Option<Quiesce>),
 
-    /// The ID of the engine that holds the containers.
+    /// A commit that records the ID of the engine that holds the containers.
     EngineId,
-    /// The kind of the engine that holds the containers.
+    /// A commit that records which kind of engine holds the containers: Docker, Podman or
+    /// containerd.
     EngineKind,
 }
 
 /// The commits in flight and the changes that are waiting for a later commit.
 #[derive(Debug, Default)]
 pub(crate) struct Persistence {
-    /// True if the store knows every container that was ever created from it.
+    /// True if the state database has a record of every container that the agent created with it.
     complete: bool,
     /// True if the most recently finished commit failed.
     failing: bool,
     last_commit: u64,
     in_flight: BTreeMap<CommitId, CommitKind>,
-    /// The workloads whose records are waiting for the next flush.
+    /// The workloads whose records have changes waiting for the next batched write to the store.
     dirty: BTreeSet<Uid>,
-    /// The earliest time for the next flush of dirty records.
+    /// The earliest time for the next batched write of changed workload records.
     next_flush: Option<BootInstant>,
-    /// True if the dirty records must be flushed as soon as the flush in flight has finished.
+    /// True if the changed workload records must be written as soon as the batched write in flight
+    /// has finished.
     urgent: bool,
     /// The set of images that bargee pulled, if it has changed since it was last committed.
     unsaved_images: Option<Arc<ManagedImages>>,
@@ -63,8 +66,8 @@ pub(crate) struct Persistence {
 }
 
 impl Persistence {
-    /// Returns true if the store knows every container that was ever created from it. A new or
-    /// repaired store does not.
+    /// Returns true if the state database has a record of every container that the agent created
+    /// with it. A new or repaired database does not.
     pub fn is_complete(&self) -> bool {
         self.complete
     }
@@ -128,18 +131,19 @@ impl Persistence {
         self.unsaved_images.is_some()
     }
 
-    /// Queues a workload's record for the next flush.
+    /// Queues a workload's record for the next batched write to the store.
     pub fn queue_flush(&mut self, uid: &Uid) {
         self.dirty.insert(uid.clone());
     }
 
-    /// Takes a workload's record out of the next flush, because another commit writes or deletes
-    /// it.
+    /// Takes a workload's record out of the next batched write, because another commit writes or
+    /// deletes it.
     pub fn cancel_flush(&mut self, uid: &Uid) {
         self.dirty.remove(uid);
     }
 
-    /// Makes the next flush happen as soon as possible instead of after the usual interval.
+    /// Makes the next batched write of workload records happen as soon as possible instead of after
+    /// the usual interval.
     pub fn expedite_flush(&mut self) {
         self.next_flush = None;
         self.urgent = true;
@@ -151,8 +155,8 @@ impl Persistence {
             return BTreeSet::new();
         }
         self.next_flush = Some(now + interval);
-        // While an earlier flush is stuck on the disk, let changes merge in memory instead of
-        // piling up in the store writer's queue.
+        // While an earlier batch of workload records is stuck on the disk, let changes merge in
+        // memory instead of piling up in the store writer's queue.
         if self.in_flight.values().any(|kind| matches!(kind, CommitKind::ObservedState(_))) {
             return BTreeSet::new();
         }
@@ -160,7 +164,7 @@ impl Persistence {
         mem::take(&mut self.dirty)
     }
 
-    /// Returns when the next flush is due.
+    /// Returns the time of the next batched write of changed workload records, if there are any.
     pub fn next_deadline(&self) -> Option<BootInstant> {
         self.next_flush.filter(|_| !self.dirty.is_empty())
     }

@@ -11,8 +11,8 @@ use crate::domain::spec::Registries;
 pub struct Commit {
     /// ID that matches the store's result, and any waiting engine operation, to this commit.
     pub id: CommitId,
-    /// True if the commit changes desired state. The `workloads.json` snapshot is then rewritten
-    /// before the request is acknowledged.
+    /// True if the commit changes desired state. The copy of the desired state in `workloads.json`
+    /// is then rewritten before the request is acknowledged.
     pub changes_desired_state: bool,
     /// The changes to store. Either all of them take effect or none does.
     pub writes: Vec<Write>,
@@ -31,7 +31,7 @@ pub enum CommitError {
     /// The store cannot tell whether the commit took effect.
     #[error("{0}")]
     OutcomeUnknown(String),
-    /// Any other failure, such as a read-only disk. Nothing was written.
+    /// The store commit failed for any other reason, such as a read-only disk. Nothing was written.
     #[error("{0}")]
     Failed(String),
 }
@@ -51,17 +51,17 @@ pub enum Write {
     /// Overwrite a journal entry, to take it over from an earlier agent process or to record
     /// another replay attempt.
     JournalClaim(Entry),
-    /// Delete a journal entry whose operation is resolved. The commit fails if the entry no longer
-    /// carries this process's token.
+    /// Delete a journal entry whose operation has finished. The commit fails if this agent process
+    /// no longer owns the entry.
     JournalResolve(Seq),
     /// Delete a journal entry at the user's request, regardless of which process wrote it.
     JournalDrop(Seq),
-    /// Mark the store as complete: all its containers were found, or the engine has no containers
-    /// from another store.
+    /// Mark the state database as complete: all its containers were found, or the engine has no
+    /// containers that were created with another database.
     MarkComplete,
     /// Record that reconciliation is paused, or with `None` that it has resumed.
     Quiesce(Option<Quiesce>),
-    /// Record the ID of the engine that is believed to have all of this store's containers.
+    /// Record the ID of the engine that is believed to have all of this agent's containers.
     SetEngineId(EngineId),
     /// Record the kind of engine that responded most recently.
     SetEngineKind(EngineKind),

@@ -21,7 +21,8 @@ pub enum Effect {
     /// Run an engine operation. If it names a commit in `after`, run it only once that commit is
     /// durable, and never if the commit fails.
     Run(Operation),
-    /// Run an engine operation that is waiting for its commit now, without waiting any longer.
+    /// Run an engine operation immediately, instead of waiting any longer for the store commit that
+    /// was meant to precede it.
     Release(OperationId),
     /// Pull an image.
     Pull(PullId, Image),
@@ -29,7 +30,8 @@ pub enum Effect {
     CancelPull(PullId),
     /// List the containers of this node.
     List(ListId),
-    /// Start running health probes against this container run. `None` stops probing the workload.
+    /// Start running health probes against the given running container. `None` stops probing the
+    /// workload.
     Probe(Uid, Option<ProbeTarget>),
     /// Query the engine's ID before the next container list.
     Identify,
@@ -43,35 +45,36 @@ pub enum Effect {
     Publish(Uid, Option<Arc<WorkloadStatus>>),
     /// Publish the node's new status.
     PublishStatus(Arc<NodeStatus>),
-    /// Publish a task's new state. A finished task stays visible until the reconciler sends
-    /// `DropTask`.
+    /// Make a background task's new state visible to API clients. A finished task stays visible
+    /// until the reconciler sends `DropTask`.
     PublishTask(Arc<Task>),
-    /// Publish a journal entry's new state. `None` means that the entry was resolved.
+    /// Make a journal entry's new state visible to API clients. `None` means that the entry was
+    /// deleted.
     PublishEntry(Seq, Option<Arc<Entry>>),
-    /// Remove a task from the published state.
+    /// Remove a finished background task from the state that API clients can see.
     DropTask(TaskId),
     /// Record that a workload changed state.
     Transition(Transition),
     /// Write a line to the agent's log.
     Log(Level, String),
-    /// The drain is finished and the agent may exit.
+    /// The agent has finished or given up stopping all workloads for shutdown, and may exit.
     Drained(DrainOutcome),
 }
 
-/// How a drain ended.
+/// The outcome of a drain, which stops all workloads before the agent exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DrainOutcome {
-    /// All workloads were stopped.
+    /// All workloads were stopped before the agent's exit.
     Complete,
-    /// The drain was skipped or timed out, so workloads may still be running.
+    /// Stopping all workloads at shutdown was skipped or timed out, so some may still be running.
     Incomplete,
 }
 
 /// The severity of a log line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Level {
-    /// The line reports something that needs the user's attention.
+    /// The log line reports something that needs the user's attention.
     Warn,
-    /// The line is informational.
+    /// The log line is informational.
     Info,
 }

@@ -47,8 +47,8 @@ pub enum Event {
     /// The health probes that the agent runs for this workload produced a different result than
     /// before.
     ProbeResult(Uid, ProbeResult),
-    /// The stores of other live agents on this device that own containers in the next container
-    /// list.
+    /// The state database IDs of other bargee agents running on this device that own containers in
+    /// the next container list.
     PeerAgents(BTreeSet<StoreId>),
     /// A container list request completed.
     ListDone(ListId, Result<Vec<ContainerSummary>, EngineError>),
@@ -66,7 +66,8 @@ pub enum Event {
     PullDone(PullId, Result<(), EngineError>),
     /// A migration to another container engine reported progress.
     Migration(MigrationProgress),
-    /// A workload source reported everything that it currently defines.
+    /// A source of manifests, such as the manifests directory, reported everything that it
+    /// currently defines.
     SourceSnapshot(Source, Box<Scan>),
     /// The config now names a different manifests directory. It is treated like a directory found
     /// at agent startup.
@@ -74,8 +75,8 @@ pub enum Event {
 }
 
 impl Event {
-    /// Returns the transition reason that follows from this event alone. `has_pending_request` is
-    /// true if a change of desired state is waiting for its commit.
+    /// Returns the reason to record for a workload state change caused by this event.
+    /// `has_pending_request` is true if a change of desired state is waiting for its commit.
     pub(crate) fn transition_reason(&self, has_pending_request: bool) -> TransitionReason {
         match self {
             Self::Deadline => TransitionReason::Timer,
@@ -91,14 +92,16 @@ impl Event {
 /// A progress report from a migration to another container engine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MigrationProgress {
-    /// The migration is waiting, for the given reason.
+    /// The migration to another container engine is waiting, for the given reason.
     Waiting(String),
     /// The migration is waiting for the user to confirm the switch to this engine without these
     /// named volumes. The string is the message to show.
     AwaitingConfirmation(String, EngineKind, BTreeSet<String>),
-    /// The new engine pulled an image that it did not have. Carries the image's ID on that engine.
+    /// The container engine being migrated to pulled an image that it did not have. Carries the
+    /// image's ID on that engine.
     ImagePulled(ImageId),
-    /// All leftover containers were removed from this old engine.
+    /// All containers left over from a migration were removed from this previously used container
+    /// engine.
     CleanupDone(EngineKind),
     /// Leftover containers could not be removed from an old engine yet, for the given reason.
     CleanupFailed(String),

@@ -24,7 +24,7 @@ pub struct Operation {
 pub enum OperationKind {
     /// Inspect one container.
     Inspect(ContainerRef),
-    /// Only check that the host paths in this manifest exist.
+    /// Check that the host paths mounted by this manifest exist, without touching any container.
     CheckPaths(Arc<WorkloadManifest>),
     /// Check the preconditions of an update while the old container is still running: the host
     /// paths exist, these ports are free, and the image is on the device.
@@ -64,9 +64,10 @@ impl OperationKind {
 /// Identifies a container on the engine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ContainerRef {
-    /// The container with this ID.
+    /// Identifies a container by the ID that the engine assigned to it.
     Id(ContainerId),
-    /// The container with this reserved name, whose ID is not known yet.
+    /// Identifies a container by the name chosen before its creation, because its ID is not known
+    /// yet.
     Name(ContainerName),
 }
 
@@ -76,7 +77,7 @@ impl ContainerRef {
         id.cloned().map_or_else(|| Self::Name(name.clone()), Self::Id)
     }
 
-    /// Returns the ID or name. Engines accept either in the same place.
+    /// Returns the container's ID or name. Engine APIs accept either in the same place.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Id(id) => id.as_str(),
@@ -93,7 +94,8 @@ pub enum Signal {
     Term,
     /// `SIGKILL`. Engines respond to it only after the process has exited.
     Kill,
-    /// Any other signal, as spelled by the manifest, the image or the user.
+    /// A signal other than `SIGTERM` and `SIGKILL`, as spelled by the manifest, the image or the
+    /// user.
     Other(String),
 }
 
@@ -104,7 +106,7 @@ impl Signal {
         known.unwrap_or_else(|| Self::Other(name.to_owned()))
     }
 
-    /// Returns the name to send to the engine.
+    /// Returns the signal's name to send to the container engine, such as `SIGTERM`.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Term => "SIGTERM",
@@ -117,11 +119,11 @@ impl Signal {
 /// Everything that the engine needs to create a container.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NewContainer {
-    /// The container name that was reserved for this create.
+    /// The name chosen in advance for the container to create.
     pub name: ContainerName,
-    /// The manifest of the revision that the container will run.
+    /// The version of the workload's manifest that the new container will run.
     pub manifest: Arc<WorkloadManifest>,
-    /// ID of the image that an earlier container of this revision used. It takes precedence while
+    /// ID of the image that an earlier container with the same spec used. It takes precedence while
     /// the image exists. With `None`, the manifest's image reference is used.
     pub image_id: Option<ImageId>,
     /// The container's labels, both the agent's and the user's.
@@ -160,7 +162,8 @@ pub enum OperationResult {
     NotFound,
     /// All host paths that the container needs exist.
     HostPathsOk,
-    /// All preconditions of the update are met.
+    /// All preconditions of a workload update are met: the host paths exist, the ports are free and
+    /// the image is present.
     PreflightOk,
     /// The container was created with this ID.
     Created(ContainerId),
@@ -185,7 +188,7 @@ pub enum OperationResult {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum StartLimits {
     Desired,
-    /// The engine rejected the new limits.
+    /// The container starts with its old resource limits, because the engine rejected the new ones.
     Old,
 }
 
@@ -203,7 +206,8 @@ impl StartLimits {
         }
     }
 
-    /// Returns the result of a successful start with these limits.
+    /// Returns the result of a successful container start, which tells whether the container got
+    /// its new resource limits or kept the old ones.
     pub(crate) fn started(self, details: ContainerDetails) -> OperationResult {
         match self {
             Self::Desired => OperationResult::Started(details.into()),

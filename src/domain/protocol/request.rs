@@ -19,7 +19,7 @@ pub enum Request {
     /// Apply these workloads' resource limits to their containers again, because the limits were
     /// changed outside the agent.
     ReapplyResources(Vec<Uid>),
-    /// Create a one-off workload (`bargee run`) with the given UID.
+    /// Create a workload that runs only once, as requested by `bargee run`, with the given UID.
     Run(Arc<WorkloadManifest>, Uid, OneOffRun),
     /// Perform an action, such as stop or restart, on one workload.
     Action(WorkloadAction, Uid),
@@ -30,12 +30,11 @@ pub enum Request {
     Replay(Option<Seq>),
     /// Delete this journal entry without replaying it.
     DropEntry(Seq),
-    /// Let a new store adopt containers that were created with another store, even if their spec
-    /// differs. Applies to one workload, or with `None` to all that are blocked by such a
-    /// container.
+    /// Adopt containers that were created with another state database, even if their spec differs.
+    /// Applies to one workload, or with `None` to all that are blocked by such a container.
     Adopt(Option<Uid>),
-    /// Acknowledge the named condition that blocks reconciliation. `None` means the only condition
-    /// that is waiting for confirmation.
+    /// Give the user's confirmation (`bargee confirm`) for the node condition that blocks
+    /// reconciliation. `None` means the only condition that is waiting for confirmation.
     Confirm(Option<ConditionType>),
     /// Remove a registry definition.
     RemoveRegistry(DnsLabel),
@@ -52,17 +51,18 @@ pub enum Request {
 /// A request to apply a set of workload and registry manifests.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Apply {
-    /// Where the manifests come from.
+    /// The source of the manifests to apply: an API client or the manifests directory.
     pub source: Source,
-    /// The workload manifests. Their keys are unique.
+    /// The workload manifests to apply. No two have the same `application/name`.
     pub manifests: Vec<Arc<WorkloadManifest>>,
     /// The registries to apply along with the workloads. Their names are unique.
     pub registries: Vec<Registry>,
     /// Newly generated UIDs, one per manifest. A UID is only used if its workload is new.
     pub uids: Vec<Uid>,
-    /// If true, report what would change without changing anything.
+    /// If true, report what applying the manifests would change, without changing anything.
     pub dry_run: bool,
-    /// If true, remove workloads of the same source and applications that are not in this apply.
+    /// If true, remove the workloads that have the same source and application as an applied
+    /// manifest, but no manifest in this request.
     pub prune: bool,
     /// If true, start any of the applied workloads whose desired state is stopped.
     pub start: bool,
@@ -74,9 +74,9 @@ pub struct Apply {
 /// An action that a user can request for one workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WorkloadAction {
-    /// Set the desired state to running.
+    /// Set the workload's desired state to running.
     Start,
-    /// Set the desired state to stopped.
+    /// Set the workload's desired state to stopped.
     Stop,
     /// Stop the container and start it again.
     Restart,
@@ -96,7 +96,7 @@ impl WorkloadAction {
         matches!(self, Self::Remove | Self::RemoveNow)
     }
 
-    /// Returns the action as shown in its task.
+    /// Returns the workload action as shown in the background task that tracks it.
     pub fn task_action(&self) -> TaskAction {
         match self {
             Self::Start => TaskAction::Start,
@@ -110,13 +110,14 @@ impl WorkloadAction {
 }
 
 impl Source {
-    /// Returns true if an API client may perform `action` on a workload of this source.
+    /// Returns true if an API client may perform `action` on a workload from this manifest source.
+    /// Workloads from the manifests directory cannot be removed through the API.
     pub(crate) fn allows(self, action: &WorkloadAction) -> bool {
         self.is_editable() || !action.is_removal()
     }
 
-    /// Returns true if an API client may change or delete what this source defines. Other sources
-    /// would undo such a change the next time they are synced.
+    /// Returns true if an API client may change or delete what this manifest source defines. The
+    /// manifests directory would undo such a change the next time it is synced.
     pub(crate) fn is_editable(self) -> bool {
         match self {
             Self::Local => true,

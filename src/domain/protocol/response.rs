@@ -15,7 +15,7 @@ pub enum Response {
     Rejected(Rejection),
 }
 
-/// The response to a request that is handled without a commit, or the reason for rejecting it.
+/// The response to an API request that needs no store commit, or the reason for rejecting it.
 pub(crate) type Outcome = Result<Response, Rejection>;
 
 /// The effect of an apply, or of a dry run, on one workload.
@@ -45,9 +45,9 @@ pub struct AppliedRegistry {
 pub enum Change {
     /// The workload or registry is new.
     Created,
-    /// The workload has a new generation that replaces its container.
+    /// The applied manifest changes the workload in a way that replaces its container.
     Replaced,
-    /// The workload has a new generation that keeps its container.
+    /// The applied manifest changes the workload or registry without replacing a container.
     UpdatedInPlace,
     /// The manifest is identical to the stored one.
     Unchanged,
@@ -64,8 +64,8 @@ pub enum Rejection {
     NotFound(String),
     /// The manifest is invalid in combination with the other workloads.
     Manifest(String),
-    /// The request conflicts with the workload's state, or with another source that owns the
-    /// workload.
+    /// The request conflicts with the workload's state, or another source, such as the manifests
+    /// directory, manages the workload.
     Conflict(String),
     /// Too many requests are already queued.
     Busy(String),

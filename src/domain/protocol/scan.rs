@@ -10,19 +10,20 @@ use crate::domain::spec::{Registry, ValidationError, WorkloadManifest};
 /// The location of the manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ManifestDirPath {
-    /// The directory's path on the agent's host.
+    /// The path of the manifests directory on the agent's host.
     pub path: Arc<str>,
-    /// True if the user did not configure this path, so a missing directory is not an error.
+    /// True if the user did not configure the manifests directory's path, so it is not an error if
+    /// the directory is missing.
     pub is_default: bool,
 }
 
 /// One scan of the manifests directory.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Scan {
-    /// The files that were found, or why the directory could not be read.
+    /// The files found in the manifests directory, or why it could not be read.
     pub result: ScanResult,
-    /// Newly generated UIDs, one for each workload in the valid files, in file order. A UID is only
-    /// used if its workload is new.
+    /// Newly generated UIDs, one for each workload in the valid manifest files, in file order. A
+    /// UID is only used if its workload is new.
     pub new_uids: Vec<Uid>,
 }
 
@@ -40,33 +41,35 @@ pub enum ScanResult {
 /// The contents of the manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DirectoryListing {
-    /// The source and type of the mount that holds the directory, such as `/dev/sda1 (ext4)`. Empty
-    /// if unknown.
+    /// The device and filesystem type of the mount that holds the manifests directory, such as
+    /// `/dev/sda1 (ext4)`. Empty if unknown.
     pub mount: Arc<str>,
     /// The manifest files, by file name.
     pub files: BTreeMap<Arc<str>, FileState>,
-    /// Names of directory entries that are not manifest files.
+    /// Names of the entries in the manifests directory that are ignored because they are not
+    /// manifest files.
     pub ignored: Vec<String>,
 }
 
 /// The state of one file in the manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FileState {
-    /// The file is being written or was just removed. The change takes effect once the file has
-    /// stopped changing.
+    /// The manifest file is being written or was just removed. The change takes effect once the
+    /// file has stopped changing.
     Changing,
-    /// The file is a valid manifest with these contents.
+    /// The manifest file is valid and defines these workloads and registries.
     Valid(FileContents),
-    /// The file has these validation errors.
+    /// The manifest file has these validation errors.
     Invalid(Arc<[ValidationError]>),
 }
 
 /// The workloads and registries that a valid manifest file defines.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FileContents {
-    /// The file's workload manifests, validated and with defaults filled in.
+    /// The workloads that one manifest file defines, validated and with defaults filled in.
     pub workloads: Arc<[Arc<WorkloadManifest>]>,
-    /// The registries in the file. Their `source` and `origin` fields are ignored.
+    /// The image registries that one manifest file defines. Their `source` and `origin` fields are
+    /// ignored.
     pub registries: Arc<[Registry]>,
 }
 
@@ -87,7 +90,8 @@ impl FileContents {
     }
 }
 
-/// A name that only one manifest file may define.
+/// A workload name, registry name or registry host, each of which only one manifest file may
+/// define.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum UniqueName<'a> {
     Workload(&'a WorkloadKey),

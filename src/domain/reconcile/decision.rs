@@ -1,4 +1,5 @@
-//! The steps that planning can choose for a workload.
+//! The actions that the reconciler can choose as a workload's next step, such as pull, create,
+//! start or stop.
 
 use crate::domain::record::Desired;
 use crate::domain::workload::{BlockedOn, Slot, Workload};
@@ -6,16 +7,16 @@ use crate::domain::workload::{BlockedOn, Slot, Workload};
 /// The next step for a workload: an engine operation, or a change to its record only.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Decision {
-    /// There is nothing to do until an event arrives or a deadline passes.
+    /// There is nothing to do for the workload until an event arrives or a deadline passes.
     Nothing,
     /// The workload has pending work, but reconciliation is paused.
     Quiesced,
     /// The workload has pending work, but must wait for its dependencies or dependents.
     WaitForDependencies,
-    /// Inspect the container in this slot.
+    /// Inspect one of the workload's containers, selected by its role (such as current or next).
     Inspect(Slot),
-    /// Mark the workload as blocked by this condition, and plan again when the condition may have
-    /// cleared.
+    /// Mark the workload as blocked for the given reason, and reconcile it again when the cause may
+    /// be gone.
     Block(BlockedOn),
     /// Pull the image from its registry.
     Pull,
@@ -23,26 +24,27 @@ pub enum Decision {
     Preflight,
     /// Create a container, reserving a name for it first unless one is already reserved.
     Create,
-    /// Start the container in this slot.
+    /// Start one of the workload's containers, selected by its role (such as current or next).
     Start(Slot),
-    /// Persist a stop request, then send the stop signal to the container in this slot.
+    /// Persist a stop request, then send the stop signal to one of the workload's containers,
+    /// selected by its role.
     Stop(Slot),
-    /// Send SIGKILL to the container in this slot, because its grace period has expired.
+    /// Send SIGKILL to one of the workload's containers, because its stop grace period has expired.
     Kill(Slot),
     /// Change the resource limits of the running container.
     Resize,
     /// Send the signal that a user requested with `bargee kill`.
     OperatorKill,
-    /// Read the last lines of output from the next container to be removed.
+    /// Read the last log lines of a failed update's container before it is removed.
     ReadOutput,
-    /// Remove the first container that is awaiting removal.
+    /// Remove the first of the workload's containers that are queued for removal.
     Remove,
-    /// Queue the container in this slot for removal, because it is superseded or partly removed, or
-    /// because its workload is being deleted.
+    /// Queue one of the workload's containers for removal, because it is superseded or partly
+    /// removed, or because the workload is being deleted.
     Retire(Slot),
-    /// Queue the exited container for removal, then create another one of the same revision.
+    /// Queue the exited container for removal, then create another one from the same spec.
     RetireForRestart,
-    /// Queue the exited container for removal, then create one of the desired revision.
+    /// Queue the exited container for removal, then create one from the updated spec.
     RetireForUpdate,
     /// Roll back to the previous container, because it matches the desired spec again.
     RollBack,
@@ -59,7 +61,8 @@ pub enum Decision {
     DeleteRecord,
 }
 
-/// Returns a decision to inspect the first of `slots` whose observed state is unknown or stale.
+/// Returns a decision to inspect the first of the workload's containers in `slots` whose observed
+/// state is unknown or stale.
 pub(crate) fn plan_inspect(workload: &Workload, slots: &[Slot]) -> Option<Decision> {
     slots.iter().find(|&&slot| workload.needs_inspect(slot)).map(|&slot| Decision::Inspect(slot))
 }
@@ -68,15 +71,16 @@ pub(crate) fn plan_inspect(workload: &Workload, slots: &[Slot]) -> Option<Decisi
 /// decisions wait for the workload's dependencies.
 pub fn begins_new_run(workload: &Workload, decision: &Decision) -> bool {
     match decision {
-        // Creating a container next to the running one need not wait. It is then ready when the old
-        // one may be stopped.
+        // Creating an update's new container next to the running one need not wait for
+        // dependencies. The new container is then ready when the old one may be stopped.
         Decision::Create => !workload.may_be_running(Slot::Current),
         _ => leads_to_start(workload, decision) || *decision == Decision::RetireForUpdate,
     }
 }
 
 /// Returns true if `decision` starts a container, or stops the old container during an update. Both
-/// need a start slot, so an update never stops the old container before the new one may start.
+/// are subject to the limit on concurrent starts, so an update never stops the old container before
+/// the new one may start.
 pub fn leads_to_start(workload: &Workload, decision: &Decision) -> bool {
     match decision {
         Decision::Start(_) => true,

@@ -6,8 +6,8 @@ use crate::domain::reconcile::stop::{plan_retired, plan_stop_any, stop_previous}
 use crate::domain::time::BootInstant;
 use crate::domain::workload::{Slot, Workload};
 
-/// Decides the next step for a workload during a drain. Its containers are only stopped once
-/// `may_stop` is true.
+/// Decides the next step for a workload while the agent stops all workloads at shutdown. Its
+/// containers are only stopped once `may_stop` is true.
 pub fn plan(workload: &Workload, may_stop: bool, now: BootInstant) -> Decision {
     if let Some(inspect) = plan_inspect(workload, &Slot::IN_USE) {
         return inspect;
@@ -28,6 +28,7 @@ pub fn plan(workload: &Workload, may_stop: bool, now: BootInstant) -> Decision {
 pub fn is_stopped(workload: &Workload) -> bool {
     let may_be_running = Slot::IN_USE.iter().any(|&slot| workload.may_be_running(slot))
         || workload.retired_may_be_running();
-    // Containers on a lost engine cannot be stopped, so the drain does not wait for them.
+    // Containers on an engine that has been replaced cannot be stopped, so the agent's shutdown
+    // does not wait for them.
     !workload.is_starting() && (workload.is_engine_lost() || !may_be_running)
 }

@@ -23,15 +23,16 @@ pub struct PlanContext<'a> {
     /// True if the engine is reachable and its containers have been listed since the agent
     /// connected to it.
     pub engine_ready: bool,
-    /// True if an earlier workload with the same key is still being removed.
+    /// True if an earlier workload with the same name is still being removed.
     pub old_workload_exists: bool,
     /// True if the application's network is being removed.
     pub network_being_removed: bool,
-    /// The name of a container from another store that has this workload's key, if there is one.
+    /// The name of a container that was created for this workload name with another state database,
+    /// if there is one.
     pub foreign_container: Option<&'a str>,
     /// True if no other workload needs the application's network.
     pub last_of_application: bool,
-    /// Whether the agent is reconciling, paused or draining.
+    /// Whether the agent is reconciling, paused, or stopping all workloads for shutdown.
     pub mode: Mode,
     /// How the workload's dependencies and dependents restrict it.
     pub dependency_gate: DependencyGate,
@@ -40,7 +41,7 @@ pub struct PlanContext<'a> {
 /// How a workload's dependencies and dependents restrict what it may do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DependencyGate {
-    /// No other workload restricts this one.
+    /// Neither its dependencies nor its dependents keep the workload from starting or stopping.
     #[default]
     Open,
     /// The workload may not start, because a dependency's condition is not met.
@@ -60,7 +61,7 @@ pub enum Mode {
     Quiesced,
     /// The agent is stopping all workloads before it exits.
     Draining {
-        /// True once it is this workload's turn to stop.
+        /// True once it is this workload's turn to stop in the shutdown order.
         may_stop: bool,
     },
 }
@@ -77,8 +78,8 @@ pub fn plan(workload: &Workload, inputs: &PlanContext) -> Decision {
         return Decision::Nothing;
     }
     if workload.is_engine_lost() {
-        // The engine is lost, so a requested signal cannot be delivered. Attempt it anyway, so that
-        // the user gets an error.
+        // The engine that has the workload's container was replaced, so a requested signal cannot
+        // be delivered. Attempt it anyway, so that the user gets an error.
         let has_signal = workload.stop_state().pending_kill.is_some();
         return if has_signal { Decision::OperatorKill } else { Decision::Nothing };
     }
@@ -105,8 +106,8 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     if workload.stop_state().pending_kill.is_some() && !workload.needs_inspect(Slot::Current) {
         return Decision::OperatorKill;
     }
-    // A retired container that may be running is removed first, because its replacement waits for
-    // that. Other removals happen when there is nothing more urgent.
+    // A discarded container that may still be running is removed first, because its replacement
+    // waits for that. Other removals happen when there is nothing more urgent.
     let removal = plan_retired(workload, now);
     if removal != Decision::Nothing && is_removal_urgent(workload, inputs.context) {
         return removal;
@@ -117,16 +118,16 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     if let Some(decision) = plan_previous(workload, now) {
         return decision;
     }
-    // Resize even a container that will be stopped or removed, for as long as its dependents keep
-    // it running.
+    // Apply new resource limits even to a container that will be stopped or removed, for as long as
+    // dependent workloads keep it running.
     let keeps_running = workload.record().desired == Desired::Running
         || inputs.dependency_gate == DependencyGate::WaitingForDependents;
     if keeps_running && workload.should_resize(now) {
         return Decision::Resize;
     }
     let decision = match (workload.record().desired, inputs.dependency_gate) {
-        // The workload will not need its next container, or anything that a late create leaves
-        // under the reserved name.
+        // A workload that is being stopped or removed will not need its pending replacement
+        // container, or a container that an interrupted create call may still produce.
         (Desired::Deleted | Desired::Stopped, DependencyGate::WaitingForDependents) => {
             match workload.record().next {
                 Some(_) if !workload.may_be_running(Slot::Next) => RELEASE_RESERVED_NAME,
@@ -146,10 +147,11 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     if is_idle && removal != Decision::Nothing { removal } else { decision }
 }
 
-/// Returns `next`, unless that would start a container while the workload must wait for other
-/// workloads.
+/// Returns the planned step `next`, unless it would start a container while the workload must wait
+/// for other workloads.
 fn defer_start(workload: &Workload, next: Decision) -> Decision {
-    // The wait may be arbitrarily long, so release a container name that was reserved earlier.
+    // The wait for dependencies may be arbitrarily long, so release the name that was reserved for
+    // the workload's next container.
     let is_reserved = workload.record().next.is_some() && workload.is_absent(Slot::Next);
     match begins_new_run(workload, &next) {
         true if is_reserved => RELEASE_RESERVED_NAME,
@@ -186,7 +188,8 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
         return if is_known { Decision::Nothing } else { Decision::Block(blocked_on) };
     }
     if workload.retired_may_be_running() {
-        // Do not start a replacement until every retired container has been observed stopped.
+        // Do not start a replacement until every container queued for removal has been observed
+        // stopped.
         return Decision::Nothing;
     }
     if workload.record().next.is_some() && workload.is_superseded(Slot::Next) {
@@ -226,13 +229,15 @@ fn blocking_condition(workload: &Workload, inputs: &PlanContext) -> Option<Block
     Some(BlockedOn::ForeignContainer(name.to_owned()))
 }
 
-/// Releases a container name that is still reserved because of an unconfirmed create. The name is
-/// not used again; the journal checks it once more for a late create and then resolves it.
+/// Gives up a container name that was reserved for a create call whose outcome is unknown. The name
+/// is not used again. It is inspected once more in case the engine completes the create late, and
+/// then its journal entry is deleted.
 const RELEASE_RESERVED_NAME: Decision = Decision::Retire(Slot::Next);
 
 fn plan_first_container(workload: &Workload, inputs: &PlanContext) -> Decision {
     if workload.record().requests.restart.is_pending() {
-        // The restart has no container to stop, and one is about to be started anyway.
+        // The requested restart has no container to stop, and one is about to be started anyway, so
+        // it counts as done.
         return Decision::RestartDone;
     }
     let is_final = workload.retries_exhausted() || workload.is_finished_one_off();

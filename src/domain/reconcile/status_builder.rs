@@ -16,7 +16,8 @@ use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Context;
 use crate::domain::workload::{BlockedOn, Deferral, InFlightKind, PullPhase, Slot, Workload};
 
-/// A workload's state, runtime state and reason, plus the deadline that the reason refers to.
+/// The core of a workload's status: its state, runtime state and reason, plus the deadline that the
+/// reason refers to, such as the next retry.
 struct StatusSummary {
     state: State,
     runtime: RuntimeState,
@@ -45,7 +46,8 @@ pub fn build_status(
     pull: Option<(PullProgress, Option<BootInstant>)>,
 ) -> WorkloadStatus {
     let summary = match workload.record().desired {
-        // A finished job is not waiting for the lost engine, so it keeps its final state.
+        // A finished job does not wait for a replaced container engine to return, so it keeps its
+        // final state.
         Desired::Running
             if workload.is_engine_lost() && workload.has_finished() && !workload.needs_update() =>
         {
@@ -365,8 +367,8 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
             StatusReason::Rejected { error: error(), rejections: record.backoff.rejections };
         return summary(State::PendingStartingFailed, RuntimeState::Failed, reason);
     }
-    // Failed attempts are not shown once the workload has finished, because they will not be
-    // retried.
+    // Failed start attempts are not shown in the status once the workload has finished, because
+    // they will not be retried.
     let is_done = record.current.is_some() && workload.has_finished();
     if !is_done && (record.backoff.rejections > 0 || record.backoff.failures > 0) {
         let rejected = record.backoff.rejections > 0;

@@ -1,4 +1,5 @@
-//! Plans how a workload's containers are stopped, and how its retired containers are removed.
+//! Plans how a workload's containers are stopped, and how those that it no longer needs are
+//! removed.
 
 use crate::domain::reconcile::decision::Decision;
 use crate::domain::record::Desired;
@@ -7,7 +8,8 @@ use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
-/// Returns the next step in stopping the container in `slot`, or `None` if it is not running.
+/// Returns the next step in stopping the workload's container with the role `slot` (such as current
+/// or next), or `None` if it is not running.
 pub(crate) fn plan_stop(workload: &Workload, slot: Slot, now: BootInstant) -> Option<Decision> {
     if !workload.may_be_running(slot) {
         return None;
@@ -49,9 +51,9 @@ pub(super) fn plan_stopped(workload: &Workload, now: BootInstant) -> Decision {
     Decision::Nothing
 }
 
-/// Handles a rollback container that is running although it should be stopped. It may not run next
-/// to the current container. Its exit is not counted, because it was started outside the agent or
-/// by a long-delayed engine call.
+/// Handles the case that the old container kept for rollback is running although it should be
+/// stopped. It may not run next to the current container. Its exit is not counted, because it was
+/// started outside the agent or by a long-delayed engine call.
 pub(super) fn plan_previous(workload: &Workload, now: BootInstant) -> Option<Decision> {
     if workload.record().desired == Desired::Deleted || !workload.may_be_running(Slot::Previous) {
         return None;
@@ -70,13 +72,13 @@ pub(crate) fn stop_previous(workload: &Workload, now: BootInstant) -> Decision {
     }
 }
 
-/// Returns true if a retired container must be removed before anything else is done. That is the
-/// case if it may be running, or if its process is lost while the engine may still reserve its
-/// ports.
+/// Returns true if a container queued for removal must be removed before anything else is done for
+/// its workload. That is the case if it may be running, or if its process has disappeared while the
+/// engine may still reserve its ports.
 ///
-/// For a lost process, the workload waits for only one removal attempt, and only if it publishes
-/// ports, because an attempt can take two minutes when the container's supervisor hangs. On engines
-/// that cannot restart containers, any exited container may block its replacement.
+/// If the process has disappeared, the workload waits for only one removal attempt, and only if it
+/// publishes ports, because an attempt can take two minutes when the container's supervisor hangs.
+/// On engines that cannot restart containers, any exited container may block its replacement.
 pub(super) fn is_removal_urgent(workload: &Workload, context: Context) -> bool {
     let is_process_lost = workload.is_in_state(Slot::Retired, &ContainerState::ProcessLost);
     let blocks_replacement = context.engine.recreate_on_restart
@@ -99,8 +101,8 @@ pub(crate) fn plan_retired(workload: &Workload, now: BootInstant) -> Decision {
     if waiting && workload.cleanup().failed_removals >= workload.record().retired.len() {
         return Decision::Nothing;
     }
-    // If only the container's name is known, inspect it first: an unrelated container may have that
-    // name by now.
+    // If only the name of the container to remove is known, inspect it first: an unrelated
+    // container may have that name by now.
     let by_name = workload.container(Slot::Retired).is_some_and(|first| first.id.is_none());
     let is_unverified = by_name && workload.details(Slot::Retired).is_none();
     if workload.needs_inspect(Slot::Retired) || is_unverified {
@@ -108,8 +110,8 @@ pub(crate) fn plan_retired(workload: &Workload, now: BootInstant) -> Decision {
     }
     let running = workload.is_in_state(Slot::Retired, &ContainerState::Running);
     match workload.cleanup().retired_deadline {
-        // A retired container that still runs, such as a duplicate, gets its grace period before it
-        // is force-removed.
+        // A container queued for removal that still runs, such as a duplicate, gets its stop grace
+        // period before it is force-removed.
         None if running => Decision::Stop(Slot::Retired),
         Some(_) if running && waiting => Decision::Nothing,
         _ if workload.must_read_output() => Decision::ReadOutput,

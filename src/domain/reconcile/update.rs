@@ -14,7 +14,8 @@ pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
     }
     let next_exists = workload.details(Slot::Next).is_some();
     if !next_exists && workload.rebuild_pending() && workload.must_pull_before_create() {
-        // Pull first, so that an exited container is left untouched if the rebuild fails.
+        // Pull the image first, so that the workload's exited container is left untouched if
+        // `bargee rebuild` fails.
         return Decision::Pull;
     }
     if !workload.has_rollback_candidate(context) {
@@ -32,17 +33,19 @@ pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
 }
 
 /// Decides the next step of an update on an engine that cannot restart containers: pull the image,
-/// run the preflight check, stop the old container, and only then create the new one. The old
-/// revision is kept until the new container is stable.
+/// check host paths and ports, stop the old container, and only then create the new one. The old
+/// spec is kept for rollback until the new container is stable.
 fn plan_recreate(workload: &Workload, context: Context) -> Decision {
     let now = context.now.instant;
     if workload.container_id(Slot::Next).is_some() {
-        // The agent never creates a second container on this kind of engine, so this one came from
-        // elsewhere and must go.
+        // On an engine that cannot restart containers, the agent never creates a workload's new
+        // container next to its old one, so this extra container came from elsewhere and must be
+        // removed.
         return plan_stop(workload, Slot::Next, now).unwrap_or(Decision::Retire(Slot::Next));
     }
     if workload.rebuild_pending() && workload.must_pull_before_create() {
-        // Pull first, so that an exited container is left untouched if the rebuild fails.
+        // Pull the image first, so that the workload's exited container is left untouched if
+        // `bargee rebuild` fails.
         return Decision::Pull;
     }
     if !workload.may_be_running(Slot::Current) && !workload.has_rollback_candidate(context) {

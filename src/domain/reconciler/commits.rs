@@ -37,8 +37,8 @@ impl Reconciler {
             CommitKind::OrphanRemoval(name, id) if durable => {
                 journal.on_orphan_journaled(cx, &name, id)
             }
-            // The journal entry was not written. The next full compare finds the orphaned container
-            // again.
+            // The journal entry for removing the orphaned container was not written. The next
+            // periodic container list finds that container again.
             CommitKind::OrphanRemoval(..) => {}
             CommitKind::DropEntry(id, seq) => journal.on_entry_dropped(cx, id, seq, result),
             CommitKind::EngineId => self.engine.on_id_persisted(durable),
@@ -52,7 +52,8 @@ impl Reconciler {
         }
     }
 
-    /// Writes the records with unsaved observed state in one commit, if a flush is due.
+    /// Writes the workload records with unsaved observed state in one commit, if it is time for the
+    /// next batched write.
     pub(super) fn flush(&mut self) {
         let mut uids = self.cx.store.take_due_flush(self.cx.now(), self.cx.env.timing.row_write);
         uids.retain(|uid| {

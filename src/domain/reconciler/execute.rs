@@ -112,8 +112,9 @@ impl Reconciler {
                 let grace = mode.drain_grace(manifest.spec.stop.grace);
                 let op =
                     OperationKind::Signal(workload.prepare_stop(slot, grace, context)?, signal);
-                // Persist the stop first, so that the exit is never mistaken for a crash. The exits
-                // of retired and previous containers do not count, so they need no record.
+                // Persist the stop first, so that the container's exit is never mistaken for a
+                // crash. The exits of containers queued for removal or kept for rollback do not
+                // count, so their stops need no record.
                 Call::new(InFlightKind::Signal(slot), op, WriteAhead::record_if(slot.may_run()))
             }
             Decision::Kill(slot) => {
@@ -123,8 +124,8 @@ impl Reconciler {
                     OperationKind::Signal(id, Signal::Kill),
                 )
             }
-            // Persist the attempt first, because the container's actual limits are unconfirmed
-            // until the engine responds.
+            // Persist the attempt to change the resource limits first, because the container's
+            // actual limits are unconfirmed until the engine responds.
             Decision::Resize => {
                 Call::new(InFlightKind::Resize, workload.prepare_resize()?, WriteAhead::Record)
             }
@@ -163,7 +164,8 @@ impl Reconciler {
         let new_name = |key: &WorkloadKey| self.operations.next_container_name(key);
         let container = workload.prepare_create(new_name, self.cx.env.context());
         let write_ahead = if self.cx.store.is_failing() {
-            // Create the container without a journal entry. Its labels are enough to find it later.
+            // The store cannot be written, so create the container without a journal entry. Its
+            // labels are enough to find it later.
             WriteAhead::Nothing
         } else if self.journal.has_entry_for(&container.name) {
             WriteAhead::record_if(workload.is_dirty())
@@ -175,7 +177,8 @@ impl Reconciler {
         Some(Call::new(InFlightKind::Create, OperationKind::Create(Box::new(new)), write_ahead))
     }
 
-    /// Prepares the removal of the first of the workload's retired containers.
+    /// Prepares the engine call that removes the first of the workload's containers queued for
+    /// removal.
     fn prepare_removal(&mut self, uid: &Uid) -> Option<Call> {
         let retry_at = self.cx.now() + self.cx.env.timing.row_write;
         let workload = self.cx.workloads.get_mut(uid)?;

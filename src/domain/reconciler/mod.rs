@@ -2,8 +2,8 @@
 //! the agent's state.
 //!
 //! Each event (a request, a commit result, an operation result, a container list or an engine
-//! event) marks the workloads it may affect as due. One pass then plans each due workload, executes
-//! the decision, and publishes any change in its status.
+//! event) queues the workloads it may affect. One reconcile pass then decides the next steps for
+//! each queued workload, executes them, and publishes any change in its status.
 //!
 //! The state and the logic live in components, such as the journal and the image manager, whose
 //! fields are private. This module routes each event to them and fixes the order of their calls,
@@ -62,15 +62,15 @@ pub struct InitialState {
     pub node: String,
     /// The configured engine kind, or `None` to use the engine that is detected.
     pub engine: Option<EngineKind>,
-    /// The ID of the store.
+    /// The ID of the agent's state database, which labels every container that the agent creates.
     pub store: StoreId,
-    /// True if the store knows every container that was ever created from it.
+    /// True if the state database has a record of every container that the agent created with it.
     pub store_complete: bool,
     /// The ID of the engine that holds the containers, as recorded in the store.
     pub known_engine: Option<EngineId>,
     /// The kind of engine that last responded, as recorded in the store.
     pub known_engine_kind: Option<EngineKind>,
-    /// The ID of the current boot.
+    /// The kernel's ID of the device's current boot.
     pub boot: BootId,
     /// The token that identifies this agent process as the owner of a journal entry.
     pub token: String,
@@ -82,7 +82,7 @@ pub struct InitialState {
     pub seed: u64,
     /// The workload records loaded from the store.
     pub records: Vec<WorkloadRecord>,
-    /// Notices for the user from opening the store, such as a repair.
+    /// Messages for the user about opening the state database, such as that it was repaired.
     pub notices: Vec<String>,
     /// The location of the manifests directory.
     pub manifests: ManifestDirPath,
@@ -270,8 +270,9 @@ impl Reconciler {
         self.engine.is_ready() && !self.cx.env.suspended
     }
 
-    /// Runs all journal work that is due: retries, orphan and network cleanup, and the replay
-    /// check.
+    /// Performs the background work of the write-ahead journal: retries failed writes, removes
+    /// orphaned containers and unused networks, and checks whether the replay at startup has
+    /// finished.
     fn run_journal_work(&mut self) {
         self.journal.retry_failed_writes(&mut self.cx);
         if self.can_clean_up() {
@@ -283,7 +284,8 @@ impl Reconciler {
         self.journal.check_replay(&mut self.cx, self.engine.is_ready());
     }
 
-    /// Adds a workload to the table and the dependency index, and marks it as due.
+    /// Adds a workload to the in-memory state and the dependency index, and queues it for
+    /// reconciliation.
     fn insert(&mut self, workload: Workload) {
         let uid = workload.uid().clone();
         self.cx.workloads.insert(workload);
@@ -309,9 +311,9 @@ impl Reconciler {
     }
 }
 
-/// Marks all but one of the records that share a key for removal, and returns the affected keys.
-/// Duplicates arise when an apply with an unknown outcome is repeated and both commits succeed. The
-/// record that has a container is kept, or else the newest one.
+/// Marks all but one of the stored records that share a workload name for removal, and returns the
+/// affected names. Duplicates arise when an apply with an unknown outcome is repeated and both
+/// commits succeed. The record that has a container is kept, or else the newest one.
 fn drop_duplicate_keys(records: &mut [WorkloadRecord]) -> Vec<WorkloadKey> {
     let mut ranked: Vec<_> = records.iter_mut().collect();
     ranked.sort_by_key(|record| Reverse((record.current.is_some(), record.created_at_ms)));

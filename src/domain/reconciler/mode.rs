@@ -1,4 +1,5 @@
-//! Coordinates the components when the agent shuts down, drains or resumes after a quiesce.
+//! Coordinates the reconciler's components when the agent shuts down, stops all workloads before
+//! exiting, or resumes after a pause of reconciliation.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +8,8 @@ use crate::domain::protocol::{DrainOutcome, Effect};
 use crate::domain::time::Millis;
 
 impl Reconciler {
-    /// Treats recent container exits as interruptions, because a host shutdown signals the
-    /// containers before the agent.
+    /// Handles the agent's shutdown by treating recent container exits as interruptions rather than
+    /// failures, because a host shutdown signals the containers before the agent.
     pub(super) fn on_stopping(&mut self) {
         let context = self.cx.env.context();
         let engine_up = self.engine.is_up();
@@ -19,8 +20,8 @@ impl Reconciler {
             }
         }
         for uid in &reclassified {
-            // No more reconcile passes will run for the workload, so queue its write and publish
-            // its status here.
+            // The agent is shutting down and will not reconcile the workload again, so queue the
+            // write of its record and publish its status now.
             self.cx.queue_flush_if_dirty(uid);
             self.publish(uid);
         }
@@ -31,7 +32,8 @@ impl Reconciler {
             return;
         }
         if self.mode.quiesced().is_some() {
-            // The quiesce outlasts an agent restart, so nothing would start the workloads again.
+            // A pause of reconciliation outlasts an agent restart, so nothing would start the
+            // workloads again if they were stopped now.
             self.cx.out.info(
                 "skipping the drain because reconciliation is paused; leaving workloads running",
             );
@@ -41,13 +43,13 @@ impl Reconciler {
         self.mode.begin_drain(&mut self.cx, per_container);
         self.admission.reject_queued(&mut self.cx);
         self.tasks.drop_signals(&mut self.cx, "the agent is shutting down");
-        // Cancel pulls only after the drain has begun. Otherwise each canceled pull would free a
-        // slot and start a queued one.
+        // Cancel image pulls only after shutdown has suspended new work. Otherwise each canceled
+        // pull would let a queued one start.
         self.images.cancel_all_pulls(&mut self.cx, &mut self.tasks);
     }
 
-    /// Advances a drain: kills the remaining workloads on timeout, moves on to the next rank, and
-    /// finishes when done or blocked.
+    /// Continues stopping all workloads at shutdown: kills the remaining ones on timeout, moves on
+    /// to the next group in the stop order, and finishes when done or blocked.
     pub(super) fn advance_drain(&mut self) {
         if self.mode.check_drain_timeout(&mut self.cx) {
             self.run_pass();
@@ -58,8 +60,9 @@ impl Reconciler {
         self.mode.finish_drain_if_done(&mut self.cx, self.engine.is_ready());
     }
 
-    /// Calls `change`, which may end a quiesce. Reconciliation always resumes with a full compare,
-    /// which happens on reconnect if the engine is unreachable.
+    /// Calls `change`, which may end a pause of reconciliation. If it does, all containers are
+    /// listed again and queued image pulls start. If the engine is unreachable, the listing happens
+    /// on reconnect.
     pub(super) fn with_possible_resume(&mut self, change: impl FnOnce(&mut Self)) {
         let was_quiesced = self.mode.quiesced().is_some();
         change(self);

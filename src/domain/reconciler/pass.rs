@@ -1,5 +1,5 @@
-//! The reconcile pass: plans each due workload until nothing is left to do for it, then publishes
-//! its status.
+//! The reconcile pass: takes each workload that is queued for reconciliation, acts until nothing is
+//! left to do for it, then publishes its status.
 
 use std::mem;
 
@@ -16,9 +16,10 @@ use crate::limits;
 /// The work done by reconcile passes since the counters were last read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PassStats {
-    /// The number of workloads that were reconciled because they were due.
+    /// The number of workloads that the reconcile passes processed.
     pub due: u64,
-    /// The number of decisions that were executed.
+    /// The number of actions that the reconcile passes executed, such as creating or stopping a
+    /// container.
     pub actions: u64,
 }
 
@@ -38,15 +39,16 @@ impl Reconciler {
     pub(super) fn run_pass(&mut self) {
         let bound = limits::MAX_PASS_ITERATIONS_PER_WORKLOAD * (self.cx.workloads.len() + 1);
         let mut iterations = 0;
-        // Admit waiting starts only after all due workloads, because a due workload may come
-        // earlier in the start order.
+        // Let waiting container starts proceed only after all queued workloads are reconciled,
+        // because one of those may come earlier in the start order.
         while let Some(uid) =
             self.cx.workloads.pop_due().or_else(|| self.operations.next_start(self.cx.now()))
         {
             self.reconcile_in_order(uid);
             iterations += 1;
             if iterations == bound {
-                // Workloads that are still due are handled with the next event.
+                // Workloads that are still queued for reconciliation are handled with the next
+                // event.
                 return self.report_endless_loop("the reconcile pass did not terminate");
             }
         }
@@ -66,8 +68,8 @@ impl Reconciler {
         self.cx.out.warn(format!("bug: {description}"));
     }
 
-    /// Reconciles `uid` after any of its dependencies that are due, so that its start is decided on
-    /// their current state.
+    /// Reconciles workload `uid` after those of its dependencies that are also queued for
+    /// reconciliation, so that its start is decided on their current state.
     fn reconcile_in_order(&mut self, uid: Uid) {
         let mut path = vec![uid];
         while let Some(uid) = path.pop() {
@@ -99,8 +101,8 @@ impl Reconciler {
         self.cx.update(uid, Workload::apply_pull_error);
         self.dependencies.update_old_revision_active(&mut self.cx, uid);
         self.resources.detect_rejected_resize(&self.cx, uid);
-        // Each iteration either changes the record in preparation for an engine operation or sends
-        // one. The bound only turns an endless loop into a logged bug.
+        // Each planning iteration either changes the workload's record in preparation for an engine
+        // operation or sends one. The iteration limit only turns an endless loop into a logged bug.
         let mut is_waiting = false;
         for iteration in 0.. {
             let Some(workload) = self.cx.workloads.get(uid) else { return };
@@ -135,7 +137,8 @@ impl Reconciler {
             self.pass_stats.actions += 1;
             self.execute(uid, decision);
         }
-        // While a new revision waits for other workloads, remove the containers of older ones.
+        // While a workload's update waits for other workloads, remove its containers that are no
+        // longer needed.
         if let Some(workload) = self.cx.workloads.get(uid)
             && is_waiting
             && !workload.is_busy()
@@ -162,7 +165,8 @@ impl Reconciler {
     pub(super) fn plan_context<'a>(&'a self, workload: &Workload) -> PlanContext<'a> {
         let key = workload.key();
         let is_active = workload.record().desired != Desired::Deleted;
-        // Workloads that are being removed need the network only while they still have a container.
+        // Workloads that are being removed need their application's network only while they still
+        // have a container.
         let needs_network = |other: &Workload| {
             let record = other.record();
             let is_in_use =

@@ -1,5 +1,5 @@
-//! Routes API requests to the components, and commits changes to the desired state on behalf of
-//! clients, sources and the agent itself.
+//! Routes API requests to the reconciler's components, and commits changes to the desired state on
+//! behalf of API clients, the manifests directory and the agent itself.
 
 use super::Reconciler;
 use crate::domain::admission::{
@@ -50,7 +50,8 @@ impl Reconciler {
             Request::CancelPull(name) => {
                 images.handle_cancel_pull(cx, tasks, &name).map(Into::into)
             }
-            // These requests have commits of their own, and are answered when those have finished.
+            // Requests to drop a journal entry, or to pause or resume reconciliation, make their
+            // own store commits and are answered when those have finished.
             Request::DropEntry(seq) => return journal.handle_drop_entry(cx, request_id, seq),
             Request::Quiesce(duration) => {
                 return mode.handle_quiesce(cx, request_id, duration);
@@ -127,8 +128,8 @@ impl Reconciler {
         }
     }
 
-    /// Returns the changes that follow from confirming a condition, or `None` if it no longer
-    /// holds.
+    /// Returns the changes that follow when the user acknowledges a node condition with `bargee
+    /// confirm`, or `None` if the condition no longer holds.
     fn confirm(&mut self, kind: ConditionType) -> Option<Proposal> {
         let (cx, engine, registries) = (&mut self.cx, &mut self.engine, self.images.registries());
         match kind {
@@ -154,12 +155,14 @@ impl Reconciler {
         }
     }
 
-    /// Returns true if a source or the agent itself may commit a change to the desired state now.
+    /// Returns true if the manifests directory sync or the agent itself may commit a change to the
+    /// desired state now.
     pub(super) fn can_commit_changes(&self) -> bool {
         self.admission.is_idle() && !self.mode.is_draining() && self.journal.accepts_changes()
     }
 
-    /// Commits the changes of a workload source that is out of sync.
+    /// Commits the changes that bring the desired state in line with the manifests directory, if it
+    /// is out of sync.
     pub(super) fn sync_sources(&mut self) {
         if self.can_commit_changes()
             && let Some(change_set) = self.sources.sync(&mut self.cx, self.images.registries())
@@ -168,7 +171,8 @@ impl Reconciler {
         }
     }
 
-    /// Restores the previous manifests of the workloads whose resize the engine rejected.
+    /// Restores the previous manifests of the workloads whose new resource limits the engine
+    /// rejected.
     pub(super) fn undo_rejected_resizes(&mut self) {
         if !self.can_commit_changes() || self.cx.store.is_failing() {
             return;
@@ -186,8 +190,8 @@ impl Reconciler {
         }
     }
 
-    /// Removes a finished one-off run with auto-remove set, if the client has not removed it in
-    /// time.
+    /// Removes a finished `bargee run` job that has auto-remove set, if the client has not removed
+    /// it in time.
     pub(super) fn auto_remove_one_off(&mut self, uid: &Uid) {
         let now = self.cx.now();
         let can_commit = self.can_commit_changes();
@@ -196,7 +200,8 @@ impl Reconciler {
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         let Some(at) = workload.auto_remove_at() else { return };
         if at <= now && !workload.must_wait(now) {
-            // Set a retry time first, so that a failed commit is not retried immediately.
+            // Set a retry time first, so that the job's removal is not retried immediately if its
+            // commit fails.
             workload.postpone_until(retry_at);
             if can_commit {
                 let text = format!("removing finished one-off run {}", workload.key());
@@ -204,8 +209,8 @@ impl Reconciler {
                 self.admission.commit_internal(&mut self.cx, vec![removal], text);
             }
         }
-        // The removal time depends on the workload's status, which was just published, so update
-        // its timer.
+        // The time of a finished job's automatic removal depends on its status, which was just
+        // published, so update its timer.
         self.schedule_requeue(uid);
     }
 
@@ -216,13 +221,15 @@ impl Reconciler {
         if result.is_ok() {
             set.changes.iter().for_each(|change| self.apply_change(change, &set.requester));
             self.resources.assign_cpus(&mut self.cx);
-            // A change that was already in flight when a drain began may alter the stop order.
+            // A change that was already being committed when the agent began stopping all workloads
+            // may alter their stop order.
             self.mode.reorder_drain(&mut self.cx);
         }
         let Self { cx, sources, .. } = self;
         match (set.requester, result) {
             (Requester::Api(id, Reply::Response(response)), Ok(())) => cx.out.respond(id, response),
-            // The response was sent when the task was opened.
+            // The API client already got its response when the background task for its action was
+            // created.
             (Requester::Api(_, Reply::Task { .. }), Ok(())) => {}
             (Requester::Api(id, _), Err(error)) => {
                 let text = "failed to write the change to the store, so it was not applied";
@@ -239,7 +246,7 @@ impl Reconciler {
         }
     }
 
-    /// Applies a committed change to the in-memory state.
+    /// Applies a committed change of the desired state to the agent's in-memory state.
     fn apply_change(&mut self, change: &PendingChange, requester: &Requester) {
         let Self { cx, dependencies, engine, tasks, .. } = self;
         if change.may_resolve_conflicts() {

@@ -16,7 +16,8 @@ impl Reconciler {
         result: Result<OperationResult, EngineError>,
     ) {
         let Self { cx, gc, journal, operations, .. } = self;
-        // Every operation belongs to one component, and the others ignore its result.
+        // Every engine operation belongs to one component (the journal, the garbage collector or a
+        // workload), and the others ignore its result.
         if let Some(application) = journal.on_operation_done(cx, operation, &result) {
             gc.note_possibly_unused_network(application);
         }
@@ -130,8 +131,9 @@ impl Reconciler {
             InFlightKind::Preflight(generation) if generation != workload.record().generation => {}
             InFlightKind::Create | InFlightKind::CheckPaths | InFlightKind::Preflight(_) => {
                 match workload.on_create_failed(error, context) {
-                    // No pull starts while reconciliation is suspended. The next create reports the
-                    // missing image again.
+                    // No image pull starts while reconciliation is paused or the agent is shutting
+                    // down. The next attempt to create the container reports the missing image
+                    // again.
                     Some(FollowUp::Pull) if self.cx.env.suspended => {}
                     Some(FollowUp::Pull) => {
                         self.images.begin_pull(&mut self.cx, &mut self.tasks, uid)

@@ -20,8 +20,8 @@ pub struct ContainerRecord {
     pub id: Option<ContainerId>,
     /// The manifest generation that the container is created from.
     pub generation: u64,
-    /// The workload's `rebuilds_requested` count when the container was created, which shows
-    /// whether it satisfies a rebuild.
+    /// How many rebuilds had been requested for the workload when the container was created. A
+    /// container that predates the latest rebuild request must be replaced.
     pub rebuild: u64,
     /// Hash of the spec that the container is created from.
     pub spec_hash: SpecHash,
@@ -61,14 +61,15 @@ impl ContainerRecord {
         }
     }
 
-    /// Returns the container's image ID, which is known once it or another container of the same
-    /// revision has run.
+    /// Returns the container's image ID, which is known once this container or another one created
+    /// from the same spec has run.
     pub fn known_image_id(&self) -> Option<&str> {
         let observed = self.run.as_ref().map(|run| &*run.image_id).filter(|id| !id.is_empty());
         observed.or(self.image_id.as_deref())
     }
 
-    /// Returns the record of a listed container, as far as its labels describe it.
+    /// Builds a container record from an entry of the engine's container list, using the
+    /// information in its labels.
     pub fn from_summary(summary: &ContainerSummary) -> Self {
         let labels = &summary.labels;
         let record =
@@ -76,7 +77,8 @@ impl ContainerRecord {
         Self { id: Some(summary.id.clone()), ..record }
     }
 
-    /// Returns true if `summary` lists this container: by its ID, or by its name while it has none.
+    /// Returns true if `summary`, an entry of the engine's container list, describes this
+    /// container. Compares IDs, or names if the container has no ID yet.
     pub fn matches(&self, summary: &ContainerSummary) -> bool {
         self.id.as_ref().map_or(summary.labels.container_name == self.name, |id| *id == summary.id)
     }
@@ -87,11 +89,12 @@ impl ContainerRecord {
 /// kept.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RollbackTarget {
-    /// The replaced container. It has no ID if it must be recreated for a rollback.
+    /// The old container that an update replaced. Its ID is unset if it must be recreated for a
+    /// rollback.
     pub container: ContainerRecord,
-    /// The replaced container's last exit that the agent handled.
+    /// The last exit that the agent handled for the old container, which is kept for rollback.
     pub last_exit: Option<Exit>,
-    /// The generation that the replaced container matched.
+    /// The manifest generation that the old container, which is kept for rollback, was running.
     pub observed_generation: u64,
 }
 
@@ -100,21 +103,22 @@ pub struct RollbackTarget {
 pub struct Run {
     /// When the container started, in Unix nanoseconds on the engine's clock.
     pub started_at_ns: u64,
-    /// When the agent first observed this run.
+    /// When the agent first observed this run of the container.
     pub since: BootScopedInstant,
-    /// When the agent first observed this run, in Unix milliseconds, or 0 if unknown.
+    /// When the agent first observed this run of the container, in Unix milliseconds, or 0 if
+    /// unknown.
     pub since_ms: u64,
     /// Host PID of the container's main process, or 0 if it is unknown or no longer valid.
     pub pid: u32,
     /// The container's IP address, if it has one.
     pub ip: Option<String>,
-    /// The published ports, in the form `0.0.0.0:8080->80/tcp`.
+    /// The container's published ports, in the form `0.0.0.0:8080->80/tcp`.
     pub ports: Vec<String>,
     /// The engine's ID of the image that the container runs, as opposed to its tag.
     pub image_id: String,
     /// The stop signal that the image defines, if any.
     pub stop_signal: Option<String>,
-    /// The run's health, if the container has a health check.
+    /// The container's health during this run, if it has a health check.
     pub health: Option<RunHealth>,
 }
 
@@ -134,20 +138,20 @@ pub struct StopRequest {
 /// Whether a workload's next start increments its `restartCount`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum NextStart {
-    /// The start is not counted: it is the first start, an update, a start requested by a user, or
-    /// follows an interruption.
+    /// The next start does not increment `restartCount`: it is the first start, an update, a start
+    /// requested by a user, or follows a reboot or engine restart.
     #[default]
     Fresh,
-    /// The start is an automatic restart after an exit, and is counted.
+    /// The next start is an automatic restart after an exit, and increments `restartCount`.
     Restart,
 }
 
-/// A container exit that the agent has classified.
+/// A container exit, with the agent's conclusions about its cause.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Exit {
-    /// The container that exited. `None` if a one-off run failed before it had a container.
+    /// The container that exited. `None` if a `bargee run` job failed before it had a container.
     pub container: Option<ContainerId>,
-    /// Start time of the run that exited, in Unix nanoseconds. `None` if the container never ran.
+    /// When the container that exited had started, in Unix nanoseconds. `None` if it never ran.
     pub started_at_ns: Option<NonZeroU64>,
     /// Whether the process exited with a code, or the container or its process disappeared.
     pub reason: ExitReason,
@@ -159,21 +163,24 @@ pub struct Exit {
     /// True if the agent stopped the container because it was unhealthy.
     pub unhealthy: bool,
     /// True if the container exited so shortly before the agent was stopped that a system shutdown
-    /// may have caused it. The exit counts as an interruption if the next agent finds that the
-    /// device rebooted.
+    /// may have caused it. If the next agent finds that the device rebooted, the exit does not
+    /// count as a failure and the workload runs again.
     pub maybe_shutdown: bool,
-    /// True if the user or `rerun: boot` has requested a start since this exit.
+    /// True if the user, or the manifest's `rerun: boot` setting, has requested a start since the
+    /// container exited.
     pub start_requested: bool,
 }
 
 /// How a container's run ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ExitReason {
-    /// The run has an exit code. A one-off run that timed out or failed to start gets one too.
+    /// The container exited with an exit code. The agent also assigns a code to a `bargee run` job
+    /// that timed out or failed to start.
     Exited {
         /// The exit code, where 0 means success.
         code: i32,
-        /// The error message of the engine or the agent. Empty if there is none.
+        /// The error message that the engine or the agent gave for the container's exit. Empty if
+        /// there is none.
         error: String,
     },
     /// The container no longer exists, although the agent did not remove it.
@@ -183,7 +190,8 @@ pub enum ExitReason {
 }
 
 impl Exit {
-    /// Describes the failure, or returns `None` for a clean exit.
+    /// Describes how the container failed, such as `exitCode=1 oomKilled=false`, or returns `None`
+    /// for a clean exit.
     pub(crate) fn failure_message(&self) -> Option<String> {
         let oom_killed = self.oom_killed;
         match &self.reason {
@@ -197,7 +205,8 @@ impl Exit {
         }
     }
 
-    /// Returns an exit that the restart policy applies to.
+    /// Creates an ordinary container exit, after which the restart policy decides whether the
+    /// workload runs again.
     pub fn new(
         container: Option<ContainerId>,
         started_at_ns: Option<NonZeroU64>,
@@ -221,8 +230,8 @@ impl Exit {
             && self.started_at_ns == NonZeroU64::new(started_at_ns)
     }
 
-    /// Returns true if the exit is not a failure, and the workload runs again under every restart
-    /// policy.
+    /// Returns true if the workload must start again regardless of its restart policy, because
+    /// something like a reboot caused the exit or a start has been requested since.
     pub fn forces_restart(&self) -> bool {
         self.interrupted || self.start_requested
     }
@@ -240,7 +249,7 @@ impl Exit {
         }
     }
 
-    /// Returns the exit's error message, or an empty string if there is none.
+    /// Returns the error message of the container exit, or an empty string if there is none.
     pub fn error(&self) -> &str {
         match &self.reason {
             ExitReason::Exited { error, .. } => error,
@@ -256,18 +265,19 @@ impl Exit {
 /// was first observed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RunHealth {
-    /// The latest health status.
+    /// The container's latest health status.
     pub health: Health,
-    /// When this health status was first observed.
+    /// When the container's current health status was first observed.
     pub since: BootInstant,
-    /// True if the run had already been healthy for the stabilization period before `since`.
+    /// True if the container had already been healthy for long enough to count as stable (30 s by
+    /// default) before its health status last changed.
     pub was_stable: bool,
 }
 
 impl RunHealth {
-    /// Returns the run's health after an inspect, given what was `known` of the same run. The
-    /// health of a container that is not running is ignored, because engines either keep its last
-    /// value or report it as unhealthy.
+    /// Returns a container's health after an inspect, given the health previously `known` for the
+    /// same run. The health of a container that is not running is ignored, because engines either
+    /// keep its last value or report it as unhealthy.
     pub fn after_inspect(
         known: Option<&Self>,
         details: &ContainerDetails,
@@ -283,7 +293,8 @@ impl RunHealth {
         Some(Self { health: result.health, since: now, was_stable: stable_reached })
     }
 
-    /// Returns true if the run has been healthy for `stable` without a break, now or earlier.
+    /// Returns true if the container has been continuously healthy for the duration `stable` at any
+    /// point since it started.
     pub(crate) fn is_stable(&self, now: BootInstant, stable: Millis) -> bool {
         let lasted = now.since(self.since) >= stable;
         self.was_stable || self.health == Health::Healthy && lasted

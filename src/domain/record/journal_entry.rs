@@ -11,63 +11,63 @@ use crate::domain::ids::{ContainerId, ContainerName, Uid};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Seq(pub u64);
 
-/// One journal entry, stored under the key `/wal/{address}/{seq}`.
+/// One entry of the write-ahead journal, stored under the key `/wal/{address}/{seq}`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     /// The entry's position in the journal. Later entries have higher numbers.
     pub seq: Seq,
     /// The engine operation that the agent was about to perform.
     pub intent: Intent,
-    /// Random token of the agent process that wrote the entry or is replaying it. Each agent start
-    /// uses a new token.
+    /// Random token of the agent process that wrote the journal entry or is replaying it. Each
+    /// agent start uses a new token.
     pub token: String,
-    /// When the entry was written, in Unix milliseconds.
+    /// When the journal entry was written, in Unix milliseconds.
     pub at_ms: u64,
-    /// Number of times the entry has been replayed.
+    /// Number of times the journal entry has been replayed.
     pub attempts: u32,
-    /// Why the last replay failed. Empty if no replay has failed.
+    /// Why the last replay of the journal entry failed. Empty if no replay has failed.
     pub error: String,
 }
 
 /// The engine operation that a journal entry announces.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Intent {
-    /// A container is about to be created. Stored as type `create-workload` with direction
-    /// `create`.
+    /// A container is about to be created. The journal stores this as type `create-workload` with
+    /// direction `create`.
     Create {
         /// The workload that the container is created for.
         uid: Uid,
         /// The name reserved for the new container.
         container_name: ContainerName,
     },
-    /// A container is about to be removed. Stored as type `create-workload` with direction
-    /// `remove`.
+    /// A container is about to be removed. The journal stores this as type `create-workload` with
+    /// direction `remove`.
     Remove {
         /// The workload that the container was created for, which may no longer exist.
         uid: Uid,
-        /// The name by which the container is found again after a crash.
+        /// The name of the container to remove, by which the agent finds it again after a crash.
         container_name: ContainerName,
         /// The container's ID, if it was ever known.
         container: Option<ContainerId>,
     },
-    /// An update's new container is running, and the old one is about to be removed. Stored as type
-    /// `replace-workload`.
+    /// An update's new container is running, and the old one is about to be removed. The journal
+    /// stores this as type `replace-workload`.
     Replace {
         /// The workload that is being updated.
         uid: Uid,
-        /// Name of the old container, which is removed.
+        /// Name of the old container, which the update removes.
         old: ContainerName,
         /// The old container's ID, if it was ever known.
         container: Option<ContainerId>,
-        /// Name of the new container, which stays.
+        /// Name of the update's new container, which replaces the old one.
         new: ContainerName,
     },
     /// A journal entry whose type is unknown to this agent version, or whose text cannot be parsed.
     /// It is kept and counted, but never replayed.
     Unreadable {
-        /// The entry's type, as stored.
+        /// The type of the unreadable journal entry, as stored.
         kind: String,
-        /// The entry's text, as stored.
+        /// The raw text of the unreadable journal entry, as stored.
         text: String,
     },
 }
@@ -82,7 +82,8 @@ impl Intent {
         }
     }
 
-    /// Returns `create` or `remove` for journal entry types that have a direction.
+    /// Returns the journal entry's `direction` field: `create` or `remove` for a container creation
+    /// or removal, and `None` for other entries.
     pub fn direction(&self) -> Option<&'static str> {
         match self {
             Self::Create { .. } => Some("create"),

@@ -13,12 +13,13 @@ const ID_PREFIX_DIGITS: usize = 16;
 pub struct ManagedImages(Vec<String>);
 
 impl ManagedImages {
-    /// Creates the list from image IDs or their prefixes, oldest first.
+    /// Creates the list of images that the agent pulled from their IDs or ID prefixes, oldest
+    /// first.
     pub(crate) fn from_ids<'a>(ids: impl Iterator<Item = &'a str>) -> Self {
         Self(ids.map(id_prefix).collect())
     }
 
-    /// Returns the ID prefixes, oldest first.
+    /// Returns the ID prefixes of the images that the agent pulled, oldest first.
     pub(crate) fn id_prefixes(&self) -> &[String] {
         &self.0
     }
@@ -28,8 +29,9 @@ impl ManagedImages {
         self.0.contains(&id_prefix(id))
     }
 
-    /// Records a pulled image, and returns true if it was not recorded yet. When the list is full,
-    /// the oldest images are dropped from it and stay on the device until a user removes them.
+    /// Records that the agent pulled an image, and returns true if it was not recorded yet. When
+    /// the limit of tracked images is reached, the oldest are forgotten and stay on the device
+    /// until a user removes them.
     #[must_use]
     pub fn add(&mut self, id: &str) -> bool {
         let is_new = !self.contains(id);
@@ -41,7 +43,8 @@ impl ManagedImages {
         is_new
     }
 
-    /// Forgets a removed image, and returns true if it was recorded.
+    /// Drops a removed image from the list of images that the agent pulled, and returns true if it
+    /// was listed.
     #[must_use]
     pub fn remove(&mut self, id: &str) -> bool {
         let (prefix, before) = (id_prefix(id), self.0.len());

@@ -28,8 +28,8 @@ impl EngineMigration {
             has_workloads && known.is_some() && configured.is_some() && configured != known;
         let (active, to) =
             if is_migration { (known, configured) } else { (configured.or(known), None) };
-        // Drop the cleanup list of the active engine, so that containers created there from now on
-        // are not mistaken for leftovers.
+        // Cancel any pending cleanup of leftover containers on the engine that is now active, so
+        // that containers created there from now on are not mistaken for leftovers of a migration.
         self.old_engines.retain(|left, _| Some(*left) != active);
         (active, to)
     }

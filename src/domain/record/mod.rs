@@ -41,7 +41,7 @@ pub enum Desired {
 }
 
 impl Desired {
-    /// Returns the name used in the API.
+    /// Returns the desired state's name in the API: `running`, `stopped` or `deleted`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -50,7 +50,7 @@ impl Desired {
         }
     }
 
-    /// Parses a name produced by [`Desired::as_str`].
+    /// Parses a desired state from the name that [`Desired::as_str`] returns.
     pub fn parse(text: &str) -> Option<Self> {
         [Self::Running, Self::Stopped, Self::Deleted].into_iter().find(|d| d.as_str() == text)
     }
@@ -65,13 +65,13 @@ pub struct WorkloadRecord {
     pub source: Source,
     /// The file in the manifests directory that defines the workload, if any.
     pub origin: Option<Origin>,
-    /// The desired manifest.
+    /// The workload's desired manifest, which its running container may not match yet.
     pub manifest: Arc<WorkloadManifest>,
     /// Set if the workload is a one-off run started by `bargee run`.
     pub one_off: Option<OneOffRun>,
-    /// Starts at 1 and increases with each change to the manifest.
+    /// The manifest's generation, which starts at 1 and increases with each change to the manifest.
     pub generation: u64,
-    /// The generation that the running container matches, or 0 if there is none yet.
+    /// The manifest generation that the running container matches, or 0 if there is none yet.
     pub observed_generation: u64,
     /// Whether the user wants the workload running, stopped or deleted.
     pub desired: Desired,
@@ -90,21 +90,22 @@ pub struct WorkloadRecord {
     /// The manifest from before a live change of resource limits. It is restored if the engine
     /// rejects the new limits.
     pub pre_resize_manifest: Option<Arc<WorkloadManifest>>,
-    /// The container to roll back to until `current` has become stable.
+    /// The old container to roll back to if an update's new container fails before it has become
+    /// stable.
     pub previous: Option<RollbackTarget>,
     /// Containers awaiting removal: replaced containers, containers of failed updates, and
     /// duplicates.
     pub retired: Vec<ContainerRecord>,
     /// The requested stops, restarts and rebuilds, stored so that they survive an agent restart.
     pub requests: Requests,
-    /// How earlier runs ended, and how often the workload was restarted.
+    /// How the workload's earlier runs ended, and how often it was restarted.
     pub runs: RunHistory,
-    /// The consecutive failures, and the delay that they impose on the next start.
+    /// The workload's consecutive failures, and the delay that they impose on its next start.
     pub backoff: Backoff,
     /// The errors that the workload's status reports.
     pub errors: Errors,
-    /// Since when the workload's containers have been missing because a different engine is
-    /// responding.
+    /// Since when the workload's containers have been missing because the engine or its data root
+    /// was replaced.
     pub engine_lost_since: Option<BootScopedInstant>,
 }
 
@@ -158,7 +159,7 @@ impl WorkloadRecord {
 /// The stops, restarts and rebuilds that have been requested for a workload.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Requests {
-    /// A stop initiated by the agent, persisted before the signal is sent.
+    /// A container stop initiated by the agent, persisted before the stop signal is sent.
     pub stop: Option<StopRequest>,
     /// Counts the requests to stop the container and start it again.
     pub restart: RequestCount,
@@ -166,22 +167,23 @@ pub struct Requests {
     pub rebuild: RequestCount,
 }
 
-/// Counts the requests of one kind. Requests are numbered from 1.
+/// Tracks how many restart or rebuild requests a workload has received and completed. Requests are
+/// numbered from 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RequestCount {
-    /// The number of the last request that was accepted.
+    /// The sequence number of the last restart or rebuild request that was accepted.
     pub requested: u64,
-    /// The number of the last request that completed or failed.
+    /// The sequence number of the last restart or rebuild request that completed or failed.
     pub completed: u64,
 }
 
 impl RequestCount {
-    /// Returns true if a request was accepted and has not completed.
+    /// Returns true if a restart or rebuild request was accepted and has not completed.
     pub fn is_pending(self) -> bool {
         self.requested != self.completed
     }
 
-    /// Marks all accepted requests as completed.
+    /// Marks all accepted restart or rebuild requests that this counter tracks as completed.
     pub fn complete(&mut self) {
         self.completed = self.requested;
     }
@@ -190,7 +192,7 @@ impl RequestCount {
 /// How a workload's earlier runs ended, and how often it was restarted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RunHistory {
-    /// The boot during which the workload was last started.
+    /// The ID of the device boot during which the workload was last started.
     pub boot: Option<BootId>,
     /// The last exit of the current container that the agent has handled.
     pub last_exit: Option<Exit>,
@@ -215,7 +217,7 @@ impl RunHistory {
 /// The consecutive failures of a workload, and the delay that they cause.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Backoff {
-    /// No start is attempted before this time.
+    /// The end of the backoff delay, before which the workload is not started.
     pub until: Option<BootScopedInstant>,
     /// Number of consecutive short runs and failed starts. The restart delay doubles with each one.
     pub exponent: u32,
@@ -228,11 +230,12 @@ pub struct Backoff {
 /// The errors that a workload's status reports.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Errors {
-    /// The current error, or an empty string if there is none.
+    /// The workload's current error, or an empty string if there is none.
     pub current: Message,
     /// The most recent error, kept after the workload has recovered.
     pub last: Message,
-    /// When the most recent error occurred, in Unix milliseconds, or 0 if there was none.
+    /// When the workload's most recent error occurred, in Unix milliseconds, or 0 if there was
+    /// none.
     pub last_at_ms: u64,
     /// The last failed update. It is kept until there is a newer generation or a retry succeeds.
     pub failed_update: Option<FailedUpdate>,
@@ -242,9 +245,9 @@ pub struct Errors {
 /// boot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BootScopedInstant {
-    /// The boot of the device during which the clock was read.
+    /// The ID of the device boot in which this timestamp was taken.
     pub boot: BootId,
-    /// The time since that boot began.
+    /// The time since the device booted.
     pub instant: BootInstant,
 }
 
@@ -258,13 +261,13 @@ impl BootScopedInstant {
 /// A failed update of a workload, and its retry state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FailedUpdate {
-    /// The generation that the update tried to roll out.
+    /// The manifest generation that the failed update tried to roll out.
     pub generation: u64,
     /// Why the update failed.
     pub reason: Message,
     /// When the update failed, in Unix milliseconds.
     pub at_ms: u64,
-    /// Number of failed attempts to roll out this generation.
+    /// Number of failed attempts to roll out the update.
     pub attempts: u32,
     /// Whether and when the update is attempted again.
     pub retry: Retry,
@@ -287,20 +290,23 @@ pub enum Retry {
 /// The last lines of output from a container whose update failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FailureOutput {
-    /// The output still has to be read from this container before it is removed.
+    /// The output of a failed update still has to be read from this container before the container
+    /// is removed.
     Pending(ContainerId),
-    /// The output that was read. Empty if the container wrote nothing or its log was unreadable.
+    /// The output that was read from the failed update's container. Empty if the container wrote
+    /// nothing or its log was unreadable.
     Captured(Arc<str>),
 }
 
 impl FailureOutput {
-    /// Returns the initial output state for a failed update: pending if the update had a container,
-    /// and empty otherwise.
+    /// Returns the initial state of a failed update's saved output: still to be read if the update
+    /// had a container, and empty otherwise.
     pub fn for_container(container: Option<ContainerId>) -> Self {
         container.map_or_else(|| Self::Captured(Arc::default()), Self::Pending)
     }
 
-    /// Returns the captured output, or an empty string if it has not been read yet.
+    /// Returns the saved output of the failed update's container, or an empty string if it has not
+    /// been read yet.
     pub fn text(&self) -> Arc<str> {
         match self {
             Self::Pending(_) => Arc::default(),

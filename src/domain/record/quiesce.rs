@@ -9,24 +9,26 @@ use crate::domain::timing::Context;
 /// reboots.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Quiesce {
-    /// The boot that `since` and `until` belong to.
+    /// The ID of the device boot in which reconciliation was paused. The pause's start and end
+    /// times are only valid within that boot.
     pub boot: BootId,
-    /// When the pause began.
+    /// When reconciliation was paused.
     pub since: BootInstant,
-    /// When the pause expires.
+    /// When the pause of reconciliation expires.
     pub until: BootInstant,
 }
 
 impl Quiesce {
-    /// Returns a pause that lasts for `duration` from now. If a pause is already active, its start
-    /// time is kept.
+    /// Returns a pause of reconciliation that lasts for `duration` from now. If a pause is already
+    /// active, its start time is kept.
     pub fn begin(before: Option<&Self>, duration: Millis, context: Context) -> Self {
         let now = context.now.instant;
         let since = before.map_or(now, |before| before.since);
         Self { boot: context.boot.clone(), since, until: now + duration }
     }
 
-    /// Returns true if the pause has expired or the device has rebooted since it began.
+    /// Returns true if the pause of reconciliation has expired or the device has rebooted since it
+    /// began.
     pub fn is_expired(&self, context: Context) -> bool {
         self.boot != *context.boot || self.until <= context.now.instant
     }

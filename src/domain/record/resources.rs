@@ -6,15 +6,16 @@ use crate::domain::time::BootInstant;
 /// The resource limits that have been applied to a container.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AppliedResources {
-    /// The limits that the container was last known to have.
+    /// The resource limits that the container was last known to have.
     pub limits: Resources,
     /// True if the limits were changed after the container was created. Podman forgets such changes
     /// when the container exits, so they are applied again before each start.
     pub resized: bool,
-    /// Limits that were sent to the engine, but whose result is not known.
+    /// Resource limits that were sent to the engine without a definite response, so the container
+    /// may or may not have them.
     pub unconfirmed: Option<Resources>,
-    /// Set after the engine rejected an update of the limits. No update is sent before this time,
-    /// except along with a start.
+    /// Set after the engine rejected a change of the container's resource limits. No further change
+    /// is sent before this time, except along with a start.
     pub retry_at: Option<BootInstant>,
 }
 
@@ -28,10 +29,11 @@ impl AppliedResources {
 /// A change to a container's resource limits.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ResourceUpdate {
-    /// The limits that the container may have now. A limit that is set in neither `from` nor `to`
-    /// is not sent, because removing a memory limit fails on kernels without memory accounting.
+    /// The resource limits that the container may have before the change. A limit that is set
+    /// neither before nor after is not sent to the engine, because removing a memory limit fails on
+    /// kernels without memory accounting.
     pub from: Resources,
-    /// The new limits. A limit that is not set here is removed from the container.
+    /// The container's new resource limits. A limit that is unset is removed from the container.
     pub to: Resources,
 }
 
@@ -51,7 +53,8 @@ impl ResourceUpdate {
         Self { from, to }
     }
 
-    /// Returns true if the limit selected by `field` is set before or after the update.
+    /// Returns true if the resource limit selected by `field` is set before or after this change of
+    /// limits.
     pub fn touches<T>(&self, field: impl Fn(&Resources) -> Option<T>) -> bool {
         field(&self.from).is_some() || field(&self.to).is_some()
     }

@@ -12,9 +12,9 @@ const WHOLE_CPU: u32 = 100;
 /// A workload's request for dedicated CPUs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExclusiveCpuRequest<'a, K> {
-    /// Identifies the workload that makes the request.
+    /// Identifies the workload that requests dedicated CPUs.
     pub key: K,
-    /// Requested amount, in thousandths of a CPU.
+    /// The amount of dedicated CPU requested, in thousandths of a CPU.
     pub cpus_milli: u32,
     /// The CPUs that the workload runs on now, such as `0-1,3`. It keeps them if possible.
     pub current_cpuset: Option<&'a str>,
@@ -56,9 +56,9 @@ pub fn assign<K: Ord + Clone>(
     (!pool.is_empty()).then(|| CpuAssignment { exclusive: assigned, pool: format_cpuset(&pool) })
 }
 
-/// Takes the CPUs for one request out of `free`. Prefers the CPUs that the workload already uses,
-/// then the highest-numbered ones. A fraction goes on a CPU that is already partly assigned, if it
-/// fits there.
+/// Takes the dedicated CPUs for one workload out of `free`. Prefers the CPUs that the workload
+/// already uses, then the highest-numbered ones. A fraction of a CPU goes on a CPU that is already
+/// partly assigned, if it fits there.
 fn allocate<K>(
     free: &mut BTreeMap<u32, u32>,
     users: &BTreeMap<u32, u32>,
@@ -71,7 +71,8 @@ fn allocate<K>(
     let mut taken = Vec::new();
     for _ in 0..whole {
         let all = free.iter().filter(|(_, left)| **left == WHOLE_CPU).map(|(cpu, _)| *cpu);
-        // A CPU that several workloads share now cannot be kept as a whole CPU by any of them.
+        // A workload cannot keep a CPU for its sole use if it currently shares that CPU with other
+        // workloads.
         let is_sole_user = |cpu: &u32| current.contains(cpu) && users.get(cpu) == Some(&1);
         let rank =
             |cpu: &u32| (is_sole_user(cpu), !users.contains_key(cpu), !named.contains(cpu), *cpu);
@@ -147,7 +148,8 @@ mod tests {
         // A request for 0.29 CPUs takes 29 hundredths, and the smallest share is one hundredth.
         let parts = [request(1, 290, None), request(2, 710, None), request(3, 1, None)];
         assert_eq!(assignment("0-3", &parts), some(&["3", "3", "2"], "0-1"));
-        // These requests would leave no CPU for the shared pool.
+        // Requests for dedicated CPUs are rejected if they would leave no CPU for the other
+        // workloads.
         assert_eq!(assignment("0-1", &[request(1, 2_000, None)]), None);
         assert_eq!(assignment("0-1", &[request(1, 1_001, None)]), None);
         assert_eq!(assignment("0", &[request(1, 10, None)]), None);
@@ -194,8 +196,8 @@ mod tests {
                 let hundredths = milli.div_ceil(10);
                 let own = parse(&shares.exclusive[&key]);
                 prop_assert_eq!(own.len(), hundredths.div_ceil(100) as usize);
-                // Count the users of each CPU. A fraction may share its CPU with other workloads'
-                // fractions.
+                // Count the workloads on each CPU. Workloads that request a fraction of a CPU may
+                // share one.
                 for cpu in &own {
                     *used.entry(*cpu).or_default() += 1;
                 }

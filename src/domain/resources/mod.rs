@@ -29,7 +29,8 @@ pub struct Capacity {
 /// The manifests of a set of workloads.
 type Manifests<'a> = BTreeMap<&'a Uid, &'a Arc<WorkloadManifest>>;
 
-/// The node's capacity, and the state of CPU assignment and of resizes.
+/// Tracks the node's CPU and memory capacity, whether exclusive CPUs are assigned, and which
+/// resource limit changes the engine rejected.
 #[derive(Debug)]
 pub(crate) struct ResourceManager {
     capacity: Capacity,
@@ -124,7 +125,8 @@ impl ResourceManager {
         )))
     }
 
-    /// Assigns CPUs to every workload, and marks as due those whose assignment changed.
+    /// Assigns CPUs to every workload, and queues those whose assignment changed for
+    /// reconciliation.
     pub fn assign_cpus(&mut self, cx: &mut Cx) {
         let records = || cx.workloads.iter().map(Workload::record);
         let all: Vec<_> =
@@ -162,9 +164,9 @@ impl ResourceManager {
         cx.workloads.mark_if(|workload| {
             let cores =
                 exclusive.get(workload.uid()).map(|cpus| cpus.as_str().into()).or(pool.clone());
-            // Without exclusive CPUs, the desired revision may run on any CPU again. A container of
-            // an older revision keeps its own recorded limits, including its CPU restriction, so it
-            // is given all CPUs explicitly.
+            // When no workload has exclusive CPUs, a container of the desired spec may run on any
+            // CPU again. A container of an older spec would keep its recorded CPU restriction, so
+            // it is given all CPUs explicitly.
             let is_older =
                 workload.record().current.is_some() && !workload.current_has_desired_spec();
             let cores = cores.or_else(|| is_older.then(|| all_cpus.clone()));
@@ -185,7 +187,8 @@ impl ResourceManager {
         }
     }
 
-    /// Returns the workloads whose resize the engine has rejected since the last call.
+    /// Returns the workloads whose new resource limits the engine has rejected since this method
+    /// was last called.
     pub fn take_rejected_resizes(&mut self) -> BTreeSet<Uid> {
         mem::take(&mut self.rejected_resizes)
     }
@@ -203,7 +206,7 @@ pub(crate) fn reapply_resources(cx: &mut Cx, uids: &[Uid]) -> Response {
     Response::Done(format!("reapplying resource limits to {count}"))
 }
 
-/// Returns a request for each of the workloads that has `cpuBind`.
+/// Returns a request for dedicated CPUs for each workload whose manifest sets `cpuBind`.
 fn cpu_requests<'a>(cx: &'a Cx, manifests: &Manifests) -> Vec<ExclusiveCpuRequest<'a, Uid>> {
     let requests = manifests.iter().filter_map(|(&uid, manifest)| {
         let cpus_milli = exclusive_millicpus(manifest)?;

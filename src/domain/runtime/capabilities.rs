@@ -4,8 +4,8 @@
 /// Docker and apply until an engine has identified itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Capabilities {
-    /// True if containers keep running while the engine restarts. An exit discovered after an
-    /// engine outage then counts as a normal exit and not as an interruption.
+    /// True if containers keep running while the engine restarts. A container exit discovered after
+    /// an engine outage then follows the restart policy and is not blamed on the outage.
     pub live_restore: bool,
     /// True if an exited container cannot be started again and keeps its ports until it is removed.
     /// Each restart then creates a new container, and a new one is never created while the old one

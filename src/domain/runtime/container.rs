@@ -1,5 +1,5 @@
-//! Types for what a container engine reports about containers and about itself. A container is
-//! present, absent or unknown, and a failed call never counts as absent.
+//! Types for what a container engine reports about containers. A container is present, absent or
+//! unknown, and a failed engine call never counts as absent.
 
 use crate::domain::ids::{
     ContainerId, ContainerName, DnsLabel, SpecHash, StoreId, Uid, WorkloadKey,
@@ -10,7 +10,7 @@ use crate::domain::runtime::health::{Health, HealthResult};
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Observation {
     /// The container has not been inspected, or the inspect failed. The agent never starts a second
-    /// container in this case.
+    /// container for the workload in this case.
     #[default]
     Unknown,
     /// The engine reported that the container does not exist.
@@ -76,19 +76,22 @@ impl ContainerState {
 /// The labels that the agent sets on a container to identify its workload and store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnerLabels {
-    /// From the `bargee.uid` label.
+    /// The UID of the container's workload, from the `bargee.uid` label.
     pub uid: Uid,
-    /// From the `bargee.application` and `bargee.name` labels.
+    /// The application and name of the container's workload, from the `bargee.application` and
+    /// `bargee.name` labels.
     pub key: WorkloadKey,
-    /// From the `bargee.instance` label.
+    /// The name that the agent gave the container, from the `bargee.instance` label.
     pub container_name: ContainerName,
-    /// From the `bargee.generation` label.
+    /// The manifest generation that the container was created from, from the `bargee.generation`
+    /// label.
     pub generation: u64,
-    /// From the `bargee.spec-hash` label.
+    /// The hash of the spec that the container was created from, from the `bargee.spec-hash` label.
     pub spec_hash: SpecHash,
-    /// From the `bargee.store` label.
+    /// The ID of the state store of the agent that created the container, from the `bargee.store`
+    /// label.
     pub store: StoreId,
-    /// From the `bargee.node` label.
+    /// The name of the node that created the container, from the `bargee.node` label.
     pub node: String,
 }
 
@@ -104,23 +107,25 @@ pub fn app_network_name(store: &StoreId, application: &DnsLabel) -> String {
 
 /// The keys of the labels that the agent sets on containers.
 pub mod label {
-    /// Label for the workload's UID.
+    /// Container label that holds the workload's UID.
     pub const UID: &str = "bargee.uid";
-    /// Label for the workload's application.
+    /// Container label that holds the name of the workload's application.
     pub const APPLICATION: &str = "bargee.application";
-    /// Label for the workload's name.
+    /// Container label that holds the workload's name.
     pub const NAME: &str = "bargee.name";
-    /// Label for the container name that the agent reserved.
+    /// Container label that holds the name that the agent gave the container.
     pub const INSTANCE: &str = "bargee.instance";
     /// Label for the manifest generation that the container was created from.
     pub const GENERATION: &str = "bargee.generation";
     /// Label for the hash of the spec that the container was created from.
     pub const SPEC_HASH: &str = "bargee.spec-hash";
-    /// Label for the ID of the store that the container was created with.
+    /// Container label that holds the ID of the state store of the agent that created the
+    /// container.
     pub const STORE: &str = "bargee.store";
     /// Label for the name of the node that created the container.
     pub const NODE: &str = "bargee.node";
-    /// Label for the source of the workload's manifest.
+    /// Container label that says where the workload's manifest came from: the API or the manifests
+    /// directory.
     pub const SOURCE: &str = "bargee.source";
     /// Label that lists the environment variables whose values were read from secret files, if
     /// there are any.
@@ -153,7 +158,7 @@ impl OwnerLabels {
 pub struct ContainerSummary {
     /// The ID that the engine assigned to the container.
     pub id: ContainerId,
-    /// The container's lifecycle state when the list was made.
+    /// The container's lifecycle state when the engine listed it.
     pub state: ContainerState,
     /// The labels that bargee set at creation to identify the container's owner.
     pub labels: OwnerLabels,
@@ -161,8 +166,8 @@ pub struct ContainerSummary {
     /// created from an image that was committed from one of our containers and inherited the
     /// labels.
     pub misnamed: bool,
-    /// The health parsed from the engine's human-readable status text, if any. It only hints at a
-    /// missed event and is never the basis for a decision.
+    /// The container's health, parsed from the human-readable status in the engine's container
+    /// list. This only hints at a missed event and is never the basis for a decision.
     pub health: Option<Health>,
 }
 
@@ -196,7 +201,7 @@ pub struct ContainerDetails {
     pub pid: u32,
     /// The container's IP address, if it has one.
     pub ip: Option<String>,
-    /// The published ports, in the form `0.0.0.0:8080->80/tcp`.
+    /// The container's published ports, in the form `0.0.0.0:8080->80/tcp`.
     pub ports: Vec<String>,
     /// The engine's ID of the image that the container was created from, as opposed to its tag.
     pub image_id: String,
@@ -208,9 +213,9 @@ pub struct ContainerDetails {
 }
 
 impl ContainerDetails {
-    /// Returns true if only the first of a container's two parts exists, such as a CRI sandbox
-    /// without its container. If an abandoned create is still running, the second part may appear
-    /// even after the first was removed.
+    /// Returns true if an engine that creates containers in two steps has completed only the first,
+    /// such as a CRI sandbox without its container. If an abandoned create call is still running,
+    /// the second part may appear even after the first was removed.
     pub fn is_partially_created(&self) -> bool {
         self.state == ContainerState::Dead && self.started_at_ns == 0
     }

@@ -12,15 +12,15 @@ use crate::limits;
 /// A socket at which a container engine may be listening.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Candidate {
-    /// Path of the socket.
+    /// Path of the Unix socket at which a container engine may be listening.
     pub socket: String,
     /// The engine that uses this socket by default. `None` if the socket was set in the config.
     pub default_engine: Option<EngineKind>,
     /// True if the engine is installed or the socket was set in the config, so an engine that does
     /// not respond may still start.
     pub expected: bool,
-    /// The engine that responded and whose containers it has, or the reason why the socket is
-    /// unusable.
+    /// The kind of engine that responded on the socket and whether it has this agent's containers,
+    /// or the reason why the socket is unusable.
     pub found: Result<(EngineKind, Ownership), String>,
 }
 
@@ -29,15 +29,16 @@ pub struct Candidate {
 pub enum Ownership {
     /// The engine has no bargee containers for this device.
     NoContainers,
-    /// The engine has containers for this device that were created with another store, possibly one
-    /// that was lost.
+    /// The engine has bargee containers for this device that were created with a different state
+    /// store, possibly one that was lost.
     SameNode,
     /// The engine has containers that were created with this agent's store.
     SameStore,
 }
 
 impl Ownership {
-    /// Classifies an engine by its `containers`, for the agent of `node` and `store`.
+    /// Determines whether an engine's `containers` include any that the agent with this `node` name
+    /// and `store` ID created.
     pub(crate) fn of(containers: &[ContainerSummary], node: &str, store: &StoreId) -> Self {
         let classify = |container: &ContainerSummary| match &container.labels {
             labels if labels.node != node => Self::NoContainers,
@@ -51,7 +52,7 @@ impl Ownership {
 /// The inputs of engine detection other than the candidate sockets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DetectionContext {
-    /// The engine that an earlier detection chose, if any.
+    /// The container engine that auto-detection chose earlier, if any.
     pub known: Option<EngineKind>,
     /// True if the store has workloads, so some engine may have their containers.
     pub has_workloads: bool,
@@ -62,7 +63,7 @@ pub struct DetectionContext {
 /// The result of one round of engine detection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Detection {
-    /// Use the engine of the candidate with this index.
+    /// Engine detection chose the candidate socket with this index.
     Selected(usize),
     /// No engine was selected yet. The message says which sockets were tried and why none was
     /// chosen.
@@ -77,7 +78,8 @@ pub fn select_engine(candidates: &[Candidate], search: DetectionContext) -> Dete
         }
         _ => None,
     });
-    // Among engines with equal ownership of our containers, prefer the first.
+    // If several engines match equally well by which of this agent's containers they have, prefer
+    // the first.
     if let Some((n, ownership)) = usable.rev().max_by_key(|(_, ownership)| *ownership) {
         let may_still_start =
             |candidate: &Candidate| candidate.expected && candidate.found.is_err();
@@ -93,7 +95,8 @@ pub fn select_engine(candidates: &[Candidate], search: DetectionContext) -> Dete
     Detection::Searching(describe_search(candidates, search.known))
 }
 
-/// Returns true if an engine that responds may be selected.
+/// Returns true if auto-detection may select this responding engine. An earlier choice rules out
+/// other engines, and Docker's bundled containerd is skipped.
 fn is_eligible(
     candidates: &[Candidate],
     known: Option<EngineKind>,
@@ -113,8 +116,8 @@ fn is_eligible(
         || !candidates.iter().any(is_docker)
 }
 
-/// Describes what was found at each candidate socket. The text only changes when the findings
-/// change.
+/// Describes what engine detection found at each candidate socket. The text only changes when the
+/// findings change.
 fn describe_search(candidates: &[Candidate], known: Option<EngineKind>) -> String {
     let prefix = match known {
         Some(known) => format!("looking for {}", known.as_str()),
@@ -148,14 +151,16 @@ mod tests {
     const TIMED_OUT: DetectionContext =
         DetectionContext { waited: Millis(limits::ENGINE_SEARCH_MS), ..INITIAL };
 
-    /// Returns a candidate whose engine is neither installed nor responding.
+    /// Returns a candidate socket for engine detection whose engine is neither installed nor
+    /// responding.
     fn absent(name: EngineKind) -> Candidate {
         let reason = format!("no {}", name.as_str());
         let socket = format!("/{}", name.as_str());
         Candidate { socket, default_engine: Some(name), expected: false, found: Err(reason) }
     }
 
-    /// Returns a candidate whose engine is installed but not responding yet.
+    /// Returns a candidate socket for engine detection whose engine is installed but not responding
+    /// yet.
     fn installed(name: EngineKind) -> Candidate {
         Candidate { expected: true, ..absent(name) }
     }
@@ -168,7 +173,7 @@ mod tests {
         with_ownership(name, Ownership::NoContainers)
     }
 
-    /// Returns the index of the selected candidate, if any.
+    /// Returns the index of the candidate socket that engine detection selects, if any.
     fn chosen(candidates: &[Candidate], search: DetectionContext) -> Option<usize> {
         match select_engine(candidates, search) {
             Detection::Selected(n) => Some(n),
@@ -208,7 +213,8 @@ mod tests {
             let candidates = [docker, absent(Podman), responding(Containerd)];
             assert_eq!(chosen(&candidates, TIMED_OUT), responds.then_some(0));
         }
-        // containerd is selected despite Docker if it has this store's containers.
+        // Engine detection selects containerd even though Docker is installed, if containerd has
+        // this agent's containers.
         let ours =
             [installed(Docker), absent(Podman), with_ownership(Containerd, Ownership::SameStore)];
         assert_eq!(chosen(&ours, INITIAL), Some(2));
@@ -219,7 +225,8 @@ mod tests {
         let candidates =
             [responding(Docker), with_ownership(Podman, Ownership::SameStore), absent(Containerd)];
         assert_eq!(chosen(&candidates, INITIAL), Some(1));
-        // The store was lost, and the containers created with it are on Podman.
+        // The agent's store was lost, but Podman still has this node's containers, so Podman is
+        // selected.
         let candidates =
             [responding(Docker), with_ownership(Podman, Ownership::SameNode), absent(Containerd)];
         assert_eq!(chosen(&candidates, INITIAL), Some(1));

@@ -5,16 +5,17 @@ use std::fmt;
 /// A failed call to the container engine, or a failed check before such a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EngineError {
-    /// The kind of failure. Decisions depend only on this, never on the message text.
+    /// The kind of engine failure. The agent's decisions depend only on this, never on the message
+    /// text.
     pub kind: EngineErrorKind,
-    /// The attempted action as a verb phrase, such as `create container`.
+    /// The engine call that failed, as a verb phrase such as `create container`.
     pub call: &'static str,
-    /// The target of the call: a container name, a container ID or an image.
+    /// The target of the failed engine call: a container name, a container ID or an image.
     pub object: String,
     /// The engine's error message, or the agent's own if the engine gave none.
     pub message: String,
-    /// If a command could not be executed, the exit code that a shell would report. 0 for all other
-    /// failures.
+    /// If the container's command could not be executed, the exit code that a shell would report,
+    /// such as 127. 0 for all other engine errors.
     pub exit_code: i32,
 }
 
@@ -32,12 +33,12 @@ pub enum EngineErrorKind {
     ContainerNotFound,
     /// The image is not on the device.
     ImageNotFound,
-    /// The network that the call or its container refers to does not exist.
+    /// The network that the engine call or its container refers to does not exist.
     NetworkNotFound,
     /// Another container already has the requested name.
     NameConflict,
-    /// The container's state does not allow the call, for example because it is not running or is
-    /// being removed.
+    /// The container's state does not allow the engine call, for example because it is not running
+    /// or is being removed.
     Conflict,
     /// The engine rejected the container spec as invalid. Retrying will not help, but a different
     /// manifest may.
@@ -74,12 +75,12 @@ pub enum PullErrorReason {
     RateLimited,
     /// The engine's disk is full.
     DiskFull,
-    /// The pull stopped making progress.
+    /// The image pull stopped making progress.
     Stalled,
 }
 
 impl PullErrorReason {
-    /// Returns the name used in the API.
+    /// Returns the name of the pull failure reason in the API, such as `notFound`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Dns => "dns",

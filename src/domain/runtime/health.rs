@@ -15,7 +15,7 @@ pub enum Health {
 }
 
 impl Health {
-    /// Returns the name used in the API.
+    /// Returns the health status's name in the API: `starting`, `healthy` or `unhealthy`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Starting => "starting",
@@ -24,7 +24,7 @@ impl Health {
         }
     }
 
-    /// Parses a name produced by [`Health::as_str`].
+    /// Parses a health status from the name that [`Health::as_str`] returns.
     pub fn parse(text: &str) -> Option<Self> {
         [Self::Starting, Self::Healthy, Self::Unhealthy].into_iter().find(|h| h.as_str() == text)
     }
@@ -52,8 +52,8 @@ pub fn redact_secrets(message: &Message, secrets: &[&str]) -> Message {
     let is_secret_prefix = |end: &str| parts.iter().any(|part| part.starts_with(end));
     let cut =
         redacted.char_indices().map(|(at, _)| at).find(|at| is_secret_prefix(&redacted[*at..]));
-    // Output within 4 bytes of the limit may have been truncated, because its next UTF-8 character
-    // may not have fit.
+    // Health probe output that is within 4 bytes of the length limit may have been truncated,
+    // because its next UTF-8 character may not have fit.
     if let Some(at) = cut.filter(|_| output.len() + 4 > limits::MAX_HEALTH_MESSAGE_BYTES) {
         redacted.replace_range(at.., "***");
     }
@@ -65,14 +65,14 @@ pub fn redact_secrets(message: &Message, secrets: &[&str]) -> Message {
 pub struct HealthResult {
     /// Whether the container is still starting, healthy or unhealthy.
     pub health: Health,
-    /// Exit code and output of the last failed probe, as one line of bounded length. Empty while no
-    /// failure counts.
+    /// Exit code and output of the last failed health probe, as one line of bounded length. Empty
+    /// if there is no failure that counts against the container's health.
     pub last_failure: Message,
 }
 
 impl HealthResult {
-    /// Returns the text for `errorMessage` and `stateInfo` if the container is unhealthy, and
-    /// `None` otherwise.
+    /// Returns the error text for the workload's status (`errorMessage` and `stateInfo`) if the
+    /// container is unhealthy, and `None` otherwise.
     pub fn error_message(&self) -> Option<Message> {
         let prefix = if self.last_failure.is_empty() { "unhealthy" } else { "unhealthy: " };
         (self.health == Health::Unhealthy).then(|| Message::from(prefix).then(&self.last_failure))

@@ -13,7 +13,7 @@ pub struct StoredImage {
     pub id: String,
     /// The image's tags, as the engine reports them.
     pub tags: Vec<String>,
-    /// Size in bytes, including layers shared with other images.
+    /// The image's size in bytes, including layers shared with other images.
     pub size_bytes: u64,
     /// When the image was built, in Unix milliseconds, or 0 if unknown.
     pub created_ms: u64,
@@ -31,11 +31,13 @@ pub struct StoredVolume {
 /// A container or workload that uses an image and volumes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ResourceUser {
-    /// `application/name` for a workload, or `container NAME` for a container.
+    /// Display name of whatever uses the image and volumes: `application/name` for a workload, or
+    /// `container NAME` for a container.
     pub name: String,
-    /// ID of the image that is used. Empty if the image is not on the device.
+    /// ID of the image that the container or workload uses. Empty if the image is not on the
+    /// device.
     pub image: String,
-    /// The engine's names of the volumes that are used.
+    /// The engine's names of the volumes that the container or workload uses.
     pub volumes: Vec<String>,
 }
 

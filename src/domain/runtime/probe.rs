@@ -7,7 +7,7 @@ use crate::domain::runtime::health::HealthResult;
 use crate::domain::spec::{Check, WorkloadManifest};
 use crate::domain::time::{BootInstant, Millis};
 
-/// A container run that the agent sends health probes to.
+/// A running container on which the agent runs health probes, identified by its ID and start time.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ProbeTarget {
     /// The container in which the probe command runs.
@@ -25,7 +25,7 @@ impl ProbeTarget {
         self.manifest.spec.check()
     }
 
-    /// Returns true if both targets refer to the same run of the same container.
+    /// Returns true if both health probe targets have the same container ID and start time.
     pub fn is_same_run(&self, other: &Self) -> bool {
         (&self.container, self.started_at_ns) == (&other.container, other.started_at_ns)
     }
@@ -34,41 +34,42 @@ impl ProbeTarget {
 /// The health of one container run, as determined by the agent's own probes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProbeResult {
-    /// The container in which the probes ran.
+    /// The container in which the health probes ran.
     pub container: ContainerId,
-    /// Start time of the probed run, as in [`ProbeTarget`].
+    /// When the probed container started, in Unix nanoseconds. Distinguishes this run from earlier
+    /// runs of the same container.
     pub started_at_ns: u64,
-    /// The health that follows from the probes so far, with the last failure.
+    /// The container's health according to the probes so far, with the last probe failure.
     pub health: HealthResult,
 }
 
 /// One execution of a health check command in a container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Probe {
-    /// Sequential ID of the probe.
+    /// Sequential ID of this health probe execution.
     pub number: u64,
     /// The workload whose health check this probe belongs to.
     pub uid: Uid,
-    /// The container in which the command runs.
+    /// The container in which the health check command runs.
     pub container: ContainerId,
-    /// The program and its arguments.
+    /// The health check's program and its arguments.
     pub command: Vec<String>,
-    /// The probe fails if it runs longer than this.
+    /// The health probe fails if it runs longer than this.
     pub timeout: Millis,
-    /// When the probe was started.
+    /// When the health probe was started.
     pub started_at: BootInstant,
 }
 
 /// How one health probe ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ProbeOutcome {
-    /// The probe exited with this code. The string is the beginning of its output.
+    /// The health probe exited with this code. The string is the beginning of its output.
     Exited(i32, String),
     /// The probe exceeded its timeout and was killed.
     TimedOut,
     /// The probe could not be started because of a problem in the container.
     Failed(String),
-    /// The engine did not respond, or the container is not running. This does not affect the
-    /// container's health.
+    /// The health probe had no result, because the engine did not respond or the container is not
+    /// running. This does not affect the container's health.
     Unknown,
 }

@@ -11,17 +11,18 @@ use crate::domain::spec::Spec;
 use crate::limits;
 use crate::util::text::tail;
 
-/// Label value that marks every variable as secret, used when the list of names is too long for a
-/// label.
+/// Value of the `bargee.secrets` container label that marks every environment variable as secret,
+/// used when the list of variable names is too long for a label.
 const ALL: &str = "*";
 
-/// The environment that a container was created with.
+/// The environment variables that a container was created with, and which of them are secret.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Environment {
-    /// All variables as `NAME=value`, including those set by the image.
+    /// All of the container's environment variables as `NAME=value`, including those set by the
+    /// image.
     pub variables: Vec<String>,
-    /// The value of the container's [`SECRETS`](super::observed::label::SECRETS) label, if it has
-    /// one.
+    /// The value of the container's [`SECRETS`](super::container::label::SECRETS) label, which
+    /// lists the environment variables that hold secrets. `None` if the label is missing.
     pub secret_names: Option<String>,
 }
 
@@ -31,8 +32,8 @@ impl fmt::Debug for Environment {
     }
 }
 
-/// Returns the value of the container label that lists the variables `spec` reads from files, or
-/// `None` if there are no such variables.
+/// Returns the value of the container label that lists the environment variables that `spec` reads
+/// from secret files, or `None` if there are none.
 pub fn secret_names(spec: &Spec) -> Option<String> {
     let names = spec.env_files.keys().map(String::as_str).collect::<Vec<_>>().join(",");
     match names.len() {
@@ -43,12 +44,13 @@ pub fn secret_names(spec: &Spec) -> Option<String> {
 }
 
 impl Environment {
-    /// Returns the values of the variables that were read from secret files. `spec` supplies the
-    /// names for a container that an older agent created without the secrets label.
+    /// Returns the values of the environment variables that were read from secret files. `declared`
+    /// supplies the variable names for a container that an older agent created without the secrets
+    /// label.
     pub fn secrets(&self, declared: Option<&Spec>) -> Vec<&str> {
         let is_secret = |name: &str| match &self.secret_names {
-            // Search for the name instead of splitting the list, because a variable name may
-            // contain a comma.
+            // Search the comma-separated list of secret variable names instead of splitting it,
+            // because a name may contain a comma.
             Some(names) => names == ALL || format!(",{names},").contains(&format!(",{name},")),
             None => declared.is_some_and(|spec| spec.env_files.contains_key(name)),
         };

@@ -15,16 +15,16 @@ pub enum Output {
 /// The size of a terminal in characters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Size {
-    /// The width, in characters per line.
+    /// The terminal's width, in characters per line.
     pub columns: u16,
-    /// The height, in lines.
+    /// The terminal's height, in lines.
     pub rows: u16,
 }
 
 /// The streams to attach to a command in a container, in addition to its output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Attach {
-    /// If true, the command has a standard input.
+    /// If true, standard input is attached to the command that runs in the container.
     pub has_input: bool,
     /// If set, the command runs in a terminal of this size, which merges standard output and
     /// standard error.

@@ -15,14 +15,15 @@ use directory::DirectorySource;
 
 pub mod directory;
 
-/// The sync state of every workload source.
+/// The sync state of every source of workloads other than the API, which currently means the
+/// manifests directory.
 #[derive(Debug)]
 pub(crate) struct Sources {
     pub directory: DirectorySource,
 }
 
 impl Sources {
-    /// Records the latest snapshot of a source.
+    /// Records the latest contents of a workload source, such as a scan of the manifests directory.
     pub fn on_snapshot(&mut self, source: Source, snapshot: Scan) {
         match source {
             Source::Directory => self.directory.on_scan(snapshot),
@@ -30,12 +31,14 @@ impl Sources {
         }
     }
 
-    /// Returns the changes of the first source that is out of sync.
+    /// Returns the changes to the desired state from the first workload source, such as the
+    /// manifests directory, that is out of sync.
     pub fn sync(&mut self, cx: &mut Cx, registries: &Registries) -> Option<ChangeSet> {
         self.directory.sync(cx, registries)
     }
 
-    /// Schedules another sync of a source whose changes could not be committed.
+    /// Schedules another sync of a workload source, such as the manifests directory, whose changes
+    /// the store failed to commit.
     pub fn on_commit_failed(&mut self, cx: &Cx, source: Source) {
         match source {
             Source::Directory => self.directory.retry(cx),
@@ -43,13 +46,14 @@ impl Sources {
         }
     }
 
-    /// Makes the sources reconsider what they rejected, because a key, a dependency or a registry
-    /// that may have caused a rejection has changed.
+    /// Makes the workload sources reevaluate the manifests that they rejected, because a workload,
+    /// dependency or registry that may have caused a rejection has changed.
     pub fn reconsider_rejected(&mut self) {
         self.directory.request_rescan();
     }
 
-    /// Returns when a failed sync is retried.
+    /// Returns when a failed sync of a workload source, such as the manifests directory, is
+    /// retried.
     pub fn next_deadline(&self) -> Option<BootInstant> {
         self.directory.next_deadline()
     }

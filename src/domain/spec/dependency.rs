@@ -18,7 +18,7 @@ pub struct Dependency {
 /// The condition that a dependency must meet before a dependent workload starts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Condition {
-    /// The dependency is running.
+    /// The workload that is depended on must be running.
     Running,
     /// The dependency is running and its health check passes.
     Healthy,
@@ -40,7 +40,7 @@ pub enum OnUpdate {
 }
 
 impl Condition {
-    /// All conditions, each with its name in manifests.
+    /// All dependency conditions, each with its name in manifests.
     pub const NAMES: &'static [(&'static str, Self)] = &[
         ("running", Self::Running),
         ("healthy", Self::Healthy),
@@ -48,7 +48,7 @@ impl Condition {
         ("failed", Self::Failed),
     ];
 
-    /// Returns the name used in manifests and in the API.
+    /// Returns the dependency condition's name in manifests and in the API, such as `healthy`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -88,6 +88,7 @@ pub struct UnmetDependency {
     pub key: WorkloadKey,
     /// The state that the dependency has to reach before the dependent may start.
     pub condition: Condition,
-    /// True if the condition is met, but only by a revision that is about to be replaced.
+    /// True if the dependency meets its condition, but only with a container that an update is
+    /// about to replace.
     pub is_being_replaced: bool,
 }

@@ -13,9 +13,9 @@ use crate::domain::ids::EngineKind;
 /// How a manifest field is supported on one engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Support {
-    /// The engine implements the field itself.
+    /// The container engine implements the manifest field itself.
     Native,
-    /// The agent implements the field instead of the engine.
+    /// The agent implements the manifest field because the engine does not.
     Emulated,
     /// The engine cannot implement the field, or the agent does not pass it on yet. A manifest that
     /// uses the field is rejected.
@@ -25,19 +25,20 @@ pub enum Support {
 /// How each engine supports one manifest field, or specific values of it.
 #[derive(Debug)]
 pub struct FieldSupport {
-    /// The field's path, such as `spec.capAdd`.
+    /// The manifest field's path, such as `spec.capAdd`.
     pub field: &'static str,
-    /// Describes the field values that this entry covers. Empty means all values that no other
-    /// entry for the field covers.
+    /// Describes which values of the manifest field this row of the engine support table covers.
+    /// Empty means all values that no other row for the field covers.
     pub values: &'static str,
-    /// The support on each engine, in the order of [`EngineKind::ALL`].
+    /// How each engine supports the manifest field, in the order of [`EngineKind::ALL`].
     pub support: [Support; 3],
-    /// Tests whether a spec uses the field or values. Always present if some engine rejects them.
+    /// Tests whether a spec uses the manifest field or values in question. Always present if some
+    /// engine rejects them.
     pub is_used: Option<fn(&Spec) -> bool>,
 }
 
 impl FieldSupport {
-    /// Returns how the field is supported on `engine`.
+    /// Returns how the manifest field is supported on `engine`.
     pub fn support_on(&self, engine: EngineKind) -> Support {
         let [docker, podman, containerd] = self.support;
         match engine {
@@ -47,8 +48,8 @@ impl FieldSupport {
         }
     }
 
-    /// Returns the error message for using the field on an engine that does not support it. The
-    /// message is printed after the field's name.
+    /// Returns the error message for using the manifest field on an engine that does not support
+    /// it. The message is printed after the field's name.
     pub fn unsupported_message(&self, engine: EngineKind) -> String {
         let engine = engine.as_str();
         match self.values {
@@ -58,7 +59,8 @@ impl FieldSupport {
     }
 }
 
-/// Returns the fields that `spec` uses and `engine` does not support, in table order.
+/// Returns the manifest fields that `spec` uses and `engine` does not support, in the order of the
+/// engine support table.
 pub fn unsupported(spec: &Spec, engine: EngineKind) -> impl Iterator<Item = &'static FieldSupport> {
     TABLE.iter().filter(move |row| {
         row.support_on(engine) == Support::Unsupported
@@ -66,27 +68,33 @@ pub fn unsupported(spec: &Spec, engine: EngineKind) -> impl Iterator<Item = &'st
     })
 }
 
-/// Rejected on Podman and containerd.
+/// Engine support for a manifest field that works on Docker and is rejected on Podman and
+/// containerd.
 const ONLY_DOCKER: [Support; 3] = [Native, Unsupported, Unsupported];
-/// Rejected on containerd.
+/// Engine support for a manifest field that works on Docker and Podman and is rejected on
+/// containerd.
 const NOT_ON_CONTAINERD: [Support; 3] = [Native, Native, Unsupported];
-/// Implemented by the agent on containerd.
+/// Engine support for a manifest field that Docker and Podman implement natively and that the agent
+/// implements on containerd.
 const AGENT_ON_CONTAINERD: [Support; 3] = [Native, Native, Emulated];
-/// Implemented by the agent on Podman and containerd.
+/// Engine support for a manifest field that Docker implements natively and that the agent
+/// implements on Podman and containerd.
 const AGENT_UNLESS_DOCKER: [Support; 3] = [Native, Emulated, Emulated];
 
-/// Returns an entry for a field that the agent implements on every engine.
+/// Returns a row of the engine support table for a manifest field that the agent implements on
+/// every engine.
 const fn emulated(field: &'static str) -> FieldSupport {
     FieldSupport { field, values: "", support: [Emulated; 3], is_used: None }
 }
 
-/// Returns an entry for a field that every engine implements natively.
+/// Returns a row of the engine support table for a manifest field that every engine implements
+/// natively.
 const fn native(field: &'static str) -> FieldSupport {
     FieldSupport { field, values: "", support: [Native; 3], is_used: None }
 }
 
-/// Returns an entry for a field that some engine rejects. `support` is in the order Docker, Podman,
-/// containerd.
+/// Returns a row of the engine support table for a manifest field that some engine rejects.
+/// `support` is in the order Docker, Podman, containerd.
 const fn checked(
     field: &'static str,
     support: [Support; 3],
@@ -95,13 +103,13 @@ const fn checked(
     FieldSupport { field, values: "", support, is_used: Some(is_used) }
 }
 
-/// Returns an entry for a field whose support differs by engine but that needs no check of its own,
-/// for example because its parent field is checked.
+/// Returns a row of the engine support table for a manifest field whose support differs by engine
+/// but that needs no validation of its own, for example because its parent field is validated.
 const fn unchecked(field: &'static str, support: [Support; 3]) -> FieldSupport {
     FieldSupport { field, values: "", support, is_used: None }
 }
 
-/// Returns an entry that covers only specific values of a field.
+/// Returns a row of the engine support table that covers only specific values of a manifest field.
 const fn for_values(
     (field, values): (&'static str, &'static str),
     support: [Support; 3],
@@ -154,7 +162,8 @@ pub const TABLE: &[FieldSupport] = &[
         matches!(s.network, Network::Named(_))
     }),
     native("spec.hostname"),
-    // The CRI expects its client to provide `/etc/hosts`.
+    // `extraHosts` is unsupported on containerd, because the CRI expects its client to provide
+    // `/etc/hosts`.
     checked("spec.extraHosts", NOT_ON_CONTAINERD, |s| !s.security_context.extra_hosts.is_empty()),
     native("spec.dns"),
     native("spec.privileged"),
@@ -208,7 +217,8 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.dependsOn.NAME.condition"),
     emulated("spec.dependsOn.NAME.onUpdate"),
     emulated("spec.schedule"),
-    // With the CRI, a container log is a file that the client has to manage.
+    // The agent implements the log settings on containerd, because the CRI leaves a container's log
+    // file for its client to manage.
     unchecked("spec.log", AGENT_ON_CONTAINERD),
     unchecked("spec.log.driver", AGENT_ON_CONTAINERD),
     for_values(("spec.log.driver", "json-file"), NOT_ON_CONTAINERD, |s| {

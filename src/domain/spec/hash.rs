@@ -11,8 +11,8 @@ use super::security::{SecurityContext, SecurityOpt, Ulimit};
 use super::workload::{MountSource, Network, WorkloadManifest};
 use crate::domain::ids::SpecHash;
 
-/// Version of the hashing rules. Change it whenever the rules change. A container whose hash has
-/// another version is adopted and left alone until the next apply.
+/// Version of the rules for computing the spec hash. Change it whenever the rules change. A
+/// container whose hash has another version is adopted and left alone until the next apply.
 pub const VERSION: &str = "2";
 
 /// Returns the hash of the settings that a container is created from. Labels, `pull`, `restart`,
@@ -39,8 +39,8 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
         let read_only = if mount.read_only { "ro" } else { "rw" };
         match &mount.source {
             MountSource::Volume(name) => hasher.field("volume", &[name, &mount.target, read_only]),
-            // `mounted` is a precondition for starting and not a property of the container, so it
-            // is not hashed.
+            // A bind mount's `mounted` flag is a precondition for starting and not a property of
+            // the container, so it is left out of the spec hash.
             MountSource::Host { path, .. } => {
                 hasher.field("bind", &[path, &mount.target, read_only])
             }
@@ -62,15 +62,16 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
     }
     hasher.option("platform", spec.platform.as_deref());
     for (name, file) in &spec.env_files {
-        // Hash the digest of the secret's value, and not the path of its file.
+        // For an environment variable read from a secret file, the spec hash covers the digest of
+        // the value and not the path of the file.
         hasher.field("envFile", &[name, file.secret_digest.as_deref().unwrap_or_default()]);
     }
     hasher.security_context(&spec.security_context);
     hasher.finish()
 }
 
-/// Returns true if `hash` was computed with the current hashing rules, so that comparing it is
-/// meaningful.
+/// Returns true if the spec hash `hash` was computed with the current hashing rules, so that
+/// comparing it is meaningful.
 pub fn is_comparable(hash: &SpecHash) -> bool {
     hash.as_str().split_once('-').is_some_and(|(version, _)| version == VERSION)
 }
@@ -109,7 +110,7 @@ impl Hasher {
         self.option(name, is_set.then_some("true"));
     }
 
-    /// Hashes a list, treating an empty list like an absent one.
+    /// Adds a list of strings to the spec hash, treating an empty list like an absent one.
     fn texts(&mut self, name: &str, values: &[String]) {
         self.list(name, Some(values).filter(|values| !values.is_empty()));
     }

@@ -1,4 +1,4 @@
-//! Health check types: the check that a manifest defines, and the results reported for a container.
+//! The health check that a manifest defines, and the agent's response to an unhealthy container.
 
 use crate::domain::time::Millis;
 use crate::limits;
@@ -8,14 +8,14 @@ use crate::limits;
 pub enum HealthCheck {
     /// Disables health checks, including the image's own.
     Off,
-    /// Runs this check instead of the image's own.
+    /// Runs the manifest's health check instead of the image's own.
     On(Check),
 }
 
 /// A health check that runs periodically in a container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Check {
-    /// The command to run in the container.
+    /// The health check command to run in the container.
     pub test: Test,
     /// Time from the end of one health probe to the start of the next.
     pub interval: Millis,
@@ -32,9 +32,9 @@ pub struct Check {
 /// The command of a health check. Exit code 0 means healthy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Test {
-    /// A program and its arguments.
+    /// A health check command given as a program and its arguments, run without a shell.
     Exec(Vec<String>),
-    /// A command line for the container's shell.
+    /// A health check command line for the container's shell.
     Shell(String),
 }
 

@@ -17,14 +17,14 @@ pub struct Registry {
     pub name: DnsLabel,
     /// The registry host as it appears in image references, such as `registry.example:5000`.
     pub host: String,
-    /// The credentials, or `None` for anonymous pulls.
+    /// The registry credentials, or `None` for anonymous pulls.
     pub login: Option<Login>,
     /// Host path of the CA certificate that signs the registry's certificate. `None` uses the
     /// engine's default trust store.
     pub ca: Option<String>,
     /// If true, the registry's certificate is not verified and plain HTTP is allowed.
     pub insecure: bool,
-    /// Where the registry's manifest came from.
+    /// Where the registry's manifest came from: the API or the manifests directory.
     pub source: Source,
     /// The file in the manifests directory that defines the registry, if any.
     pub origin: Option<Origin>,
@@ -35,14 +35,14 @@ pub struct Registry {
 pub struct Login {
     /// The account name that is sent to the registry when an image is pulled.
     pub username: String,
-    /// The password, or a token that is used as the password.
+    /// The registry password, or a token that is used as the password.
     pub password: Password,
 }
 
 /// A registry password, given inline or as the path of a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Password {
-    /// The password as written in the manifest.
+    /// The registry password as written in the manifest.
     Text(Secret),
     /// Path of a host file that contains the password. The file is read again for each pull.
     File(String),

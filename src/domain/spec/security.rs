@@ -9,7 +9,7 @@ use std::net::IpAddr;
 /// documented in `docs/manifest.md`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SecurityContext {
-    /// Supplementary groups, by name or number.
+    /// Supplementary groups of the container's process, by name or number.
     pub groups: Vec<String>,
     /// If true, the container has all privileges of the host.
     pub privileged: bool,
@@ -37,7 +37,7 @@ pub struct SecurityContext {
     pub hostname: Option<String>,
     /// Additional entries for the container's `/etc/hosts`.
     pub extra_hosts: BTreeMap<String, IpAddr>,
-    /// DNS servers. An empty list uses the engine's default.
+    /// The container's DNS servers. An empty list uses the engine's default.
     pub dns: Vec<IpAddr>,
     /// In-memory file systems to mount in the container.
     pub tmpfs: Vec<Tmpfs>,
@@ -59,7 +59,7 @@ pub enum SecurityOpt {
 }
 
 impl fmt::Display for SecurityOpt {
-    /// Formats the option in the syntax of manifests and the Docker API.
+    /// Formats the security option in the syntax of manifests and the Docker API.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoNewPrivileges => f.write_str("no-new-privileges"),
@@ -73,9 +73,9 @@ impl fmt::Display for SecurityOpt {
 /// A process resource limit (ulimit). `None` means unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Ulimit {
-    /// The enforced limit, which may not exceed the hard limit.
+    /// The soft ulimit, which the kernel enforces and which may not exceed the hard limit.
     pub soft: Option<u64>,
-    /// The ceiling up to which the process may raise its soft limit.
+    /// The hard ulimit, up to which the process may raise its soft limit.
     pub hard: Option<u64>,
 }
 
@@ -84,11 +84,11 @@ pub struct Ulimit {
 pub struct Tmpfs {
     /// Absolute path of the mount point in the container.
     pub target: String,
-    /// Maximum size in bytes. `None` means half of the device's memory.
+    /// Maximum size of the tmpfs mount in bytes. `None` means half of the device's memory.
     pub size_bytes: Option<u64>,
-    /// Permission bits of the file system's root directory. `None` uses the engine's default.
+    /// Permission bits of the tmpfs mount's root directory. `None` uses the engine's default.
     pub mode: Option<u32>,
-    /// If true, programs on the file system may be executed.
+    /// If true, programs on the tmpfs mount may be executed.
     pub exec: bool,
 }
 

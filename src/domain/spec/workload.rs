@@ -27,8 +27,8 @@ pub struct WorkloadManifest {
 }
 
 impl WorkloadManifest {
-    /// Returns this manifest with the secret digests taken from `other`, for each variable that
-    /// both manifests read from the same file.
+    /// Returns this manifest with the hashes of secret values taken from `other`, for each
+    /// environment variable that both manifests read from the same file.
     pub fn with_secret_digests_from(&self, other: &Self) -> Cow<'_, Self> {
         if self.spec.env_files.is_empty() {
             return Cow::Borrowed(self);
@@ -53,21 +53,21 @@ pub struct Spec {
     pub pull: PullPolicy,
     /// The image platform, such as `linux/arm64`. `None` uses the device's platform.
     pub platform: Option<String>,
-    /// `None` uses the image's entrypoint.
+    /// The container's entrypoint. `None` uses the image's entrypoint.
     pub entrypoint: Option<Vec<String>>,
-    /// `None` uses the image's command.
+    /// The container's command. `None` uses the image's command.
     pub command: Option<Vec<String>>,
-    /// `None` uses the image's working directory.
+    /// The container's working directory. `None` uses the image's working directory.
     pub working_dir: Option<String>,
-    /// `None` uses the image's user.
+    /// The user that the container runs as. `None` uses the image's user.
     pub user: Option<String>,
     /// Environment variables, in addition to the `BARGEE_` variables that the agent injects.
     pub env: BTreeMap<String, String>,
     /// Environment variables whose values are read from host files when a container is created.
     pub env_files: BTreeMap<String, EnvFile>,
-    /// Published ports.
+    /// The container ports to publish on the host.
     pub ports: Vec<Port>,
-    /// Bind mounts and named volumes.
+    /// The container's bind mounts and named volumes.
     pub mounts: Vec<Mount>,
     /// The network that the container joins.
     pub network: Network,
@@ -75,12 +75,12 @@ pub struct Spec {
     pub restart: RestartSpec,
     /// Whether a job that succeeded runs again after a reboot.
     pub rerun: Rerun,
-    /// The stop signal and grace period.
+    /// The signal that stops the container, and the grace period before SIGKILL.
     pub stop: StopSpec,
-    /// The health check. With `None`, the image's own check applies, and its result is reported but
-    /// never acted on.
+    /// The container's health check. With `None`, the image's own check applies, and its result is
+    /// reported but never acted on.
     pub health_check: Option<HealthCheck>,
-    /// CPU, memory and process limits.
+    /// The container's CPU, memory and process limits.
     pub resources: Resources,
     /// The container's privileges and its access to the host.
     pub security_context: SecurityContext,
@@ -90,7 +90,7 @@ pub struct Spec {
     /// Start order. Among workloads that are ready to start at the same time, lower values start
     /// first.
     pub schedule: u32,
-    /// The log driver and log size limits.
+    /// The container's log driver and log size limits.
     pub log: LogSpec,
 }
 
@@ -108,7 +108,7 @@ pub struct Image {
 pub enum PullPolicy {
     /// Pull only if the image is not on the device.
     Missing,
-    /// Pull once for each new generation of the manifest.
+    /// Pull the image once for each new generation of the manifest.
     Always,
     /// Never pull; the image must already be on the device.
     Never,
@@ -117,19 +117,19 @@ pub enum PullPolicy {
 /// An environment variable whose value is read from a host file. The agent never stores the value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EnvFile {
-    /// Absolute path of the file on the host.
+    /// Absolute path of the host file that holds the environment variable's value.
     pub path: String,
-    /// Keyed hash of the file's value when the manifest was applied, used to detect changes. `None`
-    /// if the file was unreadable then.
+    /// Keyed hash of the secret file's contents when the manifest was applied, used to detect
+    /// changes. `None` if the file was unreadable then.
     pub secret_digest: Option<String>,
 }
 
 /// A container port published on the host.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Port {
-    /// Host address to bind. `None` binds all addresses.
+    /// The host address that the published port binds to. `None` binds all addresses.
     pub host_ip: Option<IpAddr>,
-    /// Host port. `None` lets the engine pick one.
+    /// The host port that the container port is published on. `None` lets the engine pick one.
     pub host_port: Option<u16>,
     /// The port inside the container that traffic is forwarded to.
     pub container_port: u16,
@@ -188,9 +188,9 @@ pub enum Network {
     /// The bridge network that the agent creates for the application. Workloads on it can resolve
     /// each other by name.
     Bridge,
-    /// The host's network namespace.
+    /// The container shares the host's network namespace.
     Host,
-    /// No network except loopback.
+    /// The container has no network except loopback.
     None,
     /// An existing engine network with this name. The agent uses it but never creates or removes
     /// it.
@@ -200,7 +200,7 @@ pub enum Network {
 /// Whether and when a container is restarted after it exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RestartSpec {
-    /// Which exits are followed by a restart.
+    /// Which container exits are followed by a restart.
     pub policy: RestartPolicy,
     /// Initial delay of the restart backoff.
     pub delay: Millis,
@@ -217,18 +217,18 @@ pub enum CrashLoopPolicy {
     /// Log a warning and keep restarting the container, waiting the maximum backoff delay each
     /// time.
     Retry,
-    /// Stop restarting the container.
+    /// Stop restarting a container that is in a crash loop.
     GiveUp,
 }
 
 /// Which container exits lead to a restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RestartPolicy {
-    /// Restart after every exit.
+    /// Restart the container after every exit.
     Always,
-    /// Restart after a non-zero exit code.
+    /// Restart the container after a non-zero exit code.
     OnFailure,
-    /// Never restart.
+    /// Never restart the container after it exits.
     Never,
 }
 
@@ -279,7 +279,7 @@ pub struct LogSpec {
     pub driver: String,
     /// Maximum size of one log file in bytes.
     pub max_size_bytes: u64,
-    /// Number of log files to keep.
+    /// Number of rotated log files to keep for the container.
     pub max_files: u32,
 }
 
@@ -356,11 +356,11 @@ impl Spec {
 pub struct ValidationError {
     /// Name of the manifest file, as given by the caller.
     pub file: String,
-    /// Line number, starting at 1. 0 means the whole file.
+    /// The line of the manifest that has the error, starting at 1. 0 means the whole file.
     pub line: usize,
-    /// Path of the field, such as `spec.ports[1]`. Empty means the whole document.
+    /// Path of the invalid manifest field, such as `spec.ports[1]`. Empty means the whole document.
     pub field: String,
-    /// One sentence that says what was found and what is allowed.
+    /// One sentence that says what is wrong in the manifest and what is allowed.
     pub message: String,
 }
 

@@ -17,14 +17,15 @@ pub(crate) use outbox::Outbox;
 pub(crate) use queue::PriorityQueue;
 pub(crate) use table::{QueueKey, Rank, WorkloadTable};
 
-/// The node's identity, the time and the settings. Components only read these, unless noted.
+/// The node's identity, the current time and the agent's settings. The reconciler's components only
+/// read these, unless a field says otherwise.
 #[derive(Debug)]
 pub(crate) struct Env {
     /// The name of this node.
     pub node: String,
     pub store: StoreId,
     pub boot: BootId,
-    /// The time of the event being handled.
+    /// The time of the event that the reconciler is handling.
     pub now: Now,
     pub timing: Timing,
     /// How the connected engine differs from Docker. Only `EngineMonitor` changes this.
@@ -33,13 +34,14 @@ pub(crate) struct Env {
     /// recreates containers to restart them, if the agent runs the health checks, or if no engine
     /// has responded yet. Only `EngineMonitor` changes this.
     pub old_manifests: OldManifests,
-    /// True while the agent is quiesced or draining. No new engine work starts then, except
-    /// inspects and the drain's stops. Only `NodeMode` changes this.
+    /// True while reconciliation is paused or the agent is stopping all workloads. No new engine
+    /// work starts then, except inspects and those stops. Only `NodeMode` changes this.
     pub suspended: bool,
 }
 
 impl Env {
-    /// Returns the part of the environment that a workload's state transitions need.
+    /// Returns the time, boot ID, timing settings and engine capabilities that a workload's state
+    /// transitions need.
     pub fn context(&self) -> Context<'_> {
         Context { now: self.now, boot: &self.boot, timing: &self.timing, engine: self.capabilities }
     }
@@ -51,7 +53,8 @@ pub(crate) enum OldManifests {
     /// Each container record keeps its manifest, because the container may have to be recreated
     /// from it.
     Kept,
-    /// The old manifests are discarded, because the existing containers are all that is needed.
+    /// Container records do not keep the manifest that they were created from, because the engine
+    /// can restart the existing containers without it.
     Dropped,
 }
 
@@ -65,7 +68,7 @@ pub(crate) struct Cx {
 }
 
 impl Cx {
-    /// Returns the time of the event being handled, on the boot clock.
+    /// Returns the time of the event that the reconciler is handling, on the boot clock.
     pub fn now(&self) -> BootInstant {
         self.env.now.instant
     }
@@ -75,7 +78,8 @@ impl Cx {
         self.now() + Millis(ms)
     }
 
-    /// Returns when to retry something that has just failed.
+    /// Returns the time at which to retry an operation that has just failed: now plus the standard
+    /// retry interval.
     pub fn retry_at(&self) -> BootInstant {
         self.now() + self.env.timing.retry
     }
@@ -87,7 +91,7 @@ impl Cx {
         }
     }
 
-    /// Calls `change` on the workload `uid` and marks it as due, if it exists.
+    /// Calls `change` on the workload `uid` and queues it for reconciliation, if it exists.
     pub fn update_and_mark(&mut self, uid: &Uid, change: impl FnOnce(&mut Workload, Context)) {
         self.update(uid, change);
         self.workloads.mark(uid);
@@ -101,8 +105,8 @@ impl Cx {
         id
     }
 
-    /// Queues a workload's record for the next flush if it has unsaved changes, and expedites that
-    /// flush if the workload requires it.
+    /// Queues a workload's record for the next batched write to the store if it has unsaved
+    /// changes, and brings that write forward if the workload requires it.
     pub fn queue_flush_if_dirty(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         if workload.is_dirty() {
@@ -113,7 +117,8 @@ impl Cx {
         }
     }
 
-    /// Queues a workload's record for the next flush, because a write of it has failed.
+    /// Queues a workload's record for the next batched write to the store, because an earlier write
+    /// of it has failed.
     pub fn rewrite_record(&mut self, uid: &Uid) {
         if let Some(workload) = self.workloads.get_mut(uid) {
             workload.mark_dirty();

@@ -6,7 +6,8 @@ use crate::domain::ids::{OperationId, RequestId};
 use crate::domain::protocol::{Effect, Level, Operation, OperationKind, Rejection, Response};
 use crate::domain::status::Conditions;
 
-/// The effects of the current event in order, and the node conditions to publish after it.
+/// The reconciler's output for the event it is handling: the effects in order, and the node
+/// conditions to publish afterward.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     effects: Vec<Effect>,
@@ -32,12 +33,14 @@ impl Outbox {
         self.emit(Effect::Log(Level::Warn, text.into()));
     }
 
-    /// Responds to an API request, after all other effects of the current event.
+    /// Responds to an API request. The response is emitted after all other effects of the event
+    /// that the reconciler is handling.
     pub fn respond(&mut self, request_id: RequestId, response: Response) {
         self.responses.push(Effect::Respond(request_id, response));
     }
 
-    /// Rejects an API request, after all other effects of the current event.
+    /// Rejects an API request. The rejection is emitted after all other effects of the event that
+    /// the reconciler is handling.
     pub fn reject(&mut self, request_id: RequestId, rejection: Rejection) {
         self.respond(request_id, Response::Rejected(rejection));
     }
@@ -48,14 +51,16 @@ impl Outbox {
         OperationId(self.last_operation_id)
     }
 
-    /// Sends an engine operation that does not wait for a commit, and returns its ID.
+    /// Sends an engine operation without waiting for a store commit first, and returns the
+    /// operation's ID.
     pub fn run(&mut self, kind: OperationKind) -> OperationId {
         let id = self.next_operation_id();
         self.emit(Effect::Run(Operation { id, after: None, kind }));
         id
     }
 
-    /// Returns all collected effects and leaves the outbox empty.
+    /// Takes all effects that the reconciler has collected for the current event, with API
+    /// responses last.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         self.effects.append(&mut self.responses);
         mem::take(&mut self.effects)

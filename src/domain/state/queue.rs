@@ -21,7 +21,7 @@ impl<T: Ord + Clone, P: Ord + Copy> PriorityQueue<T, P> {
         self.priorities.get(item).copied()
     }
 
-    /// Adds an item, or changes its priority.
+    /// Adds an item to the priority queue, or changes its priority.
     pub fn set(&mut self, item: &T, priority: P) {
         if self.get(item) != Some(priority) {
             self.remove(item);
@@ -41,7 +41,8 @@ impl<T: Ord + Clone, P: Ord + Copy> PriorityQueue<T, P> {
         self.ordered.first().map(|(priority, _)| *priority)
     }
 
-    /// Removes and returns the first item if its priority satisfies `is_due`.
+    /// Removes and returns the first item of the priority queue if its priority satisfies the
+    /// predicate `is_due`.
     pub fn pop_if(&mut self, is_due: impl FnOnce(&P) -> bool) -> Option<T> {
         self.lowest().filter(is_due)?;
         let (_, item) = self.ordered.pop_first()?;
@@ -49,7 +50,7 @@ impl<T: Ord + Clone, P: Ord + Copy> PriorityQueue<T, P> {
         Some(item)
     }
 
-    /// Iterates over the items in queue order.
+    /// Iterates over the queued items, lowest priority first.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &T> {
         self.ordered.iter().map(|(_, item)| item)
     }

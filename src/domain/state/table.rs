@@ -1,4 +1,4 @@
-//! Holds all workloads, their indexes, and the queue of those that are due to be reconciled.
+//! Holds all workloads, their indexes, and the queue of workloads that need to be reconciled.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,8 +24,8 @@ impl Rank {
     }
 }
 
-/// The position of a workload in a reconcile pass: ordered by source, then by ascending `schedule`,
-/// then by key.
+/// The position of a workload in the reconcile queue: ordered by manifest source, then by the
+/// manifest's `schedule` value, ascending, then by `application/name`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct QueueKey {
     pub rank: Rank,
@@ -43,12 +43,13 @@ impl QueueKey {
 #[derive(Debug, Default)]
 pub(crate) struct WorkloadTable {
     all: FxHashMap<Uid, Box<Workload>>,
-    /// The workload that owns each key. Excludes workloads that are being removed.
+    /// The UID of the workload with each `application/name` key. Excludes workloads that are being
+    /// removed.
     by_key: BTreeMap<WorkloadKey, Uid>,
-    /// The workloads that are being removed, by key.
+    /// The workloads that are being removed, by `application/name`.
     removals: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
     by_container: FxHashMap<ContainerId, Uid>,
-    /// The workloads marked as due, in the order in which the next pass reconciles them.
+    /// The workloads that need to be reconciled, in the order in which the next pass handles them.
     due: BTreeSet<QueueKey>,
     /// The time at which each workload must be reconciled again.
     requeue_deadlines: PriorityQueue<Uid, BootInstant>,
@@ -90,23 +91,25 @@ impl WorkloadTable {
         uids.into_iter().filter_map(|uid| self.get(uid))
     }
 
-    /// Lists the keys of these workloads for a message, shortened if there are many.
+    /// Formats the `application/name` of these workloads as a list for a message, shortened if
+    /// there are many.
     pub fn format_keys<'a>(&self, uids: impl IntoIterator<Item = &'a Uid>) -> String {
         let keys = self.select(uids).map(|workload| workload.key().to_string());
         format_names(&keys.collect::<Vec<_>>())
     }
 
-    /// Iterates over the workloads that are not being removed, in key order.
+    /// Iterates over the workloads that are not being removed, ordered by `application/name`.
     pub fn active(&self) -> impl Iterator<Item = &Workload> {
         self.select(self.by_key.values())
     }
 
-    /// Returns the workload that owns `key`. A workload that is being removed owns no key.
+    /// Returns the workload whose `application/name` is `key`, ignoring workloads that are being
+    /// removed.
     pub fn by_key(&self, key: &WorkloadKey) -> Option<&Workload> {
         self.get(self.by_key.get(key)?)
     }
 
-    /// Returns the workloads with this key that are being removed.
+    /// Returns the workloads whose `application/name` is `key` and that are being removed.
     pub fn being_removed<'a>(
         &'a self,
         key: &WorkloadKey,
@@ -126,7 +129,7 @@ impl WorkloadTable {
         self.select(active.map(|(_, uid)| uid).chain(removed.flat_map(|(_, uids)| uids)))
     }
 
-    /// Adds a workload and marks it as due.
+    /// Adds a workload and queues it for reconciliation.
     pub fn insert(&mut self, workload: Workload) {
         let uid = workload.uid().clone();
         for id in workload.record().containers().filter_map(|container| container.id.as_ref()) {
@@ -137,7 +140,8 @@ impl WorkloadTable {
         self.mark(&uid);
     }
 
-    /// Removes a workload, and marks as due the workload that was waiting for its key.
+    /// Removes a workload, and queues for reconciliation any new workload of the same name that was
+    /// waiting for the removal.
     pub fn remove(&mut self, uid: &Uid) -> Option<Box<Workload>> {
         self.set_requeue(uid, None);
         let workload = self.all.remove(uid)?;
@@ -148,8 +152,9 @@ impl WorkloadTable {
         Some(workload)
     }
 
-    /// Updates which workload owns a key, after a workload's removal was requested or canceled. A
-    /// workload that is being removed gives up its key, so that a new workload can use it.
+    /// Updates the index of workloads by `application/name` after a workload's removal was
+    /// requested or canceled. A workload that is being removed gives up its name, so that a new
+    /// workload can use it.
     pub fn index_key(&mut self, uid: &Uid) {
         let Some(workload) = self.get(uid) else { return };
         let (key, desired) = (workload.key().clone(), workload.record().desired);
@@ -181,25 +186,25 @@ impl WorkloadTable {
         self.by_container.insert(id.clone(), uid.clone());
     }
 
-    /// Forgets the owner of the container in a workload's `slot` after the container is gone. This
-    /// is safe because engines never reuse container IDs.
+    /// Removes one of a workload's containers, selected by `slot`, from the container-to-workload
+    /// index after the container is gone. This is safe because engines never reuse container IDs.
     pub fn unindex_container(&mut self, uid: &Uid, slot: Slot) {
         if let Some(id) = self.all.get(uid).and_then(|owner| owner.container_id(slot)) {
             self.by_container.remove(id);
         }
     }
 
-    /// Forgets the owner of a container that is gone.
+    /// Removes a container that no longer exists from the container-to-workload index.
     pub fn forget_container(&mut self, id: &ContainerId) {
         self.by_container.remove(id);
     }
 
-    /// Marks a workload as due, so that the next pass reconciles it.
+    /// Queues a workload so that the next pass reconciles it.
     pub fn mark(&mut self, uid: &Uid) {
         self.due.extend(self.get(uid).map(QueueKey::of));
     }
 
-    /// Marks the workload that owns `key` as due, if there is one.
+    /// Queues the workload whose `application/name` is `key` for reconciliation, if there is one.
     pub fn mark_key(&mut self, key: &WorkloadKey) {
         self.due.extend(self.by_key(key).map(QueueKey::of));
     }
@@ -208,7 +213,8 @@ impl WorkloadTable {
         self.mark_if(|_| true);
     }
 
-    /// Calls `visit` on every workload, and marks as due those for which it returns true.
+    /// Calls `visit` on every workload, and queues for reconciliation those for which it returns
+    /// true.
     pub fn mark_if(&mut self, mut visit: impl FnMut(&mut Workload) -> bool) {
         for workload in self.all.values_mut() {
             if visit(workload) {
@@ -223,13 +229,14 @@ impl WorkloadTable {
         self.mark_if(|workload| is_affected(workload) && workload.retry_failed_start());
     }
 
-    /// Takes the first due workload out of the queue.
+    /// Takes the next workload out of the reconcile queue.
     pub fn pop_due(&mut self) -> Option<Uid> {
         self.due.pop_first().map(|queue_key| queue_key.uid)
     }
 
-    /// Takes the first due dependency of a workload out of the queue. Returns `None` if the
-    /// workload has already been allowed to start, because its dependencies no longer matter then.
+    /// Takes the first of a workload's dependencies that is waiting in the reconcile queue out of
+    /// that queue. Returns `None` if the workload has already been allowed to start, because its
+    /// dependencies no longer matter then.
     pub fn pop_due_dependency(&mut self, uid: &Uid) -> Option<Uid> {
         let workload = self.get(uid).filter(|workload| !workload.is_admitted())?;
         let keys = workload.record().manifest.spec.depends_on.keys();
@@ -239,7 +246,8 @@ impl WorkloadTable {
         Some(first.uid)
     }
 
-    /// Sets or clears the time at which a workload becomes due if no event marks it earlier.
+    /// Sets or clears the time at which a workload is reconciled again if no event triggers that
+    /// earlier.
     pub fn set_requeue(&mut self, uid: &Uid, at: Option<BootInstant>) {
         match at {
             Some(at) => self.requeue_deadlines.set(uid, at),
@@ -247,7 +255,7 @@ impl WorkloadTable {
         }
     }
 
-    /// Marks as due the workloads whose requeue time has come.
+    /// Queues for reconciliation the workloads whose requeue time has come.
     pub fn mark_expired(&mut self, now: BootInstant) {
         while let Some(uid) = self.requeue_deadlines.pop_if(|at| *at <= now) {
             self.mark(&uid);
@@ -265,7 +273,8 @@ impl WorkloadTable {
         self.activity_seq
     }
 
-    /// Increments the activity counter and returns its new value.
+    /// Increments the counter that orders events and engine operations relative to container lists,
+    /// and returns its new value.
     pub fn advance_activity_seq(&mut self) -> u64 {
         self.activity_seq += 1;
         self.activity_seq

@@ -10,7 +10,8 @@ use crate::domain::time::BootInstant;
 pub enum ConditionType {
     /// The last commit to the store failed.
     StoreWriteFailed,
-    /// The store is new or has lost data, and the engine has containers that it does not know.
+    /// The store is new or has lost data, and the engine has bargee containers that the store has
+    /// no record of.
     ForeignContainers,
     /// Something notable happened when the store was opened, such as a repair.
     StoreNotice,
@@ -51,11 +52,11 @@ impl fmt::Display for ConditionType {
 /// A node condition that currently holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Condition {
-    /// Identifies the condition. A node has at most one condition of each type.
+    /// The type of the node condition. A node has at most one condition of each type.
     pub kind: ConditionType,
-    /// A description of the problem, with advice for the user.
+    /// A description of the problem behind the node condition, with advice for the user.
     pub message: String,
-    /// When the condition began. A change of the message does not reset this time.
+    /// When the node condition began. A change of its message does not reset this time.
     pub since: BootInstant,
 }
 
@@ -64,28 +65,28 @@ pub struct Condition {
 pub struct Conditions(BTreeMap<ConditionType, Condition>);
 
 impl Conditions {
-    /// Sets a condition or updates its message. Returns true if the condition is new.
+    /// Sets a node condition or updates its message. Returns true if the condition is new.
     pub fn set(&mut self, kind: ConditionType, message: String, now: BootInstant) -> bool {
         let since = self.0.get(&kind).map_or(now, |condition| condition.since);
         self.0.insert(kind, Condition { kind, message, since }).is_none()
     }
 
-    /// Clears a condition. Returns true if it was set.
+    /// Clears a node condition. Returns true if it was set.
     pub fn clear(&mut self, kind: ConditionType) -> bool {
         self.0.remove(&kind).is_some()
     }
 
-    /// Returns the message of a condition, or `None` if the condition does not hold.
+    /// Returns the message of a node condition, or `None` if the condition is not set.
     pub fn message(&self, kind: ConditionType) -> Option<&str> {
         self.0.get(&kind).map(|condition| condition.message.as_str())
     }
 
-    /// Returns true if the condition holds.
+    /// Returns true if the node condition of this type is set.
     pub fn contains(&self, kind: ConditionType) -> bool {
         self.0.contains_key(&kind)
     }
 
-    /// Returns the conditions in the order in which [`ConditionType`] declares them.
+    /// Returns the node conditions in the order in which [`ConditionType`] declares them.
     pub fn iter(&self) -> impl Iterator<Item = &Condition> {
         self.0.values()
     }

@@ -6,8 +6,8 @@ use crate::domain::status::state::State;
 use crate::domain::status::workload::WorkloadStatus;
 
 impl Condition {
-    /// Returns true if the workload `other` meets this condition. `None` means that the workload
-    /// does not exist.
+    /// Returns true if the workload `other` meets this dependency condition. `None` means that the
+    /// workload does not exist.
     pub fn is_met_by(self, other: Option<&WorkloadStatus>) -> bool {
         let Some(status) = other else { return false };
         match self {
@@ -15,8 +15,8 @@ impl Condition {
             Self::Healthy => {
                 status.state == State::RunningOk && status.health == Some(Health::Healthy)
             }
-            // After a failed update, the success belongs to the previous revision and does not
-            // count.
+            // If a dependency's update failed, its successful exit belongs to the previous revision
+            // and does not satisfy the `succeeded` condition.
             Self::Succeeded => {
                 status.state == State::SucceededOk && status.rollout.failed_update.is_none()
             }

@@ -35,7 +35,7 @@ pub struct NodeStatus {
     pub recovering: Option<ReplayProgress>,
     /// The number of unresolved journal entries.
     pub journal: JournalCounts,
-    /// Number of unfinished tasks.
+    /// Number of unfinished tasks, which track requested actions such as a stop or an image pull.
     pub tasks: usize,
     /// Set while reconciliation is paused.
     pub quiesced: Option<Quiesce>,
@@ -54,18 +54,18 @@ pub struct NodeStatus {
 /// The progress of the journal replay at startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplayProgress {
-    /// The number of entries that no longer keep the agent from accepting changes.
+    /// The number of journal entries whose replay no longer keeps the agent from accepting changes.
     pub done: usize,
-    /// The number of readable entries found at startup.
+    /// The number of readable journal entries found at startup.
     pub total: usize,
 }
 
 /// The size of the write-ahead journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct JournalCounts {
-    /// The number of unresolved entries.
+    /// The number of journal entries whose engine operation is not resolved yet.
     pub entries: usize,
-    /// How many of the entries failed to replay or cannot be read.
+    /// The number of journal entries that failed to replay or cannot be read.
     pub failing: usize,
 }
 
@@ -76,7 +76,7 @@ pub struct RegistryStatus {
     pub name: DnsLabel,
     /// The registry host as it appears in image references.
     pub host: String,
-    /// Where the registry's manifest came from.
+    /// Where the registry's manifest came from: the API or the manifests directory.
     pub source: Source,
     /// The result of the last pull from this registry. `None` if there was none since the agent
     /// started or the registry's settings changed.
@@ -86,23 +86,24 @@ pub struct RegistryStatus {
 /// The result of the last pull from a registry.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct LastPull {
-    /// `ok`, the reason for the failure, or `failed` if the reason is unknown.
+    /// The result of the last pull from the registry: `ok`, the reason for the failure, or `failed`
+    /// if the reason is unknown.
     pub result: &'static str,
-    /// Since when every pull from the registry has had this result.
+    /// Since when every pull from the registry has had the same result as the last one.
     pub since: Now,
 }
 
 /// The state of the manifests directory at its last scan.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManifestDirStatus {
-    /// The directory's path on the agent's host.
+    /// The path of the manifests directory on the agent's host.
     pub path: Arc<str>,
-    /// Number of manifest files in the directory.
+    /// Number of manifest files in the manifests directory.
     pub files: usize,
-    /// Number of manifest files that are still changing.
+    /// Number of manifest files that are still being written.
     pub changing: usize,
-    /// The names of the first few directory entries that are not manifest files.
+    /// The names of the first few entries in the manifests directory that are not manifest files.
     pub ignored: Vec<String>,
-    /// Total number of directory entries that are not manifest files.
+    /// Total number of entries in the manifests directory that are not manifest files.
     pub ignored_count: usize,
 }

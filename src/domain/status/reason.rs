@@ -12,7 +12,7 @@ use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::text::join_limited;
 
-/// Maximum number of dependents listed by name in a message.
+/// Maximum number of dependent workloads that a message lists by name.
 const MAX_DEPENDENTS_LISTED: usize = 5;
 
 /// Explains a workload's state. `docs/states.md` shows the message of each reason.
@@ -28,18 +28,20 @@ pub enum StatusReason {
     HostPathUnavailable(String),
     /// A removed workload with the same name still has a container.
     WaitingForOldWorkload,
-    /// The named container belongs to this workload, but was created with another store.
+    /// The container with this name belongs to the workload, but was created by an agent with a
+    /// different state store.
     ForeignContainer(String),
     /// The container and its named `volumes` are on an engine that no longer responds.
     EngineLost {
-        /// The named volumes whose data is on that engine.
+        /// The workload's named volumes, whose data is on the engine that was replaced.
         volumes: Vec<String>,
     },
     /// The image is being pulled.
     Pulling(Pull),
-    /// The limit of concurrent starts is reached.
+    /// The workload waits to start because the limit on concurrent container starts is reached.
     StartQueued,
-    /// The container is about to be started, for the first time or after an interruption.
+    /// The container is about to be started, for the first time or after something like a reboot
+    /// stopped it.
     AboutToStart {
         /// True if an earlier run was ended by something like a reboot or a requested stop.
         interrupted: bool,
@@ -50,34 +52,35 @@ pub enum StatusReason {
     Starting,
     /// A pull, create or start failed, and is retried after a delay.
     StartBackOff {
-        /// Why the last attempt failed.
+        /// Why the last attempt to pull the image, or to create or start the container, failed.
         error: Message,
-        /// The number of the upcoming attempt, counting from 1.
+        /// The number of the upcoming attempt to start the workload, counting from 1.
         next_attempt: u32,
     },
-    /// The engine rejected the spec so often that the agent gave up.
+    /// The engine rejected the container spec as invalid so many times that the agent gave up.
     Rejected {
-        /// The engine's error for the last attempt.
+        /// The error with which the engine last rejected the container spec.
         error: Message,
-        /// The number of consecutive rejections.
+        /// The number of consecutive times that the engine rejected the container spec.
         rejections: u32,
     },
     /// The container is running.
     Running {
         /// The health check failure, if the container is unhealthy.
         unhealthy: Option<Message>,
-        /// True from a crash loop until the container has run for long enough.
+        /// True if the container was in a crash loop and has not yet run long enough to clear that
+        /// state.
         crash_looping: bool,
     },
-    /// A new container is being prepared.
+    /// An update or rebuild is preparing the workload's new container.
     Updating(Replacement, UpdateStep),
     /// The new container must run, or be healthy, for `period` to complete the rollout.
     Verifying {
-        /// Whether the container comes from an update or a rebuild.
+        /// Whether the new container comes from an update or a rebuild.
         replacement: Replacement,
-        /// True if the container must be healthy, not just running.
+        /// True if the new container must be healthy, not just running, to complete the rollout.
         needs_health: bool,
-        /// How long the container must stay in that state.
+        /// How long the new container must stay running, or healthy, to complete the rollout.
         period: Millis,
     },
     /// The update to `generation` failed, and the previous revision is running.
@@ -86,43 +89,47 @@ pub enum StatusReason {
         generation: u64,
         /// Why the update failed.
         error: Message,
-        /// `None` if the update is not retried.
+        /// The number of the next attempt at the failed update, or `None` if the update is not
+        /// retried.
         next_attempt: Option<u32>,
-        /// The health check failure of the previous revision.
+        /// The health check failure, if the container that was restored by the rollback is
+        /// unhealthy.
         unhealthy: Option<Message>,
     },
     /// The container exited and will be restarted.
     Restarting {
-        /// How the last run ended.
+        /// How the container's last run ended.
         exit: Exit,
-        /// The number of the upcoming restart.
+        /// The workload's restart count once the upcoming restart has happened.
         restart: u64,
     },
-    /// The container keeps exiting.
+    /// The container is in a crash loop: it has exited and been restarted many times in a short
+    /// period.
     CrashLoop {
-        /// How the last run ended.
+        /// How the crash-looping container's last run ended.
         exit: Exit,
-        /// The number of the upcoming restart, or `None` if the agent gave up.
+        /// The workload's restart count once the upcoming restart has happened, or `None` if the
+        /// agent gave up on the crash loop.
         restart: Option<u64>,
     },
     /// The container exited with code 0 and is not restarted.
     Completed,
     /// The container failed or vanished and is not restarted.
     Failed(Exit),
-    /// The workload's stop or removal waits for these dependents.
+    /// The workload's stop or removal waits for the workloads that depend on it.
     WaitingForDependents {
         /// True if the workload is being removed, false if it is only being stopped.
         removal: bool,
-        /// The workloads that still need this one.
+        /// The dependent workloads that must stop before this workload can be stopped or removed.
         dependents: Vec<WorkloadKey>,
     },
-    /// A stop was requested, and the signal has not been sent yet.
+    /// A stop of the workload was requested, and the stop signal has not been sent yet.
     StopRequested,
     /// The stop signal was sent, and the container has not exited yet.
     Stopping {
         /// Why the agent is stopping the container.
         cause: StopCause,
-        /// True once SIGKILL was sent too.
+        /// True once the container has been sent SIGKILL in addition to its stop signal.
         killed: bool,
     },
     /// The workload was stopped on request.
@@ -137,7 +144,8 @@ pub enum StatusReason {
     EngineRestarting,
     /// The container was paused outside the agent.
     Paused,
-    /// The engine reports this state, which the agent does not know.
+    /// The engine reports a container state that the agent does not recognize. Holds the state's
+    /// name.
     UnknownState(String),
 }
 
@@ -155,11 +163,11 @@ pub enum StopCause {
         /// True if the update is rolled back, false if the container is restarted.
         rollback: bool,
     },
-    /// A one-off run exceeded its timeout.
+    /// A job started by `bargee run` exceeded its timeout.
     Timeout,
     /// The agent is shutting down.
     Shutdown,
-    /// The container is restarted or replaced.
+    /// The container is being stopped for a restart, or to be replaced by an update.
     RestartOrUpdate,
 }
 
@@ -168,7 +176,7 @@ pub enum StopCause {
 pub enum Replacement {
     /// The user requested a new container for the same spec.
     Rebuild,
-    /// The spec changed in this generation.
+    /// The container is replaced because its spec changed. Holds the new manifest generation.
     Update(u64),
 }
 
@@ -194,38 +202,39 @@ pub enum UpdateStep {
     StoppingOld,
     /// The engine is starting the new container.
     Starting,
-    /// No engine operation is in flight.
+    /// The update is between two steps, with no engine operation in flight.
     BetweenSteps,
 }
 
 /// The state of the pull that a workload is waiting for.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Pull {
-    /// The image reference.
+    /// The reference of the image that is being pulled.
     pub image: String,
-    /// How far the pull has come.
+    /// How far the image pull has come.
     pub stage: PullStage,
 }
 
 /// How far an image pull has come.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum PullStage {
-    /// The limit of concurrent pulls is reached.
+    /// The image pull waits because the limit on concurrent pulls is reached.
     Queued,
     /// The engine is downloading the image.
     Downloading {
-        /// The number of this attempt, counting from 1.
+        /// The number of this attempt to pull the image, counting from 1.
         attempt: u32,
-        /// Why the previous attempt failed, if there was one and the reason is known.
+        /// Why the previous pull attempt failed, if there was one and the reason is known.
         last_failure: Option<PullErrorReason>,
     },
-    /// The image is being flushed to disk.
+    /// The pulled image is being flushed to disk.
     Syncing,
 }
 
 impl StatusReason {
-    /// Describes the reason in one line, which is empty if the state needs no explanation. `wait`
-    /// is the time until the workload's next attempt or deadline, if the message should count down.
+    /// Describes in one line why the workload is in its state. The line is empty if the state needs
+    /// no explanation. `wait` is the time until the workload's next attempt or deadline, if the
+    /// message should count down.
     pub fn message(&self, wait: Option<Millis>) -> Message {
         let when = wait.map_or_else(String::new, |wait| format!(" in {}s", wait.0.div_ceil(1_000)));
         match self {
@@ -301,7 +310,7 @@ impl StatusReason {
     }
 }
 
-/// Formats the message without a countdown and without probe output.
+/// Formats a workload's status reason without a retry countdown and without health probe output.
 impl fmt::Display for StatusReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message(None).redacted())
@@ -358,7 +367,8 @@ fn after_dependents(participle: &str, dependents: &[WorkloadKey]) -> String {
     format!("will be {participle} after {} on it", list_dependents(dependents))
 }
 
-/// Returns a phrase such as `shop/a, shop/b, which depend`.
+/// Formats a list of dependent workloads for a status message, such as `shop/a, shop/b, which
+/// depend`.
 pub(crate) fn list_dependents(dependents: &[impl fmt::Display]) -> String {
     let verb = if dependents.len() == 1 { "depends" } else { "depend" };
     format!("{}, which {verb}", join_limited(dependents, MAX_DEPENDENTS_LISTED))

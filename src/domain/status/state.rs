@@ -41,7 +41,7 @@ pub enum State {
 }
 
 impl State {
-    /// Every state, for code that has to iterate over them.
+    /// Every workload state, for code that has to iterate over them.
     pub const ALL: [Self; 15] = [
         Self::PendingInitial,
         Self::PendingWaitingToStart,
@@ -60,7 +60,8 @@ impl State {
         Self::Removed,
     ];
 
-    /// Formats the state as `State(Substate)`, or as just the state if there is no substate.
+    /// Formats the workload state as `State(Substate)`, or as just the state if there is no
+    /// substate.
     pub fn text(self) -> String {
         match self.parts() {
             (state, "") => state.to_owned(),

@@ -17,7 +17,8 @@ pub struct Task {
     pub action: TaskAction,
     /// The workload that the task acts on, or `None` for an image pull.
     pub uid: Option<Uid>,
-    /// The workload's `application/name`, or the image reference.
+    /// The task's subject: the workload's `application/name`, or the reference of the image to
+    /// pull.
     pub key: String,
     /// Whether the task is waiting or running, or how it ended.
     pub state: TaskState,

@@ -13,7 +13,7 @@ use crate::domain::time::BootInstant;
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub enum TransitionReason {
-    /// The agent started and loaded this state from its store.
+    /// The agent started and loaded the workload's state from its store.
     AgentStart,
     /// The agent is shutting down.
     AgentStop,
@@ -35,8 +35,8 @@ pub enum TransitionReason {
 }
 
 impl TransitionReason {
-    /// Returns a more specific reason by comparing the workload's status before and after the
-    /// event.
+    /// Returns a more specific reason for a state transition by comparing the workload's status
+    /// before and after it.
     pub(crate) fn refine(self, before: Option<&WorkloadStatus>, after: &WorkloadStatus) -> Self {
         let is_waiting_on_others = |status: &WorkloadStatus| {
             !status.waits.unmet_dependencies.is_empty()
@@ -70,7 +70,8 @@ pub struct Transition {
     pub at_ms: u64,
     /// When the transition happened, on the boot clock.
     pub at: BootInstant,
-    /// The boot that `at` belongs to.
+    /// ID of the boot during which the state transition happened, which gives its boot clock time
+    /// `at` a meaning.
     pub boot: BootId,
     /// The kind of event that caused the state change.
     pub reason: TransitionReason,
@@ -80,11 +81,11 @@ pub struct Transition {
     pub key: String,
     /// The workload's desired generation at the time of the transition.
     pub generation: u64,
-    /// The state before the transition, or `None` for a new workload.
+    /// The workload's state before the transition, or `None` for a new workload.
     pub from: Option<State>,
-    /// The state after the transition.
+    /// The workload's state after the transition.
     pub to: State,
-    /// The health after the transition.
+    /// The workload's health after the state transition.
     pub health: Option<Health>,
     /// The workload's status message after the transition.
     pub message: Message,

@@ -16,7 +16,7 @@ use crate::domain::time::{BootInstant, Now};
 pub struct WorkloadStatus {
     /// The workload's unique ID, which stays the same across updates.
     pub uid: Uid,
-    /// The desired manifest.
+    /// The workload's desired manifest.
     pub manifest: Arc<WorkloadManifest>,
     /// Where the workload's manifest came from.
     pub source: Source,
@@ -30,9 +30,9 @@ pub struct WorkloadStatus {
     pub observed_generation: u64,
     /// The `State(Substate)` that is shown to users and used to evaluate dependencies.
     pub state: State,
-    /// Why the workload is in that state.
+    /// Why the workload is in its current state.
     pub reason: StatusReason,
-    /// The time of the next attempt or deadline that `reason` refers to.
+    /// The time of the next attempt or deadline that the workload's status `reason` refers to.
     pub next_attempt: Option<BootInstant>,
     /// When this agent process first saw the workload in its current state.
     pub state_since: BootInstant,
@@ -66,15 +66,16 @@ pub struct ContainerStatus {
     pub limits: Resources,
     /// When the engine reported the last change of the container. `None` until it is inspected.
     pub observed_at: Option<BootInstant>,
-    /// True if calls for this container time out, so a container list does not confirm its state.
+    /// True if engine calls for the container time out, so the engine's container list does not
+    /// confirm its state.
     pub is_unresponsive: bool,
     /// PID of the container's main process, or 0 if it is not running.
     pub pid: u32,
     /// When the container last started, in Unix milliseconds on the engine's clock, or 0 if it
     /// never did.
     pub started_at_ms: u64,
-    /// Both clocks at the time the running container was first observed in this boot. Used to
-    /// correct the start time if the wall clock has been set since.
+    /// The boot clock and wall clock when the running container was first observed in this boot.
+    /// Used to correct its start time if the wall clock has been set since.
     pub run_observed_at: Option<Now>,
     /// The container's IP address, if it has one.
     pub ip: Option<String>,
@@ -145,7 +146,8 @@ pub struct RolloutStatus {
     /// Container ID and PID of the rollback container, if the engine reports it as running although
     /// it should be stopped.
     pub previous_process: Option<(ContainerId, u32)>,
-    /// The last resize that the engine rejected since the agent started.
+    /// The last change of the container's resource limits that the engine rejected since the agent
+    /// started.
     pub rejected_resize: Option<RejectedResize>,
     /// The generation and error message of a failed update.
     pub failed_update: Option<(u64, Message)>,
@@ -180,12 +182,12 @@ impl WorkloadStatus {
             && self.rollout.failed_update.is_none()
     }
 
-    /// Returns true if the desired generation is still being started, or if the workload is an
-    /// unfinished one-off run.
+    /// Returns true if the workload's desired generation is still being started, or if the workload
+    /// is an unfinished `bargee run` job.
     pub fn is_deploying(&self) -> bool {
         if self.is_one_off {
-            // Just after the agent starts, a finished run is still `Pending(Initial)` because it
-            // has not been inspected yet.
+            // Just after the agent starts, a finished `bargee run` job is still `Pending(Initial)`
+            // because its container has not been inspected yet.
             let had_ended =
                 self.state == State::PendingInitial && self.container.exit_code.is_some();
             return self.desired == Desired::Running && !had_ended && !self.has_ended();
@@ -197,11 +199,12 @@ impl WorkloadStatus {
 /// How far the rollout of a workload's desired generation has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RolloutPhase {
-    /// No container of this generation has started yet, or a rebuild is in progress.
+    /// No container of the workload's desired generation has started yet, or a rebuild is in
+    /// progress.
     Progressing,
     /// The new container has started, and is rolled back if it fails before it is stable.
     Verifying,
-    /// The generation has started and can no longer be rolled back.
+    /// The workload's desired generation has started and can no longer be rolled back.
     Complete,
     /// The update failed, and is not being retried at the moment.
     RolledBack,
@@ -210,9 +213,9 @@ pub enum RolloutPhase {
 /// A change of resource limits that the engine rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RejectedResize {
-    /// The generation that had the rejected limits.
+    /// The workload generation whose resource limits the engine rejected.
     pub generation: u64,
-    /// The engine's error.
+    /// The engine's error message for the rejected change of resource limits.
     pub message: String,
 }
 

@@ -8,23 +8,26 @@ use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
 impl Workload {
-    /// Returns the listed containers that have the workload's labels but are not in its record.
+    /// Returns the containers in the engine's list that have the workload's labels but are not in
+    /// its persisted record.
     pub fn untracked(&self) -> &[ContainerSummary] {
         &self.observed.untracked
     }
 
-    /// Forgets the untracked containers that something else is already removing.
+    /// Forgets those containers missing from the workload's record that are already being removed,
+    /// so that they are not adopted.
     pub fn ignore_untracked(&mut self, is_being_removed: impl Fn(&ContainerName) -> bool) {
         self.observed.untracked.retain(|summary| !is_being_removed(&summary.labels.container_name));
     }
 
-    /// Adopts the best untracked container if it is better than the current one, and queues the
-    /// others for removal. Returns the names of those duplicates.
+    /// Among the containers that have the workload's labels but are not in its record, adopts the
+    /// best one if it is better than the current container, and queues the others for removal.
+    /// Returns the names of those duplicates.
     pub fn resolve_untracked(&mut self, context: Context) -> Vec<String> {
         let mut untracked = std::mem::take(&mut self.observed.untracked);
         untracked.sort_by_key(|summary| (self.preference_for(summary), summary.labels.generation));
-        // Ignore a planned container that has a reserved name but does not exist yet, so that a
-        // running container is not given up for it.
+        // A planned container that has a reserved name but does not exist yet does not prevent an
+        // adoption, so that a running container is not given up for it.
         let may_adopt =
             self.container_id(Slot::Next).is_none() && self.record.desired != Desired::Deleted;
         if let Some(best) = untracked.pop_if(|best| may_adopt && self.is_better(best)) {
@@ -49,12 +52,13 @@ impl Workload {
         }
     }
 
-    /// Returns true if the untracked `candidate` should replace the current container.
+    /// Returns true if `candidate`, a container that is missing from the workload's record, should
+    /// replace the workload's current container.
     fn is_better(&self, candidate: &ContainerSummary) -> bool {
         let Some(current) = &self.record.current else { return true };
         if let Some(revision) = self.revision_to_recreate() {
-            // Accept an unrecorded container of the current revision, or the new container of an
-            // update.
+            // Adopt a container that is missing from the workload's record if it has the current
+            // revision's spec, or is the new container of an update.
             let hash = &candidate.labels.spec_hash;
             return revision.spec_hash == *hash || self.is_desired_spec(hash);
         }
@@ -72,22 +76,23 @@ impl Workload {
             && (self.rebuild_pending()
                 || self.needs_update() && current.spec_hash != found.spec_hash)
         {
-            // This is the new container of an update that was never recorded. It still has to pass
-            // rollout verification.
+            // The adopted container is the new container of an update that was never recorded. It
+            // is still rolled back if it fails before it is stable.
             self.retire_slot(Slot::Next);
             self.record.next = Some(found);
             self.set_observation(Slot::Next, Observation::Unknown);
             return;
         }
-        // If the recorded container was stopped by an engine outage, assume that this one was too.
+        // If the workload's recorded container was stopped by an engine outage, assume that the
+        // container being adopted was too.
         let exit = self.record.runs.last_exit.as_ref();
         self.observed.missed_events |=
             exit.is_some_and(|exit| exit.forces_restart() && exit.code().is_none());
         self.adopt_as_current(found, context);
     }
 
-    /// Makes `found` the workload's current container. It has the workload's labels but was not in
-    /// its record.
+    /// Makes `found` the workload's current container. `found` has the workload's labels but was
+    /// not in the workload's persisted record.
     fn adopt_as_current(&mut self, found: ContainerRecord, context: Context) {
         if context.engine.recreate_on_restart && !self.may_be_running(Slot::Current) {
             self.retire_for_restart(context);
@@ -113,7 +118,8 @@ impl Workload {
         self.record.runs.last_exit = None;
     }
 
-    /// Adopts a container that was created with another store, for a workload that has none yet.
+    /// Adopts a container that the agent created while it used a different database, for a workload
+    /// that has no container yet.
     pub fn adopt_foreign(&mut self, container: ContainerRecord) {
         self.record_mut().current = Some(container);
         self.set_observation(Slot::Current, Observation::Unknown);

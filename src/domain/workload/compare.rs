@@ -9,25 +9,30 @@ use crate::domain::timing::Context;
 use crate::domain::workload::observe::assumed_details;
 use crate::domain::workload::{Slot, Workload};
 
-/// The result of comparing a workload with its listed containers.
+/// The result of comparing a workload with its entries in the engine's container list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Comparison {
-    /// The list says nothing new.
+    /// The engine's container list says nothing new about the workload.
     Same,
-    /// The workload must be planned again.
+    /// The engine's container list shows a change, so the reconciler must plan the workload's next
+    /// action again.
     Changed,
-    /// The list has containers of the workload that its record does not know.
+    /// The engine's container list has containers with the workload's labels that are not in its
+    /// persisted record.
     Untracked,
 }
 
 impl Workload {
-    /// Returns true if the workload cannot act before it has been compared with a newer list.
+    /// Returns true if the workload cannot act before it has been compared with a newer container
+    /// list from the engine.
     pub fn needs_relist(&self) -> bool {
         self.observed.needs_relist
     }
 
-    /// Compares the workload with its entries in a list that was requested at the activity sequence
-    /// number `sent_at`. `missed_events` is true if the list is the first after an engine outage.
+    /// Compares the workload with its entries in the engine's container list. `sent_at` is the
+    /// sequence number of the last event or operation before the list was requested, and shows
+    /// whether the list is outdated. `missed_events` is true if the list is the first after an
+    /// engine outage.
     pub fn compare(
         &mut self,
         summaries: &[&ContainerSummary],
@@ -36,7 +41,8 @@ impl Workload {
         context: Context,
     ) -> Comparison {
         if self.is_engine_lost() {
-            // The workload's containers are on an engine other than the one that was listed.
+            // The workload's containers are on an engine that was replaced, so the new engine's
+            // container list says nothing about them.
             return Comparison::Same;
         }
         if self.observed.last_activity_seq > sent_at || self.is_busy() {
@@ -61,9 +67,9 @@ impl Workload {
         }
     }
 
-    /// Handles a list that may predate the workload's latest activity by inspecting its containers
-    /// instead. A container that is not in the record can only be found by another list, and
-    /// nothing is started until that list arrives.
+    /// Handles a container list from the engine that may predate the workload's latest activity, by
+    /// inspecting the workload's containers instead. A container that is not in the workload's
+    /// record can only be found by another list, and nothing is started until that list arrives.
     fn on_outdated_list(&mut self, summaries: &[&ContainerSummary]) {
         let has_untracked = summaries.iter().any(|summary| !self.is_tracked(summary));
         let has_created = self.record.containers().any(|container| container.id.is_some());
@@ -79,8 +85,8 @@ impl Workload {
         self.record.containers().any(|container| container.matches(summary))
     }
 
-    /// Compares the container in `slot` with its entry in the list. Returns true if the workload
-    /// has to be planned again.
+    /// Compares the workload's container in the role `slot` with its entry in the engine's
+    /// container list. Returns true if the workload's next action has to be planned again.
     fn compare_slot(
         &mut self,
         slot: Slot,
@@ -92,8 +98,8 @@ impl Workload {
         let seen = self.details(slot).map(|details| &details.state);
         match (seen, summary) {
             (_, None) if self.is_absent(slot) => return false,
-            // The process is known to be gone, so ignore that the engine still lists it as running.
-            // A real restart would show on the event stream.
+            // The container's process is known to be gone, so ignore that the engine still lists it
+            // as running. A real restart would show on the event stream.
             (Some(ContainerState::ProcessLost), Some(listed)) if listed.state.claims_process() => {
                 return false;
             }
@@ -101,24 +107,26 @@ impl Workload {
                 return self.inspect_if_health_differs(slot, listed, context);
             }
             (Some(seen), Some(listed)) if *seen == listed.state => return false,
-            // The exit was already observed, and only the state has changed since.
+            // The container's exit was already observed, and it has only moved from one non-running
+            // state to another since.
             (Some(seen), Some(_)) if *seen != ContainerState::Running && !is_running => {}
             (None, Some(listed)) if is_running && slot == Slot::Current => {
                 if self.trust_recorded_run(listed, context) {
                     return true;
                 }
             }
-            // Missing from the list does not prove that a container is gone, because unreadable
-            // entries are omitted. Only an inspect is authoritative.
+            // Missing from the engine's container list does not prove that a container is gone,
+            // because unreadable entries are omitted. Only an inspect is authoritative.
             _ => self.observed.missed_events |= missed_events && !is_running && slot.may_run(),
         }
         self.mark_stale(slot);
         true
     }
 
-    /// Accepts without an inspect that the current container is still in its recorded run, so that
-    /// a restarted agent makes no calls for unchanged containers. Returns false if that run was
-    /// seen to exit or is from another boot, or if its state decides whether an update succeeds.
+    /// Assumes without an inspect that the current container has kept running since it was
+    /// recorded, so that a restarted agent makes no engine calls for unchanged containers. Returns
+    /// false if the recorded run was seen to exit or is from another boot, or if the container's
+    /// state decides whether an update succeeds.
     fn trust_recorded_run(&mut self, listed: &ContainerSummary, context: Context) -> bool {
         let run = self.container(Slot::Current).and_then(|current| current.run.as_ref());
         let run = run.filter(|run| run.since.boot == *context.boot && run.pid != 0);
@@ -142,8 +150,9 @@ impl Workload {
         true
     }
 
-    /// Flags the container for inspection if the list shows a different health than was last
-    /// observed, and returns true if so. An event was then lost, or arrived while no agent ran.
+    /// Flags the container for inspection if the engine's container list shows a different health
+    /// than was last observed, and returns true if so. A health event was then lost, or arrived
+    /// while no agent ran.
     fn inspect_if_health_differs(
         &mut self,
         slot: Slot,
@@ -151,12 +160,13 @@ impl Workload {
         context: Context,
     ) -> bool {
         if self.is_probed(slot, context) {
-            // The agent runs this health check itself, so the engine's list says nothing about it.
+            // The agent runs the container's health check itself, so the engine's container list
+            // says nothing about its health.
             return false;
         }
         let known = self.details(slot).and_then(|details| details.health.as_ref());
-        // An unhealthy state restored from the record lacks the probe's output, so treat it as
-        // unknown to fetch the output again.
+        // An unhealthy state restored from the store lacks the health probe's output, so treat the
+        // health as unknown to fetch the output again.
         let known = known
             .filter(|known| known.health != Health::Unhealthy || !known.last_failure.is_empty());
         let differs = known.map(|known| known.health) != listed.health && slot.may_run();

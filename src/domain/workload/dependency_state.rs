@@ -32,8 +32,8 @@ pub struct DependencyState {
 
     /// The unmet dependencies that keep the workload from starting.
     pub unmet: Vec<UnmetDependency>,
-    /// A workload that was stopped for a dependency's update waits for all its dependencies again.
-    /// At this time the wait expires, if the workload had been allowed to start before.
+    /// When a workload that was stopped for a dependency's update gives up waiting for all its
+    /// dependencies again. Only applies if the workload had been allowed to start before.
     pub wait_expires_at: Option<BootInstant>,
     /// The dependents that block this workload's removal or stop.
     pub blocking_dependents: Vec<WorkloadKey>,
@@ -98,8 +98,8 @@ impl Readiness {
         is_update_stalled: bool,
         context: Context,
     ) -> Self {
-        // If an event arrived and the container has not been inspected since, it may already have
-        // exited.
+        // If an engine event arrived for the container and it has not been inspected since, it may
+        // already have exited.
         let is_up_to_date =
             status.state != State::RunningOk || !workload.needs_inspect(Slot::Current);
         let all = [Condition::Running, Condition::Healthy, Condition::Succeeded, Condition::Failed];
@@ -113,7 +113,7 @@ impl Readiness {
         }
     }
 
-    /// Returns true if the difference between this state and `before` may affect whether the
+    /// Returns true if the change in a workload's readiness since `before` may affect whether the
     /// workload blocks the update of a dependency.
     pub fn blocks_differently_from(self, before: Self) -> bool {
         Self { conditions_met: before.conditions_met, ..self } != before
@@ -150,7 +150,7 @@ impl Workload {
     }
 
     /// Returns true if a container of the workload may be running or is being started. Containers
-    /// on a lost engine do not count, because they cannot be observed or stopped.
+    /// on an engine that was replaced do not count, because they cannot be observed or stopped.
     pub fn is_alive(&self) -> bool {
         let may_be_running = self.may_be_running(Slot::Current) || self.may_be_running(Slot::Next);
         self.is_starting() || may_be_running && !self.is_engine_lost()
@@ -196,12 +196,14 @@ impl Workload {
             && !self.rebuild_pending()
     }
 
-    /// Keeps restarting the old revision until the desired one may start.
+    /// Keeps restarting the workload's old revision until the dependencies of the desired revision
+    /// are met.
     pub fn keep_old_revision(&mut self) {
         self.dependencies.old_revision_active = true;
     }
 
-    /// Records which workloads this one is waiting for, for its status.
+    /// Records the dependencies and dependents that the workload is waiting for, so that its status
+    /// can show them.
     pub fn wait_for(&mut self, unmet: Vec<UnmetDependency>, dependents: Vec<WorkloadKey>) {
         self.dependencies.unmet = unmet;
         self.dependencies.blocking_dependents = dependents;
@@ -217,9 +219,9 @@ impl Workload {
         self.dependencies.blocking_dependents.clear();
     }
 
-    /// Records that the container in `slot` may start, so that its restarts do not wait for
-    /// dependencies again. This does not apply to a workload that was stopped for a dependency's
-    /// update.
+    /// Records that the workload's container in the role `slot` may start, so that its restarts do
+    /// not wait for dependencies again. Does nothing for a workload that was stopped for a
+    /// dependency's update.
     pub fn admit_start(&mut self, slot: Slot) {
         if !self.dependencies.stopped_for.is_empty() {
             return;
@@ -277,7 +279,8 @@ impl Workload {
         self.dependencies.stopped_for.insert(dependency.clone());
     }
 
-    /// Ends the stop for the update of `dependency`. Returns true if that was the last such stop.
+    /// Stops keeping the workload stopped for the update of `dependency`. Returns true if no other
+    /// dependency's update keeps it stopped.
     pub fn resume_after_update_of(&mut self, dependency: &Uid, now: BootInstant) -> bool {
         let state = &mut self.dependencies;
         let resumes = state.stopped_for.remove(dependency) && state.stopped_for.is_empty();

@@ -14,12 +14,13 @@ impl Workload {
     /// Returns true if the workload's containers are on an engine that was replaced, and the
     /// workload is waiting for that engine to return.
     pub fn is_engine_lost(&self) -> bool {
-        // A workload that is being deleted does not wait for the lost engine.
+        // A workload that is being deleted does not wait for a replaced engine to return.
         self.record.engine_lost_since.is_some() && self.record.desired != Desired::Deleted
     }
 
-    /// Returns when the workload stops waiting for the lost engine. Returns `None` if it has named
-    /// volumes on that engine, because then only the user can end the wait.
+    /// Returns when the workload stops waiting for the replaced engine that has its containers to
+    /// return. Returns `None` if it has named volumes on that engine, because then only the user
+    /// can end the wait.
     pub fn engine_lost_deadline(&self) -> Option<BootInstant> {
         let since = self.record.engine_lost_since.as_ref()?;
         let may_recreate = self.named_volumes().next().is_none();
@@ -34,8 +35,8 @@ impl Workload {
         })
     }
 
-    /// Records that a different engine is responding, and discards everything that was observed on
-    /// the previous one.
+    /// Records that a different container engine is responding, and discards everything that was
+    /// observed about the workload on the previous one.
     pub fn mark_engine_lost(&mut self, context: Context) {
         let since = BootScopedInstant::after(Millis(0), context);
         self.record_mut().engine_lost_since = Some(since);
@@ -51,8 +52,8 @@ impl Workload {
         self.observed.start_expected = None;
     }
 
-    /// Ends the wait for a lost engine. A container that exited in the meantime counts as
-    /// interrupted along with its engine, not as crashed.
+    /// Ends the workload's wait for a replaced engine to return. A container that exited in the
+    /// meantime counts as interrupted along with its engine, not as crashed.
     pub fn clear_engine_lost(&mut self) {
         self.record_mut().engine_lost_since = None;
         self.observed.missed_events = true;

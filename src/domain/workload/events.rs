@@ -10,9 +10,10 @@ use crate::domain::workload::{InFlightKind, Slot, Workload};
 /// The reconciler's next step after a container event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EventOutcome {
-    /// The event says nothing new about the workload.
+    /// The container event says nothing new about the workload.
     Ignored,
-    /// The workload must be planned again.
+    /// The container event may have changed the workload's state, so its next action must be
+    /// planned again.
     Changed,
     /// A container that was queued for removal no longer exists, and the workload must be planned
     /// again.
@@ -38,8 +39,8 @@ impl Workload {
             ContainerAction::Died | ContainerAction::Removed => {
                 !self.cleanup.running_retired.is_empty()
             }
-            // A retired container that starts running blocks the start of the workload's other
-            // containers.
+            // If an old container that awaits removal starts running, it blocks the start of the
+            // workload's other containers.
             ContainerAction::Started => true,
             ContainerAction::OutOfMemory | ContainerAction::Changed => false,
         };
@@ -53,15 +54,17 @@ impl Workload {
             self.mark_stale(slot);
             return EventOutcome::Changed;
         }
-        // The result of an operation in flight reports the removal itself.
+        // If an engine operation is in flight, its result reports the container's removal, so do
+        // not dequeue the container twice.
         if !self.is_busy() {
             self.pop_retired();
         }
         EventOutcome::Removed
     }
 
-    /// Handles a report that the process of the container in `slot` is gone. The container is
-    /// inspected once more, because it may have exited normally and only the event was missed.
+    /// Handles a report that the process of the workload's container in the role `slot` is gone.
+    /// The container is inspected once more, because it may have exited normally and only the event
+    /// was missed.
     pub fn on_process_gone(&mut self, slot: Slot, activity_seq: u64) {
         self.mark_stale(slot);
         self.observed.last_activity_seq = activity_seq;
@@ -101,8 +104,8 @@ impl Workload {
         Some(self.observed.start_expected.take_if(|expected| expected.deadline <= now)?.deadline)
     }
 
-    /// Marks containers as stale if an event arrived for them during the operation that just
-    /// finished, because its result may predate the event.
+    /// Flags containers for another inspect if an event arrived for them during the engine
+    /// operation that just finished, because its result may predate the event.
     pub fn apply_deferred_events(&mut self) {
         for id in std::mem::take(&mut self.observed.events_during_op) {
             if let Some(slot) = self.slot_of(&id) {

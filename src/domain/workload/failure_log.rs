@@ -12,15 +12,15 @@ use crate::domain::timing::Context;
 /// The part of a workload's failure state that has already been logged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LoggedState {
-    /// Number of failures since the agent started.
+    /// Number of the workload's failures since the agent started, as of the last log line.
     failures: u64,
-    /// Whether the workload was in a crash loop.
+    /// Whether the workload was in a crash loop when its state was last logged.
     crash_looping: bool,
 }
 
 impl LoggedState {
-    /// Returns the initial state, with no failures logged. A crash loop that began before the agent
-    /// started is not logged again.
+    /// Returns a workload's initial logging state, with no failures logged. A crash loop that began
+    /// before the agent started is not logged again.
     pub fn new(crash_looping: bool) -> Self {
         Self { failures: 0, crash_looping }
     }

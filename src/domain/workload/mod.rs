@@ -51,7 +51,7 @@ pub use stop::UserSignal;
 pub enum Slot {
     /// The workload's active container.
     Current,
-    /// The container that is being created.
+    /// The workload's new container, which is being created to become the current one.
     Next,
     /// The first of the containers that are awaiting removal.
     Retired,
@@ -60,13 +60,14 @@ pub enum Slot {
 }
 
 impl Slot {
-    /// Every slot, in the order in which their containers are inspected.
+    /// Every role that a workload's container can have, in the order in which the containers are
+    /// inspected.
     pub const ALL: [Self; 4] = [Self::Current, Self::Next, Self::Previous, Self::Retired];
-    /// The slots whose containers are not awaiting removal.
+    /// The roles of a workload's containers that are not awaiting removal.
     pub const IN_USE: [Self; 3] = [Self::Current, Self::Next, Self::Previous];
 
-    /// Returns true if the container in this slot is allowed to run. Retired and previous
-    /// containers are meant to be stopped.
+    /// Returns true if a container in this role is allowed to run. Containers that await removal or
+    /// are kept for rollback are meant to be stopped.
     pub fn may_run(self) -> bool {
         matches!(self, Self::Current | Self::Next)
     }
@@ -101,8 +102,8 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Creates the in-memory state for a record from the store or from an apply. Nothing has been
-    /// observed yet.
+    /// Creates a workload's in-memory state from a record that was loaded from the store or newly
+    /// applied. None of its containers has been observed yet.
     pub fn new(mut record: WorkloadRecord) -> Self {
         let logged = failure_log::LoggedState::new(record.runs.crash_looping);
         Self {
@@ -136,8 +137,8 @@ impl Workload {
         &self.record.manifest.key
     }
 
-    /// Returns the container in `slot`. Returns `None` if the slot is empty, or only has a revision
-    /// from which a container will be recreated.
+    /// Returns the workload's container in the role `slot`. Returns `None` if there is none, or
+    /// only a saved spec from which a container will be recreated.
     pub fn container(&self, slot: Slot) -> Option<&ContainerRecord> {
         let is_created = |container: &&ContainerRecord| container.id.is_some();
         match slot {
@@ -150,7 +151,7 @@ impl Workload {
         }
     }
 
-    /// Returns the slot of the container with this ID.
+    /// Returns the role, such as current or next, of the workload's container with this ID.
     pub fn slot_of(&self, id: &ContainerId) -> Option<Slot> {
         Slot::ALL.into_iter().find(|&slot| self.container_id(slot) == Some(id))
     }
@@ -164,12 +165,14 @@ impl Workload {
         }
     }
 
-    /// Returns the ID of the container in `slot`, if the engine has reported it.
+    /// Returns the ID of the workload's container in the role `slot`, if the engine has reported
+    /// it.
     pub fn container_id(&self, slot: Slot) -> Option<&ContainerId> {
         self.container(slot)?.id.as_ref()
     }
 
-    /// Returns the manifest that the container in `slot` was created from, if it is still known.
+    /// Returns the manifest that the workload's container in the role `slot` was created from, if
+    /// it is still known.
     fn manifest_of(&self, slot: Slot) -> Option<&Arc<WorkloadManifest>> {
         let container = self.container(slot)?;
         let is_old =
@@ -197,8 +200,9 @@ impl Workload {
         self.status = Some(status);
     }
 
-    /// Updates the in-memory state after a committed change to the record, which `action` caused if
-    /// a user requested one. The new desired state takes priority over pending waits and retries.
+    /// Updates the workload's in-memory state after a committed change to its record, which
+    /// `action` caused if a user requested one. The new desired state takes priority over pending
+    /// waits and retries.
     pub fn reset_for_new_spec(&mut self, action: Option<&WorkloadAction>) {
         match action {
             Some(WorkloadAction::Rebuild) => {

@@ -1,5 +1,5 @@
-//! Tracks the container names of a workload that have a journal entry, until it is certain whether
-//! a container exists under each.
+//! Tracks the container names of a workload that have an entry in the crash-recovery journal, until
+//! it is certain whether a container exists under each.
 
 use crate::domain::ids::{ContainerName, SpecHash};
 use crate::domain::record::{ContainerRecord, Intent};
@@ -7,7 +7,8 @@ use crate::domain::runtime::{EngineError, EngineErrorKind, Observation};
 use crate::domain::timing::Context;
 use crate::domain::workload::{FollowUp, Slot, Workload};
 
-/// Container names that the journal tracks because a create may still complete under them.
+/// Container names that the crash-recovery journal tracks because the engine may still create a
+/// container under them.
 #[derive(Debug, Default)]
 pub(super) struct NameTracking {
     /// True if the engine reported that the reserved container name is already in use.
@@ -15,11 +16,11 @@ pub(super) struct NameTracking {
     /// Container names under which the engine may still create a container, because the result of a
     /// create is unknown or the agent crashed during it.
     pub(super) unconfirmed_creates: Vec<ContainerName>,
-    /// Container names whose journal entries are resolved with the next write of the workload's
-    /// record.
+    /// Container names whose crash-recovery journal entries are resolved with the next write of the
+    /// workload's record.
     pub(super) resolved: Vec<ContainerName>,
-    /// Container names that have no container now, but for which a late create may still complete.
-    /// The journal checks each of them once more.
+    /// Container names that have no container now, but for which the engine may still complete an
+    /// interrupted create. Each is inspected once more.
     pub(super) recheck: Vec<ContainerName>,
 }
 
@@ -33,8 +34,8 @@ impl Workload {
         }
     }
 
-    /// Records that the result of a create is unknown, so the engine may still create a container
-    /// under the reserved name.
+    /// Records that the result of a container create is unknown, so the engine may still create a
+    /// container under the reserved name.
     pub(super) fn mark_create_unconfirmed(&mut self) {
         if let Some(next) = &self.record.next
             && !self.names.unconfirmed_creates.contains(&next.name)
@@ -57,7 +58,7 @@ impl Workload {
         }
     }
 
-    /// Handles a create that failed because the reserved name is in use.
+    /// Handles a container create that failed because the name reserved for it is in use.
     pub(super) fn on_name_conflict(
         &mut self,
         error: &EngineError,
@@ -68,8 +69,8 @@ impl Workload {
             self.mark_stale(Slot::Next);
             return None;
         }
-        // The name conflicted twice, yet no container of this workload has it. Give up the name, so
-        // that the next attempt generates a new one.
+        // The container name conflicted twice, yet no container of this workload has it. Give up
+        // the name, so that the next create attempt generates a new one.
         self.mark_create_unconfirmed();
         self.set_observation(Slot::Next, Observation::Unknown);
         self.retire_slot(Slot::Next);
@@ -98,31 +99,33 @@ impl Workload {
         }
     }
 
-    /// Keeps the journal entry of `name` from being resolved, because the name is used again.
+    /// Keeps the crash-recovery journal entry for the container name `name` from being resolved,
+    /// because the name is used again.
     pub fn keep_journal_entry(&mut self, name: &ContainerName) {
         self.names.resolved.retain(|resolved| resolved != name);
     }
 
-    /// Drops the container names without a journal entry from those waiting to be resolved. Returns
-    /// true if any journal entries remain to be resolved.
+    /// Drops the container names without a crash-recovery journal entry from those waiting to be
+    /// resolved. Returns true if any journal entries remain to be resolved.
     pub fn retain_resolved_names(&mut self, has_entry: impl Fn(&ContainerName) -> bool) -> bool {
         self.names.resolved.retain(has_entry);
         !self.names.resolved.is_empty()
     }
 
-    /// Takes the names whose journal entries are resolved with the next write of the record.
+    /// Takes the container names whose crash-recovery journal entries are resolved with the next
+    /// write of the workload's record.
     pub fn take_resolved_names(&mut self) -> Vec<ContainerName> {
         std::mem::take(&mut self.names.resolved)
     }
 
-    /// Takes the container names that the journal must inspect once more, because the engine may
-    /// still complete an interrupted create under them.
+    /// Takes the container names that must be inspected once more, because the engine may still
+    /// complete an interrupted create under them.
     pub fn take_names_to_recheck(&mut self) -> Vec<ContainerName> {
         std::mem::take(&mut self.names.recheck)
     }
 
-    /// Replays a journal entry by queuing the container that it names for removal. If the record
-    /// owns that container, the entry is only resolved.
+    /// Replays an entry of the crash-recovery journal by queuing the container that it names for
+    /// removal. If the workload's record owns that container, the entry is only marked as resolved.
     pub fn replay(&mut self, intent: &Intent) {
         let Some(name) = intent.container_name() else { return };
         let has_name = |container: &ContainerRecord| container.name == *name;
@@ -133,8 +136,8 @@ impl Workload {
                 self.names.unconfirmed_creates.push(name.clone());
                 self.retire_slot(Slot::Next);
             }
-            // The old container is still the current one, so remove the new container, whatever its
-            // state.
+            // The interrupted replacement did not take effect and the old container is still the
+            // current one, so remove the new container, whatever its state.
             Intent::Replace { new, .. } if self.record.current.as_ref().is_some_and(has_name) => {
                 self.names.resolved.push(name.clone());
                 self.retire_by_name(new);
@@ -166,7 +169,7 @@ impl Workload {
         }
     }
 
-    /// Returns the names under which the engine may still complete an earlier create.
+    /// Returns the container names under which the engine may still complete an earlier create.
     #[cfg(test)]
     pub fn unconfirmed_creates(&self) -> &[ContainerName] {
         &self.names.unconfirmed_creates

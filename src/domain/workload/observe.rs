@@ -23,8 +23,8 @@ pub(super) struct ObservedState {
     /// Sequence number of the workload's last event, operation start or operation result. A
     /// container list requested before that is outdated for this workload.
     pub(super) last_activity_seq: u64,
-    /// True if the record has no container and the last container list may predate an event for
-    /// this workload. The workload then waits for the next list.
+    /// True if the workload's record has no container and the engine's last container list may
+    /// predate an event for this workload. The workload then waits for the next list.
     pub(super) needs_relist: bool,
     /// True if the event stream was lost, so an exit discovered now happened while no events were
     /// received.
@@ -33,13 +33,14 @@ pub(super) struct ObservedState {
     /// its exit is known.
     pub(super) last_seen_running: Option<ContainerId>,
     pub(super) start_expected: Option<ExpectedStart>,
-    /// True if the event for the start that is in flight has already arrived.
+    /// True if the engine's start event has already arrived for the container start that is in
+    /// flight.
     pub(super) start_event_received: bool,
     /// Whether the current container is being removed outside the agent.
     external_removal: ExternalRemoval,
 }
 
-/// The last observed state of the container in one slot.
+/// The last observed state of one of a workload's containers.
 #[derive(Debug, Default)]
 struct SlotState {
     observation: Observation,
@@ -56,11 +57,12 @@ enum ExternalRemoval {
     None,
     /// An external removal of the container was first observed at this time.
     Since(BootInstant),
-    /// The external removal has taken so long that the agent no longer waits for it.
+    /// A removal of the container outside the agent has taken so long that the agent no longer
+    /// waits for it.
     Stuck,
 }
 
-/// A start by the agent whose event must appear on the event stream by the deadline.
+/// A container start by the agent, which the engine must report on its event stream by a deadline.
 #[derive(Debug)]
 pub(super) struct ExpectedStart {
     pub(super) container: ContainerId,
@@ -68,28 +70,31 @@ pub(super) struct ExpectedStart {
 }
 
 impl Workload {
-    /// Returns the last observed state of the container in `slot`.
+    /// Returns the last observed state of the workload's container in the role `slot`, such as
+    /// current or next.
     pub fn observation(&self, slot: Slot) -> &Observation {
         &self.observed.slots[slot as usize].observation
     }
 
-    /// Returns the last observed details of the container in `slot`, if it was found.
+    /// Returns the last observed details of the workload's container in the role `slot`, if the
+    /// engine found it.
     pub fn details(&self, slot: Slot) -> Option<&ContainerDetails> {
         self.observation(slot).details()
     }
 
-    /// Returns true if the container in `slot` was last observed in `state`.
+    /// Returns true if the workload's container in the role `slot` was last observed in `state`.
     pub fn is_in_state(&self, slot: Slot, state: &ContainerState) -> bool {
         self.details(slot).is_some_and(|details| details.state == *state)
     }
 
-    /// Returns true if the engine reported that the container in `slot` does not exist.
+    /// Returns true if the engine reported that the workload's container in the role `slot` does
+    /// not exist.
     pub fn is_absent(&self, slot: Slot) -> bool {
         *self.observation(slot) == Observation::Absent
     }
 
-    /// Returns true if the container in `slot` may have a live process, including when its state is
-    /// unknown.
+    /// Returns true if the workload's container in the role `slot` may have a live process,
+    /// including when its state is unknown.
     pub fn may_be_running(&self, slot: Slot) -> bool {
         match self.observation(slot) {
             Observation::Unknown => self.container(slot).is_some(),
@@ -98,8 +103,8 @@ impl Workload {
         }
     }
 
-    /// Returns true if the container in `slot` must be inspected before any decision about it is
-    /// made.
+    /// Returns true if the workload's container in the role `slot` must be inspected before any
+    /// decision about it is made.
     pub fn needs_inspect(&self, slot: Slot) -> bool {
         let is_outdated = self.is_stale(slot) || *self.observation(slot) == Observation::Unknown;
         is_outdated && self.container(slot).is_some()
@@ -109,19 +114,21 @@ impl Workload {
         self.observed.slots[slot as usize].stale
     }
 
-    /// Marks the observed state of the container in `slot` as outdated, so that it is inspected
-    /// again.
+    /// Marks the observed state of the workload's container in the role `slot` as outdated, so that
+    /// it is inspected again.
     pub fn mark_stale(&mut self, slot: Slot) {
         self.observed.slots[slot as usize].stale = true;
     }
 
-    /// Replaces the observed state of the container in `slot`, and returns the old one.
+    /// Replaces the observed state of the workload's container in the role `slot`, and returns the
+    /// old state.
     pub(super) fn set_observation(&mut self, slot: Slot, observation: Observation) -> Observation {
         let state = SlotState { observation, stale: false };
         std::mem::replace(&mut self.observed.slots[slot as usize], state).observation
     }
 
-    /// Clears the observed state of a container that leaves `slot`, and returns it unless stale.
+    /// Clears the observed state of a container that leaves the role `slot`. Returns that state, or
+    /// `Unknown` if it was outdated.
     pub(super) fn take_observation(&mut self, slot: Slot) -> Observation {
         let SlotState { observation, stale } =
             std::mem::take(&mut self.observed.slots[slot as usize]);
@@ -133,8 +140,8 @@ impl Workload {
         self.observed.external_removal == ExternalRemoval::Stuck
     }
 
-    /// Handles an inspect that found the container in `slot`. If the engine's events were missed,
-    /// the container may have exited because the engine went down.
+    /// Handles an inspect that found the workload's container in the role `slot`. If the engine's
+    /// events were missed, the container may have exited because the engine went down.
     pub fn on_container_found(
         &mut self,
         slot: Slot,
@@ -147,7 +154,7 @@ impl Workload {
         self.promote_if_created();
     }
 
-    /// Updates the workload with the result of inspecting the container in `slot`.
+    /// Updates the workload with the result of inspecting its container in the role `slot`.
     pub(super) fn observe(&mut self, slot: Slot, mut details: ContainerDetails, context: Context) {
         use ContainerState::{Dead, Exited, ProcessLost, Removing, Running, Stopping};
         self.add_probe_result(slot, &mut details, context);
@@ -160,8 +167,8 @@ impl Workload {
             self.record_run(slot, &details, context);
         }
         if state == Running && slot.may_run() {
-            // The next exit cannot stem from an earlier gap in the event stream or from a previous
-            // boot, regardless of who started the container.
+            // The container is running, so its next exit cannot stem from an earlier gap in the
+            // event stream or from a previous boot, regardless of who started it.
             self.observed.missed_events = false;
             self.record_boot(context);
             self.observed.last_seen_running = Some(details.id.clone());
@@ -205,7 +212,8 @@ impl Workload {
                 self.confirm_create(slot, name);
             }
         } else if slot == Slot::Next && !details.is_partially_created() {
-            // The create was repeated under the same name, so its journal entry can be resolved.
+            // The container create was repeated under the same name, so its crash-recovery journal
+            // entry can be resolved.
             self.names.resolved.extend(self.record.next.as_ref().map(|next| next.name.clone()));
         }
     }
@@ -230,7 +238,8 @@ impl Workload {
             health: RunHealth::after_inspect(health, details, context.now.instant, stable),
         };
         let is_new = known.is_none();
-        // Some engines forget resized limits when a container starts, regardless of who started it.
+        // Some engines forget resource limits that were changed in place when a container starts,
+        // regardless of who started it.
         if is_new && container.resources.resized {
             container.resources.unconfirmed.get_or_insert_default();
         }
@@ -249,12 +258,13 @@ impl Workload {
         }
     }
 
-    /// Updates the workload after an inspect found that the container in `slot` does not exist.
+    /// Updates the workload after an inspect found that its container in the role `slot` does not
+    /// exist.
     pub fn observe_absent(&mut self, slot: Slot, context: Context) {
         self.operation.reset_retries();
         match slot {
-            // The name was reserved, but its container was never created or is gone, so the name
-            // can be released.
+            // The container name was reserved, but the container was never created or is gone, so
+            // the name can be released.
             Slot::Next => {
                 self.set_observation(slot, Observation::Absent);
                 self.release_reserved_name();

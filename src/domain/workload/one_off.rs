@@ -10,15 +10,15 @@ use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
-/// Exit code of a job that exceeded its timeout, the same as `timeout(1)` uses.
+/// Exit code of a `bargee run` job that exceeded its timeout, the same as `timeout(1)` uses.
 const EXIT_TIMED_OUT: i32 = 124;
-/// Exit code of a job that failed to start for a reason other than its command, the same as `docker
-/// run` uses.
+/// Exit code of a `bargee run` job that failed to start for a reason other than its command, the
+/// same as `docker run` uses.
 const EXIT_NOT_STARTED: i32 = 125;
 
 impl Workload {
-    /// Returns when a one-off run will exceed its timeout. Returns `None` if a stop, restart or
-    /// rebuild is already pending, because that takes precedence.
+    /// Returns when a `bargee run` job will exceed its timeout. Returns `None` if a stop, restart
+    /// or rebuild is already pending, because that takes precedence.
     pub(super) fn timeout_at(&self, context: Context) -> Option<BootInstant> {
         let one_off = self.record.one_off.filter(|one_off| !one_off.timed_out)?;
         let is_stopping = self.stop_is_recorded(Slot::Current)
@@ -27,8 +27,8 @@ impl Workload {
         Some(self.running_since(context)? + one_off.timeout.filter(|_| !is_stopping)?)
     }
 
-    /// Marks a one-off run as timed out once its timeout has passed. The flag is persisted before
-    /// the container is stopped.
+    /// Marks a `bargee run` job as timed out once its timeout has passed. The flag is persisted
+    /// before the container is stopped.
     pub(super) fn check_timeout(&mut self, context: Context) {
         if self.timeout_at(context).is_some_and(|at| at <= context.now.instant)
             && let Some(one_off) = &mut self.record.one_off
@@ -38,14 +38,14 @@ impl Workload {
         }
     }
 
-    /// Returns true if a one-off run has timed out and its container is still running.
+    /// Returns true if a `bargee run` job has timed out and its container is still running.
     pub fn must_stop_for_timeout(&self) -> bool {
         self.is_in_state(Slot::Current, &ContainerState::Running)
             && self.record.one_off.is_some_and(|one_off| one_off.timed_out)
     }
 
-    /// Returns `exit` unchanged, unless the one-off run timed out. A timeout overrides any other
-    /// reason for the exit.
+    /// Returns `exit` unchanged, unless the workload is a `bargee run` job that timed out. A
+    /// timeout overrides any other reason for the exit.
     pub(super) fn override_if_timed_out(&self, exit: Exit) -> Exit {
         let one_off = self.record.one_off.filter(|one_off| one_off.timed_out);
         let Some(timeout) = one_off.and_then(|one_off| one_off.timeout) else { return exit };
@@ -54,15 +54,15 @@ impl Workload {
         Exit { reason, interrupted: false, ..exit }
     }
 
-    /// Returns true if the workload has run before, which shows that its prerequisites existed and
-    /// can be expected to return.
+    /// Returns true if the workload has run before, which shows that everything it needs to start
+    /// once existed and can be expected to return.
     pub(super) fn ran_before(&self) -> bool {
         let exit = self.record.runs.last_exit.as_ref();
         self.record.current_run().is_some() || exit.is_some_and(|exit| exit.started_at_ns.is_some())
     }
 
-    /// Finishes a one-off run with a failure exit code if `error` is permanent or no attempts are
-    /// left. Returns true if it did.
+    /// Finishes a `bargee run` job with a failure exit code if `error` is permanent or no start
+    /// attempts are left. Returns true if it did.
     pub(super) fn finish_failed_one_off(&mut self, slot: Slot, error: &EngineError) -> bool {
         let is_final = matches!(
             error.kind,
@@ -83,14 +83,14 @@ impl Workload {
         true
     }
 
-    /// Returns true if the workload is a one-off run that has finished, whether or not its
+    /// Returns true if the workload is a `bargee run` job that has finished, whether or not its
     /// container ever started.
     pub fn is_finished_one_off(&self) -> bool {
         self.record.one_off.is_some() && self.has_finished()
     }
 
-    /// Returns when the agent removes a finished one-off run, in case the waiting client does not
-    /// remove it first.
+    /// Returns when the agent removes a finished `bargee run` job, in case the waiting client does
+    /// not remove it first.
     pub fn auto_remove_at(&self) -> Option<BootInstant> {
         self.record.one_off.filter(|one_off| one_off.auto_remove)?;
         let status = self.status.as_ref().filter(|_| self.record.desired != Desired::Deleted)?;

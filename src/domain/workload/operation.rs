@@ -23,7 +23,7 @@ pub(super) struct OperationState {
 }
 
 impl OperationState {
-    /// Cancels the delay that earlier calls have caused.
+    /// Cancels the retry delay that earlier engine calls with unknown results have caused.
     pub(super) fn reset_retries(&mut self) {
         self.retry_at = None;
         self.unknown_results = 0;
@@ -35,11 +35,11 @@ impl OperationState {
 pub struct InFlight {
     /// ID that matches the engine's result to this operation.
     pub id: OperationId,
-    /// The call that is being made, which determines how its result is handled.
+    /// The engine call that is being made, which determines how its result is handled.
     pub kind: InFlightKind,
     /// Whether the operation was sent or is still waiting for its store commit.
     pub dispatch: Dispatch,
-    /// The resource limits that are applied as part of the operation, if any.
+    /// The container resource limits that are applied as part of the engine operation, if any.
     pub resource_update: Option<ResourceUpdate>,
 }
 
@@ -48,10 +48,11 @@ pub struct InFlight {
 pub enum Dispatch {
     /// The operation was sent to the engine.
     Sent,
-    /// The operation is sent once its commit is durable.
+    /// The engine operation is sent once the store commit that records it is durable.
     AfterCommit,
-    /// The operation is sent once its commit is durable, or at this time at the latest. Used for
-    /// starts, so that a stalled store does not keep a workload down.
+    /// The engine operation is sent once the store commit that records it is durable, or at this
+    /// time at the latest. Used for container starts, so that a stalled store does not keep a
+    /// workload down.
     AfterCommitOr(BootInstant),
 }
 
@@ -59,21 +60,24 @@ pub enum Dispatch {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 
 pub enum InFlightKind {
-    /// Reads the state of the container in this slot.
+    /// Inspects the workload's container that has this role, such as current or next.
     Inspect(Slot),
     /// Checks that the host paths which the container mounts exist.
     CheckPaths,
-    /// Checks the preconditions of an update to this generation.
+    /// Checks the preconditions, such as free host ports, of updating the workload to this
+    /// generation.
     Preflight(u64),
-    /// Creates the workload's next container under its reserved name.
+    /// Creates the workload's new container under the name that was reserved for it.
     Create,
-    /// Starts the container in this slot.
+    /// Starts the workload's container that has this role, such as current or next.
     Start(Slot),
-    /// Sends the stop signal or SIGKILL to the container in this slot.
+    /// Sends the stop signal or SIGKILL to the workload's container that has this role, such as
+    /// current or next.
     Signal(Slot),
     /// Changes the resource limits of the current container.
     Resize,
-    /// Sends a signal that a user requested with this task.
+    /// Sends a signal that a user requested with `bargee kill`. The task with this ID reports the
+    /// result.
     Kill(TaskId),
     /// Reads a failed container's output, giving up at this time.
     ReadOutput(BootInstant),
@@ -81,7 +85,8 @@ pub enum InFlightKind {
     Remove,
     /// Removes the application's network, because its last workload is being removed.
     RemoveNetwork,
-    /// Deletes the workload's record in this commit. This is a store write and not an engine call.
+    /// Deletes the workload's record in the store commit with this ID. Unlike the other operations,
+    /// this is not an engine call.
     DeleteRecord(CommitId),
 }
 
@@ -99,7 +104,8 @@ enum LastTimeout {
 }
 
 impl LastTimeout {
-    /// Returns the new timeout state after an engine call of this kind has finished.
+    /// Returns which kind of engine call, if any, counts as timing out after a call of type `kind`
+    /// has finished.
     fn after(self, kind: InFlightKind, timed_out: bool) -> Self {
         let is_read = matches!(
             kind,
@@ -154,7 +160,7 @@ impl Workload {
         self.operation.retry_at = Some(at);
     }
 
-    /// Records that an engine operation was sent or is waiting for its commit.
+    /// Records that an engine operation was sent or is waiting for its store commit.
     pub fn begin_operation(&mut self, operation: InFlight, activity_seq: u64) {
         self.operation.in_flight = Some(operation);
         self.observed.last_activity_seq = activity_seq;
@@ -163,8 +169,8 @@ impl Workload {
         }
     }
 
-    /// Ends the operation `id` because its result has arrived, and returns it. Returns `None` if
-    /// the workload no longer waits for that operation.
+    /// Ends the engine operation `id` because its result has arrived, and returns it. Returns
+    /// `None` if the workload no longer waits for that operation.
     pub fn finish_operation(
         &mut self,
         id: OperationId,
@@ -177,15 +183,16 @@ impl Workload {
         Some(finished)
     }
 
-    /// Records that the commit which the operation `id` waited for is durable.
+    /// Records that the store commit which the engine operation `id` waited for is durable.
     pub fn on_write_ahead_committed(&mut self, id: OperationId) {
         if let Some(in_flight) = self.operation.in_flight.as_mut().filter(|op| op.id == id) {
             in_flight.dispatch = Dispatch::Sent;
         }
     }
 
-    /// Handles a failed commit ahead of the operation `id`. Returns true if the operation was still
-    /// waiting and is now canceled. Otherwise only the record has to be written again.
+    /// Handles the failure of the store commit that must precede the engine operation `id`. Returns
+    /// true if the operation was still waiting and is now canceled. Otherwise only the workload's
+    /// record has to be written again.
     pub fn on_write_ahead_failed(&mut self, id: OperationId, context: Context) -> bool {
         self.persist.dirty = true;
         let is_waiting = |op: &mut InFlight| op.id == id && op.dispatch != Dispatch::Sent;
@@ -210,8 +217,8 @@ impl Workload {
         Some(start.id)
     }
 
-    /// Stops waiting for the output of a failed update once the read's deadline has passed, and
-    /// returns the abandoned operation.
+    /// Stops waiting for the output of a failed update's container once the deadline for reading it
+    /// has passed, and returns the ID of the abandoned read.
     pub fn take_overdue_output_read(&mut self, now: BootInstant) -> Option<OperationId> {
         let is_overdue =
             |op: &mut InFlight| matches!(op.kind, InFlightKind::ReadOutput(until) if until <= now);
@@ -243,8 +250,8 @@ impl Workload {
             Some(context.now.instant + Millis(context.timing.retry.0 * factor));
     }
 
-    /// Handles a call for the container in `slot` whose result is unknown. The container must be
-    /// inspected before anything else is decided.
+    /// Handles an engine call with an unknown result for the workload's container in the role
+    /// `slot`. The container must be inspected before anything else is decided.
     pub fn inspect_later(&mut self, slot: Slot, context: Context) {
         self.mark_stale(slot);
         self.on_unknown_result(context);

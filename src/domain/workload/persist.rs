@@ -5,12 +5,13 @@ use std::sync::Arc;
 use crate::domain::record::WorkloadRecord;
 use crate::domain::workload::Workload;
 
-/// Whether the record differs from the store, and how urgently it must be written.
+/// Whether a workload's in-memory record differs from the stored one, and how urgently it must be
+/// written.
 #[derive(Debug, Default)]
 pub(super) struct PersistState {
-    /// True if `record` has changes that are not written to the store yet.
+    /// True if the workload's record has changes that are not written to the store yet.
     pub(super) dirty: bool,
-    /// True if the record says that the workload has finished and must be written immediately.
+    /// True if the workload has finished and its record must be written to the store immediately.
     /// Otherwise the job would run again after a power cut.
     pub(super) flush_now: bool,
     /// True while a change to the workload's desired state is being committed. No engine operation
@@ -24,35 +25,37 @@ impl Workload {
         &self.record
     }
 
-    /// Returns the record for modification, and marks it as having unsaved changes.
+    /// Returns the workload's persisted record for modification, and marks it as having unsaved
+    /// changes.
     pub fn record_mut(&mut self) -> &mut WorkloadRecord {
         self.persist.dirty = true;
         &mut self.record
     }
 
-    /// Returns the record for modification without marking it as unsaved. The caller must commit
-    /// the change to the store, or have done so already.
+    /// Returns the workload's persisted record for modification without marking it as unsaved. The
+    /// caller must commit the change to the store, or have done so already.
     pub fn committed_record_mut(&mut self) -> &mut WorkloadRecord {
         &mut self.record
     }
 
-    /// Returns true if the record has changes that are not written to the store yet.
+    /// Returns true if the workload's record has changes that are not written to the store yet.
     pub fn is_dirty(&self) -> bool {
         self.persist.dirty
     }
 
-    /// Makes the next flush write the record, for example because its last write failed.
+    /// Makes the next flush to the store write the workload's record, for example because its last
+    /// write failed.
     pub fn mark_dirty(&mut self) {
         self.persist.dirty = true;
     }
 
-    /// Returns true if the record must be written without waiting for the next periodic flush, and
-    /// clears that flag.
+    /// Returns true if the workload's record must be written to the store without waiting for the
+    /// next periodic flush, and clears that request.
     pub fn take_flush_request(&mut self) -> bool {
         std::mem::take(&mut self.persist.flush_now)
     }
 
-    /// Returns a copy of the record for the store. The record then counts as written.
+    /// Returns a copy of the workload's record for the store. The record then counts as written.
     pub fn begin_write(&mut self) -> Arc<WorkloadRecord> {
         self.persist.dirty = false;
         Arc::new(self.record.clone())

@@ -9,13 +9,14 @@ use crate::domain::workload::{FollowUp, Workload};
 /// The progress and the last result of pulling the workload's image.
 #[derive(Debug, Default)]
 pub struct PullState {
-    /// The stage of the pull that the workload is waiting for, if any.
+    /// The stage of the image pull that the workload is waiting for, if any.
     pub phase: Option<PullPhase>,
     /// The generation for which the image has already been pulled.
     pub(super) pulled_generation: u64,
-    /// The number of the rebuild for which an image pull has already been attempted.
+    /// The sequence number of the last `bargee rebuild` request for which an image pull was
+    /// attempted.
     pub(super) pulled_rebuild: u64,
-    /// A failed pull, which is handled once no operation is in flight.
+    /// A failed image pull, which is handled once no engine operation is in flight.
     failure: Option<FailedPull>,
     /// True if the last image pull failed and no container has been created since.
     pub failed: bool,
@@ -36,7 +37,7 @@ struct FailedPull {
 /// The stage of an image pull.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum PullPhase {
-    /// The pull is waiting for a free pull slot.
+    /// The image pull is queued, because the maximum number of concurrent pulls is running.
     #[default]
     Queued,
     /// The engine is downloading the image.
@@ -89,18 +90,18 @@ impl Workload {
         }
     }
 
-    /// Records that the workload now waits for a pull, which has reached `phase`.
+    /// Records that the workload now waits for an image pull, which has reached `phase`.
     pub fn begin_pull(&mut self, phase: PullPhase) {
         self.pull.phase = Some(phase);
         self.pull.failure = None;
     }
 
-    /// Records that the pull has reached `phase`, if the workload still waits for it.
+    /// Records that the image pull has reached `phase`, if the workload still waits for it.
     pub fn on_pull_advanced(&mut self, phase: PullPhase) {
         self.pull.phase = self.pull.phase.and(Some(phase));
     }
 
-    /// Records that the workload no longer waits for a pull.
+    /// Records that the workload no longer waits for an image pull.
     pub fn leave_pull(&mut self) {
         self.pull.phase = None;
     }
@@ -120,8 +121,8 @@ impl Workload {
         pull.error_reason = result.as_ref().err().and_then(|error| error.kind.pull_error_reason());
         match pull.error_reason {
             Some(PullErrorReason::Stalled) => pull.stalls = pull.stalls.saturating_add(1),
-            // Keep the stall count after other errors, because a connection that breaks may also be
-            // slow.
+            // Keep the count of stalled image pulls after other pull errors, because a connection
+            // that breaks may also be slow.
             Some(_) => {}
             None => pull.stalls = 0,
         }
@@ -144,9 +145,9 @@ impl Workload {
         self.leave_pull();
     }
 
-    /// Counts a failed pull once no engine operation is in flight. Failing the attempt may move the
-    /// current container out of its slot, so the result of an in-flight operation would otherwise
-    /// be attributed to the wrong container.
+    /// Counts a failed image pull once no engine operation is in flight. Failing the attempt may
+    /// change which container is the workload's current one, so the result of an in-flight
+    /// operation would otherwise be attributed to the wrong container.
     pub fn apply_pull_error(&mut self, context: Context) {
         let failure = self.pull.failure.take_if(|_| self.operation.in_flight.is_none());
         let Some(FailedPull { image, error }) = failure else { return };
@@ -157,8 +158,8 @@ impl Workload {
         }
     }
 
-    /// Handles a create that failed because the image is missing. The attempt fails if a pull
-    /// cannot help.
+    /// Handles a container create that failed because the image is missing. The attempt fails if
+    /// pulling the image cannot help.
     pub(super) fn on_image_not_found(&mut self, context: Context) -> Option<FollowUp> {
         let spec = &self.next_manifest().spec;
         let is_pulled = if *self.next_hash() == self.desired_hash {

@@ -34,7 +34,8 @@ impl Workload {
         }
     }
 
-    /// Records that the running container is about to be resized, and returns the engine call.
+    /// Records that the running container's resource limits are about to be changed in place, and
+    /// returns the engine call to make.
     pub fn prepare_resize(&mut self) -> Option<OperationKind> {
         let update = self.pending_resize(Slot::Current)?;
         let id = self.details(Slot::Current)?.id.clone();
@@ -52,8 +53,8 @@ impl Workload {
         std::mem::replace(&mut self.assigned_cpus, cpus) != self.assigned_cpus
     }
 
-    /// Records that the limits `sent` are about to be applied to the container in `slot`. Its
-    /// actual limits are unknown until the engine responds.
+    /// Records that the resource limits `sent` are about to be applied to the workload's container
+    /// in the role `slot`. Its actual limits are unknown until the engine responds.
     pub(super) fn mark_limits_unconfirmed(&mut self, slot: Slot, sent: Resources) {
         if let Some(container) = self.container_mut(slot) {
             container.resources.resized = true;
@@ -65,7 +66,8 @@ impl Workload {
     /// Forces the current container's limits to be applied again, because they were changed outside
     /// the agent.
     pub fn invalidate_limits(&mut self) {
-        // Rewrite the record in any case, because the stored row may be what differs.
+        // Rewrite the workload's record in any case, because the resource limits in the stored row
+        // may be the ones that are wrong.
         let Some(current) = &mut self.record_mut().current else { return };
         let any = Resources {
             cpus_milli: Some(0),
@@ -86,8 +88,8 @@ impl Workload {
         Resources { cpuset, cpu_bind: false, ..limits.clone() }
     }
 
-    /// Returns the resource update that the container in `slot` needs, or `None` if it already has
-    /// the right limits.
+    /// Returns the change of resource limits that the workload's container in the role `slot`
+    /// needs, or `None` if it already has the right limits.
     fn pending_resize(&self, slot: Slot) -> Option<ResourceUpdate> {
         let container = self.container(slot)?;
         let desired = self.desired_limits_for(container);
@@ -96,7 +98,8 @@ impl Workload {
         differs.then(|| ResourceUpdate::new(&container.resources, desired))
     }
 
-    /// Returns the resource update to apply before the container in `slot` is started, if any.
+    /// Returns the resource limits to apply before the workload's container in the role `slot` is
+    /// started, if any.
     pub(super) fn limits_for_start(&self, slot: Slot) -> Option<ResourceUpdate> {
         let container = self.container(slot)?;
         let reapply =
@@ -104,7 +107,7 @@ impl Workload {
         self.pending_resize(slot).or_else(|| container.resources.resized.then(reapply))
     }
 
-    /// Returns true if the current container should be resized now.
+    /// Returns true if the current container's resource limits should be changed in place now.
     pub fn should_resize(&self, now: BootInstant) -> bool {
         let current = self.record.current.as_ref();
         let in_backoff =
@@ -112,7 +115,7 @@ impl Workload {
         !in_backoff && !self.is_being_stopped() && self.needs_resize()
     }
 
-    /// Returns when a resize that the engine rejected may be retried.
+    /// Returns when a change of resource limits that the engine rejected may be retried.
     pub(super) fn resize_retry_at(&self) -> Option<BootInstant> {
         self.record.current.as_ref()?.resources.retry_at.filter(|_| self.needs_resize())
     }
@@ -125,8 +128,8 @@ impl Workload {
         is_running && self.pending_resize(Slot::Current).is_some()
     }
 
-    /// Records that the engine applied the resource update `sent`, if there was one, to the
-    /// container in `slot`.
+    /// Records that the engine applied the resource limits `sent`, if there were any, to the
+    /// workload's container in the role `slot`.
     pub fn on_resize_applied(&mut self, slot: Slot, sent: Option<ResourceUpdate>) {
         let Some(ResourceUpdate { to: limits, .. }) = sent else { return };
         let desired_hash = self.desired_hash.clone();
@@ -135,8 +138,8 @@ impl Workload {
             AppliedResources { limits, resized: true, unconfirmed: None, retry_at: None };
         let uses_desired_spec = slot == Slot::Current && container.spec_hash == desired_hash;
         if uses_desired_spec && self.failed_update().is_some() && !self.update_in_backoff() {
-            // The recorded failed update was an earlier rejection of these same limits, which have
-            // now been applied.
+            // The workload's recorded failed update was the engine's earlier rejection of the
+            // resource limits that have now been applied, so clear it.
             self.record.errors.failed_update = None;
             self.record.errors.current = Message::default();
         }
@@ -152,7 +155,8 @@ impl Workload {
         context: Context,
     ) {
         match (error.kind, sent) {
-            // The container is no longer running. It gets the new limits before its next start.
+            // The container is no longer running. It gets the new resource limits before its next
+            // start.
             (EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict, _) => {
                 self.mark_stale(Slot::Current)
             }
@@ -167,7 +171,8 @@ impl Workload {
     fn on_resize_rejected(&mut self, sent: &ResourceUpdate, error: &EngineError, context: Context) {
         let Some(container) = self.container(Slot::Current) else { return };
         if self.desired_limits_for(container) != sent.to {
-            // The desired limits have changed since this update was sent.
+            // The container's desired resource limits have changed since the rejected ones were
+            // sent, so the rejection no longer matters.
             return;
         }
         let old_limits = &container.resources.limits;
@@ -177,9 +182,9 @@ impl Workload {
         let is_user_requested =
             desired.cpuset.is_some() || without_cpuset(old_limits) != without_cpuset(desired);
         if !self.is_desired_spec(&container.spec_hash) || !is_user_requested {
-            // The user did not request this update: it either restored the container's old limits
-            // or moved it off other workloads' dedicated CPUs. Leave the container as it is and
-            // retry much later.
+            // The user did not request the rejected change of resource limits: it either restored
+            // the container's old limits or moved it off other workloads' dedicated CPUs. Leave the
+            // container as it is and retry much later.
             let at = context.now.instant + backoff::update_delay(u32::MAX);
             if let Some(container) = self.container_mut(Slot::Current) {
                 container.resources.unconfirmed = None;
@@ -188,8 +193,8 @@ impl Workload {
             return self.record_error(error.to_string(), context);
         }
         self.record_error(error.to_string(), context);
-        // Include the generation in the error, because undoing the resize creates a newer
-        // generation.
+        // Include the workload's generation in the error, because undoing the rejected change of
+        // resource limits creates a newer generation.
         let generation = self.record.generation;
         self.record.errors.last = format!("generation {generation} was rejected: {error}").into();
         self.rollout.rejected_resize =
@@ -204,8 +209,9 @@ impl Workload {
         let resize_pending = self.needs_resize() || self.update_in_backoff();
         let is_resizing = self.record.pre_resize_manifest.is_some();
         if is_resizing && self.pending_resize(Slot::Current).is_none() {
-            // The resize succeeded, so drop the manifest saved for undoing it, unless the container
-            // only kept its old limits because the new ones were rejected.
+            // The new resource limits were applied, so drop the manifest saved for undoing the
+            // change, unless the container only kept its old limits because the new ones were
+            // rejected.
             self.record.pre_resize_manifest.take_if(|_| !resize_pending);
         }
         let has_run = self.details(Slot::Current).is_some_and(|details| details.started_at_ns != 0);

@@ -1,4 +1,5 @@
-//! Manages a workload's retired containers, which are queued for removal.
+//! Manages a workload's retired containers: those that are no longer needed and are queued for
+//! removal.
 
 use super::restart::backoff;
 use super::{Slot, Workload};
@@ -7,7 +8,7 @@ use crate::domain::record::ContainerRecord;
 use crate::domain::runtime::Observation;
 use crate::domain::time::BootInstant;
 
-/// Progress in removing the workload's retired containers and its network.
+/// Progress in removing a workload's old containers and its network.
 #[derive(Debug, Default)]
 pub struct CleanupState {
     /// When the first container awaiting removal is force-removed after its stop signal, or when a
@@ -16,19 +17,19 @@ pub struct CleanupState {
     /// No container is removed before this time, because the store failed to write the journal
     /// entry for the removal.
     pub removal_retry_at: Option<BootInstant>,
-    /// The error from the last failed attempt to remove a retired container.
+    /// The error from the last failed attempt to remove one of the workload's old containers.
     pub removal_error: String,
-    /// Retired containers that could not be removed and were running when last inspected.
+    /// Old containers that could not be removed and were running when last inspected.
     pub(super) running_retired: Vec<ContainerName>,
-    /// Number of consecutive failed container removals. Once it reaches the number of retired
-    /// containers, each has been tried.
+    /// Number of consecutive failed container removals. Once it reaches the number of containers
+    /// queued for removal, each has been tried.
     pub failed_removals: usize,
     /// True once the application's network has been removed during this workload's removal.
     pub network_removed: bool,
 }
 
 impl Workload {
-    /// Returns the progress in removing the workload's retired containers and its network.
+    /// Returns the progress in removing the workload's old containers and its network.
     pub fn cleanup(&self) -> &CleanupState {
         &self.cleanup
     }
@@ -40,16 +41,17 @@ impl Workload {
             self.set_observation(Slot::Retired, observation);
         }
         if !self.cleanup.removal_error.is_empty() {
-            // An earlier removal failed. Cancel the backoff so that the newly retired container is
-            // tried right away.
+            // An earlier container removal failed. Cancel the backoff so that removing the newly
+            // queued container is tried right away.
             self.cleanup.retired_deadline = None;
         }
         self.cleanup.failed_removals = 0;
         self.record_mut().retired.push(container);
     }
 
-    /// Records that removing the first retired container failed. The other retired containers are
-    /// tried first, because one of them may be running. The delay between rounds doubles each time.
+    /// Records that removing the first container in the workload's removal queue failed. The other
+    /// queued containers are tried before it is retried, because one of them may be running. The
+    /// delay between rounds doubles each time.
     pub fn on_removal_failed(&mut self, error: String, now: BootInstant) {
         let may_be_running = self.may_be_running(Slot::Retired);
         self.mark_retired_not_running();
@@ -104,7 +106,7 @@ impl Workload {
         self.mark_stale(Slot::Retired);
     }
 
-    /// Queues the container in `slot` for removal.
+    /// Queues the workload's container in the role `slot` for removal.
     pub(super) fn retire_slot(&mut self, slot: Slot) {
         if slot == Slot::Next {
             self.release_reserved_name();
@@ -140,8 +142,8 @@ impl Workload {
         self.cleanup.failed_removals = 0;
     }
 
-    /// Queues the container in `slot` for removal because it is no longer wanted, and lets a
-    /// container that is already created take its place.
+    /// Queues the workload's container in the role `slot` for removal because it is no longer
+    /// wanted, and lets a container that is already created take its place.
     pub fn discard(&mut self, slot: Slot) {
         if slot == Slot::Current && self.needs_update() {
             // The old revision's restart backoff does not apply to the new revision.
@@ -157,8 +159,9 @@ impl Workload {
         self.set_observation(Slot::Current, Observation::Unknown);
     }
 
-    /// Postpones a removal that cannot be journaled now, without blocking the workload's other
-    /// operations. The record is written again, which shows when the store has recovered.
+    /// Postpones a container removal that cannot be written to the crash-recovery journal now,
+    /// without blocking the workload's other operations. The workload's record is written again,
+    /// which shows when the store has recovered.
     pub fn postpone_removal(&mut self, until: BootInstant) {
         self.cleanup.removal_retry_at = Some(until);
         self.persist.dirty = true;
@@ -169,7 +172,8 @@ impl Workload {
         self.cleanup.network_removed = true;
     }
 
-    /// Cancels the delay before the next attempt, because the user asked to retry a journal entry.
+    /// Cancels the delay before the workload's next engine operation, because the user asked to
+    /// retry one of its crash-recovery journal entries.
     pub fn on_retry_requested(&mut self) {
         self.operation.retry_at = None;
         if !self.cleanup.removal_error.is_empty() {
@@ -177,8 +181,9 @@ impl Workload {
         }
     }
 
-    /// Gives up on removing the named container, because the user dropped its journal entry. If an
-    /// operation is in flight, its result decides what happens to the container.
+    /// Gives up on removing the named container, because the user dropped the removal from the
+    /// crash-recovery journal. If an engine operation is in flight, its result decides what happens
+    /// to the container.
     pub fn abandon_removal(&mut self, name: &ContainerName) {
         if !self.is_busy() && self.record.retired.first().is_some_and(|first| first.name == *name) {
             self.names.unconfirmed_creates.retain(|unconfirmed| unconfirmed != name);

@@ -10,22 +10,23 @@ use crate::domain::workload::{Dispatch, InFlightKind, Workload};
 #[derive(Debug, Default)]
 pub(super) struct ScheduleState {
     deferral: Option<Deferral>,
-    /// The workload's position in the drain's stop order, if it has to stop later than usual
-    /// because of its dependents.
+    /// The workload's position in the order in which a drain stops all workloads, if it has to stop
+    /// later than usual because of its dependents.
     drain_rank: Option<DrainRank>,
 }
 
 /// Why the last reconcile pass put off a workload's pending work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Deferral {
-    /// The maximum number of concurrent starts is in flight, or another start comes first.
+    /// The maximum number of concurrent container starts is in flight, or another workload must
+    /// start first.
     StartSlot,
     /// Reconciliation is paused.
     Quiesced,
 }
 
-/// A workload's position in the stop order of a drain. Workloads with the same rank are stopped in
-/// parallel.
+/// A workload's position in the stop order of a drain, which stops all workloads. Workloads with
+/// the same position are stopped in parallel.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct DrainRank {
     start_order: Reverse<(u8, u32)>,
@@ -44,7 +45,7 @@ impl Workload {
         self.check_stable(context);
     }
 
-    /// Records why the workload's pending work is put off in this pass.
+    /// Records why the workload's pending work is put off in this reconcile pass.
     pub fn defer(&mut self, reason: Deferral) {
         self.schedule.deferral = Some(reason);
     }
@@ -83,21 +84,24 @@ impl Workload {
         deadlines.into_iter().flatten().filter(|&at| at > context.now.instant).min()
     }
 
-    /// Returns the workload's rank in the current drain. The workload that starts last stops first,
-    /// except that no workload stops before its dependents.
+    /// Returns the workload's position in the stop order when all workloads are stopped (a drain).
+    /// The workload that starts last stops first, except that no workload stops before its
+    /// dependents.
     pub fn drain_rank(&self) -> DrainRank {
         let start_order =
             Reverse((self.record.source.reconcile_order(), self.record.manifest.spec.schedule));
         self.schedule.drain_rank.unwrap_or(DrainRank { start_order, dependency_depth: 0 })
     }
 
-    /// Moves the workload back in the stop order of a drain, so that it stops after `dependent`.
+    /// Moves the workload back in the order in which a drain stops all workloads, so that it stops
+    /// after `dependent`.
     pub fn drain_after(&mut self, dependent: DrainRank) {
         let after = DrainRank { dependency_depth: dependent.dependency_depth + 1, ..dependent };
         self.schedule.drain_rank = Some(self.drain_rank().max(after));
     }
 
-    /// Returns the workload to the drain rank that its start order gives it.
+    /// Resets the workload's position in the order in which a drain stops all workloads to the one
+    /// that its start order gives it.
     pub fn reset_drain_rank(&mut self) {
         self.schedule.drain_rank = None;
     }

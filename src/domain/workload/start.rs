@@ -20,9 +20,10 @@ use crate::limits;
 pub enum BlockedOn {
     /// A host path that the container needs is missing. The string is the status message.
     HostPath(String),
-    /// An earlier workload with the same key is still being removed.
+    /// An earlier workload with the same `application/name` is still being removed.
     OldWorkloadRemoval,
-    /// The container with this name has the same workload key but was created with another store.
+    /// The container with this name is labeled with the workload's `application/name`, but was
+    /// created by an agent that used a different database.
     ForeignContainer(String),
 }
 
@@ -31,7 +32,8 @@ pub enum BlockedOn {
 pub enum FollowUp {
     /// The image is missing and must be pulled.
     Pull,
-    /// The engine's containers must be listed, because one may exist that the record lacks.
+    /// The engine's containers must be listed, because one may exist that is missing from the
+    /// workload's record.
     Relist,
 }
 
@@ -73,7 +75,7 @@ impl Workload {
             next.resources = new.resources.clone();
         } else {
             self.record_mut().next = Some(new.clone());
-            // The name was just generated, so no container can have it yet.
+            // The container name was just generated, so no container can have it yet.
             self.set_observation(Slot::Next, Observation::Absent);
         }
         self.record_boot(context);
@@ -91,7 +93,7 @@ impl Workload {
         manifest
     }
 
-    /// Records that the engine has created the next container.
+    /// Records that the engine has created the workload's new container.
     pub fn on_created(&mut self, id: ContainerId) {
         let Some(next) = &mut self.record.next else { return };
         next.id = Some(id.clone());
@@ -106,15 +108,18 @@ impl Workload {
         self.promote_if_created();
     }
 
-    /// Handles a failed create, or a failed check ahead of it.
+    /// Handles a failed container create, or the failure of a check that precedes it, such as of
+    /// host paths.
     pub fn on_create_failed(&mut self, error: &EngineError, context: Context) -> Option<FollowUp> {
         match error.kind {
             kind if kind.is_result_unknown() => {
-                // The engine may still complete the create, even while the container is inspected.
+                // The engine may still complete the container create, even while the container is
+                // inspected.
                 self.mark_create_unconfirmed();
                 self.inspect_later(Slot::Next, context);
             }
-            // The failure must not count against a newer spec.
+            // The desired state changed during the container create, so the failure must not count
+            // against the newer spec.
             _ if self.is_superseded(Slot::Next) => self.mark_stale(Slot::Next),
             EngineErrorKind::ImageNotFound => return self.on_image_not_found(context),
             EngineErrorKind::NameConflict => return self.on_name_conflict(error, context),
@@ -129,7 +134,7 @@ impl Workload {
         None
     }
 
-    /// Counts a failed attempt that certainly did not create a container.
+    /// Counts a failed attempt to start the workload that certainly did not create a container.
     pub(super) fn fail_before_create(&mut self, error: &EngineError, context: Context) {
         self.release_reserved_name();
         self.on_attempt_failed(Slot::Next, error, context);
@@ -152,7 +157,8 @@ impl Workload {
         self.postpone_until(context.now.instant + Millis(limits::HOST_PATH_POLL_INTERVAL_MS));
     }
 
-    /// Records that the container in `slot` is about to be started, and returns the engine call.
+    /// Records that the workload's container in the role `slot` is about to be started, and returns
+    /// the engine call to make.
     pub fn prepare_start(&mut self, slot: Slot, context: Context) -> Option<OperationKind> {
         let id = self.container_id(slot)?.clone();
         let manifest = self.manifest_of(slot).cloned();
@@ -166,14 +172,15 @@ impl Workload {
         Some(OperationKind::Start(id, manifest, update.map(Box::new)))
     }
 
-    /// Returns true if `details` shows that a start of the container in `slot` took effect. Engines
-    /// have been seen to report success without starting the container.
+    /// Returns true if `details` shows that starting the workload's container in the role `slot`
+    /// took effect. Engines have been seen to report success without starting the container.
     pub fn has_started(&self, slot: Slot, details: &ContainerDetails) -> bool {
         let run = self.container(slot).and_then(|container| container.run.as_ref());
         details.state.is_live() || details.started_at_ns != run.map_or(0, |run| run.started_at_ns)
     }
 
-    /// Handles a start call that reported success. `applied` has the limits that came with it.
+    /// Handles a container start that the engine reported as successful. `applied` has the resource
+    /// limits that were sent with the start.
     pub fn on_started(
         &mut self,
         slot: Slot,
@@ -198,11 +205,12 @@ impl Workload {
         }
     }
 
-    /// Handles a failed start of the container in `slot`.
+    /// Handles a failed start of the workload's container in the role `slot`.
     pub fn on_start_failed(&mut self, slot: Slot, error: &EngineError, context: Context) {
         match error.kind {
             kind if kind.is_result_unknown() => return self.inspect_later(slot, context),
-            // The failure must not count against a newer spec.
+            // The desired state changed during the container start, so the failure must not count
+            // against the newer spec.
             _ if self.is_superseded(slot) => return self.mark_stale(slot),
             EngineErrorKind::HostPath => return self.on_host_path_missing(error, context),
             // Host paths are checked before the start call, so they exist now.
@@ -228,8 +236,8 @@ impl Workload {
         self.on_attempt_failed(slot, error, context);
     }
 
-    /// Handles a pull, create or start that failed with a definite error for the container in
-    /// `slot`.
+    /// Handles an image pull, create or start that failed with a definite error for the workload's
+    /// container in the role `slot`.
     pub(super) fn on_attempt_failed(&mut self, slot: Slot, error: &EngineError, context: Context) {
         let recreates = self.recreates_same_revision();
         if slot == Slot::Next && self.needs_update() && !recreates {

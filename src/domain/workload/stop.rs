@@ -13,16 +13,16 @@ use crate::limits;
 pub struct StopState {
     /// When SIGKILL follows the stop signal that was sent to the container.
     pub deadline: Option<BootInstant>,
-    /// True if the latest stop was already in the record when it was planned, so its signal may
-    /// have been sent before.
+    /// True if the latest container stop was already in the workload's record when it was planned,
+    /// so its signal may have been sent before.
     pub(super) is_repeated: bool,
     /// The container run that was sent SIGKILL because it did not exit after its stop signal.
     killed: Option<StopRequest>,
-    /// Set while the record has a stop request for a container that should now keep running. An
-    /// exit before this time is attributed to that request.
+    /// Set while the workload's record has a leftover stop request for a container that should now
+    /// keep running. An exit before this time is attributed to that request.
     pub(super) unconfirmed_until: Option<BootInstant>,
-    /// When SIGKILL follows the stop signal sent to the previous container, which was started
-    /// outside the agent.
+    /// When SIGKILL follows the stop signal sent to the container kept for rollback, which was
+    /// started outside the agent.
     pub previous_deadline: Option<BootInstant>,
     /// A signal that a user requested and that has not been sent yet.
     pub pending_kill: Option<UserSignal>,
@@ -31,27 +31,30 @@ pub struct StopState {
 /// A signal that a user requested with `bargee kill`.
 #[derive(Debug)]
 pub struct UserSignal {
-    /// The task that reports whether the signal was sent.
+    /// The background task that reports to the user whether the requested signal was sent.
     pub task: TaskId,
     /// The signal to send to the container's main process, such as `SIGHUP`.
     pub signal: String,
 }
 
 impl Workload {
-    /// Returns the signals that were sent or requested, and their deadlines.
+    /// Returns the signals that were sent to or requested for the workload's containers, and when
+    /// SIGKILL follows.
     pub fn stop_state(&self) -> &StopState {
         &self.stop
     }
 
-    /// Returns the stop signal configured for the container in `slot`. The manifest's signal does
-    /// not apply to retired and previous containers, which may come from other revisions.
+    /// Returns the stop signal configured for the workload's container in the role `slot`. The
+    /// manifest's signal does not apply to containers that await removal or are kept for rollback,
+    /// which may come from older manifests.
     pub fn stop_signal(&self, slot: Slot) -> Option<&String> {
         let configured = self.record.manifest.spec.stop.signal.as_ref().filter(|_| slot.may_run());
         configured.or_else(|| self.details(slot)?.stop_signal.as_ref())
     }
 
-    /// Records that the stop signal is about to be sent to the container in `slot`, and returns the
-    /// container's ID. During a drain, `drain_grace` replaces the manifest's grace period.
+    /// Records that the stop signal is about to be sent to the workload's container in the role
+    /// `slot`, and returns the container's ID. While all workloads are being stopped (a drain),
+    /// `drain_grace` replaces the manifest's grace period.
     pub fn prepare_stop(
         &mut self,
         slot: Slot,
@@ -77,7 +80,8 @@ impl Workload {
         Some(id)
     }
 
-    /// Records that SIGKILL is about to be sent to the container in `slot`, and returns its ID.
+    /// Records that SIGKILL is about to be sent to the workload's container in the role `slot`, and
+    /// returns the container's ID.
     pub fn prepare_kill(&mut self, slot: Slot, now: BootInstant) -> Option<ContainerId> {
         let id = self.details(slot)?.id.clone();
         *self.stop_deadline_mut(slot) = Some(now + Millis(limits::KILL_RETRY_MS));
@@ -87,10 +91,12 @@ impl Workload {
         Some(id)
     }
 
-    /// Handles a failed attempt to send a stop signal or SIGKILL to the container in `slot`.
+    /// Handles a failed attempt to send a stop signal or SIGKILL to the workload's container in the
+    /// role `slot`.
     pub fn on_signal_failed(&mut self, slot: Slot, error: &EngineError, context: Context) {
         match error.kind {
-            // The container is no longer running. An inspect confirms that.
+            // The signal failed because the container is no longer running. Inspect it to confirm
+            // that.
             EngineErrorKind::ContainerNotFound | EngineErrorKind::Conflict => self.mark_stale(slot),
             _ => self.inspect_later(slot, context),
         }
@@ -115,7 +121,8 @@ impl Workload {
         }
     }
 
-    /// Shortens the grace periods of the stops in progress, so that they end by `latest`.
+    /// Shortens the grace periods of the workload's container stops in progress, so that they end
+    /// by `latest`.
     pub fn shorten_stops(&mut self, latest: BootInstant) {
         for slot in [Slot::Current, Slot::Retired, Slot::Previous] {
             let deadline = self.stop_deadline_mut(slot);
@@ -129,8 +136,8 @@ impl Workload {
         self.stop.deadline = None;
     }
 
-    /// Returns true if the record has a stop request for exactly the container run that was last
-    /// observed in `slot`.
+    /// Returns true if the workload's record has a stop request for exactly the last observed run
+    /// of its container in the role `slot`.
     pub fn stop_is_recorded(&self, slot: Slot) -> bool {
         let stop = self.record.requests.stop.as_ref().zip(self.details(slot));
         stop.is_some_and(|(stop, run)| {
@@ -149,10 +156,10 @@ impl Workload {
         self.stop.killed.is_some() && self.stop.killed == self.record.requests.stop
     }
 
-    /// Expires a stop request left by an agent that crashed during a drain or update, and whose
-    /// signal may never have been sent. An exit soon afterward is attributed to the request. If the
-    /// container outlasts the grace period, the request is dropped and a later exit counts
-    /// normally.
+    /// Expires a container stop request left by an agent that crashed while stopping all workloads
+    /// or during an update, and whose signal may never have been sent. An exit soon afterward is
+    /// attributed to the request. If the container outlasts the grace period, the request is
+    /// dropped and a later exit counts normally.
     pub(super) fn expire_unconfirmed_stop(&mut self, context: Context) {
         let still_running =
             self.stop_is_recorded(Slot::Current) && self.may_be_running(Slot::Current);

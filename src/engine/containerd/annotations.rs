@@ -37,7 +37,8 @@ pub(super) struct Annotations {
 }
 
 impl Annotations {
-    /// Encodes the values as a CRI annotation map.
+    /// Encodes the container's ports, image ID, stop signal, log limits and OCI patch as a CRI
+    /// annotation map.
     pub fn encode(&self) -> BTreeMap<String, String> {
         let ports: Vec<String> = self.ports.iter().map(format_port).collect();
         let ports = (!ports.is_empty()).then(|| ports.join(" "));
@@ -141,7 +142,8 @@ mod tests {
         }
     }
 
-    /// Existing containers carry these annotations, so their names must not change.
+    /// Existing containers carry the `bargee.*` annotations, so the annotation names must not
+    /// change.
     #[test]
     fn annotation_names_are_unchanged() {
         assert_eq!(PORTS, "bargee.ports");

@@ -27,11 +27,12 @@ const ENGINE_IDLE_CONNECTIONS: usize = 4;
 pub(super) struct Rpc<'a> {
     /// The operation as it appears in error messages, such as `create container`.
     pub call: &'static str,
-    /// The name or ID of the object that the call acts on, as it appears in error messages.
+    /// The name or ID of the container or image that the gRPC call acts on, as it appears in error
+    /// messages.
     pub object: &'a str,
     /// The gRPC path, in the form `/service/method`.
     pub method: &'static str,
-    /// Whether the call changes state, and so gets the longer write timeout.
+    /// Whether the gRPC call changes state in containerd, and so gets the longer write timeout.
     pub is_write: bool,
 }
 
@@ -40,17 +41,17 @@ pub(super) struct Rpc<'a> {
 const NAMESPACE: &str = "k8s.io";
 
 impl<'a> Rpc<'a> {
-    /// Describes a call that uses the short read timeout.
+    /// Describes a read-only gRPC call to containerd, which uses the short read timeout.
     pub fn read(call: &'static str, object: &'a str, method: &'static str) -> Self {
         Self { call, object, method, is_write: false }
     }
 
-    /// Describes a call that changes state and uses the longer write timeout.
+    /// Describes a gRPC call to containerd that changes state and uses the longer write timeout.
     pub fn write(call: &'static str, object: &'a str, method: &'static str) -> Self {
         Self { call, object, method, is_write: true }
     }
 
-    /// Builds an engine error that names this call and its object.
+    /// Builds an engine error that names this gRPC call and the object that it acts on.
     pub fn error(&self, kind: EngineErrorKind, message: impl Into<String>) -> EngineError {
         EngineError::new(kind, self.call, self.object, message)
     }
@@ -71,7 +72,7 @@ impl<'a> Rpc<'a> {
         self.error(kind, status.message)
     }
 
-    /// Builds the HTTP/2 request headers for this call.
+    /// Builds the HTTP/2 request headers for this gRPC call.
     fn request_head(&self, timeout: Option<Duration>) -> EngineResult<Request<()>> {
         let mut head = Request::post(format!("http://containerd{}", self.method))
             .header("content-type", "application/grpc")
@@ -96,7 +97,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Creates a client without connecting to the socket.
+    /// Creates a containerd client without connecting to its socket.
     pub fn new(socket: PathBuf, timeouts: Timeouts) -> Self {
         Self { socket, timeouts, cancel_set: CancelSet::default(), idle: Mutex::new(Vec::new()) }
     }
@@ -120,7 +121,8 @@ impl Client {
         self.call_with_timeout(rpc, message, timeout)
     }
 
-    /// Like [`Client::call`], for calls on which every error status is `Transient`.
+    /// Makes a unary gRPC call to containerd like [`Client::call`], and reports an error status as
+    /// a `Transient` engine error.
     pub fn request<R: Message + Default>(
         &self,
         rpc: &Rpc,
@@ -129,7 +131,7 @@ impl Client {
         self.call(rpc, message)?.map_err(|status| rpc.status_error(Transient, status))
     }
 
-    /// Like [`Client::call`], but with an explicit timeout.
+    /// Makes a unary gRPC call to containerd like [`Client::call`], but with an explicit timeout.
     pub fn call_with_timeout<R: Message + Default>(
         &self,
         rpc: &Rpc,

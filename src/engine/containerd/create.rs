@@ -140,7 +140,7 @@ fn create_error_kind(status: &Status) -> EngineErrorKind {
     match status.code {
         Code::InvalidArgument | Code::PermissionDenied => InvalidSpec,
         Code::AlreadyExists => NameConflict,
-        // The image was removed after the check that preceded this create.
+        // The image was removed between the check that it is present and the container create.
         Code::NotFound => ImageNotFound,
         // The CRI has no status code for a name conflict, so match the message
         // (containerd/pkg/registrar).
@@ -149,8 +149,8 @@ fn create_error_kind(status: &Status) -> EngineErrorKind {
     }
 }
 
-/// Classifies a failed start request. Returns `Ok` if the container is running anyway, because a
-/// concurrent request started it first.
+/// Classifies a failed request to start a container. Returns `Ok` if the container is running
+/// anyway, because a concurrent request started it first.
 fn handle_start_error(client: &Client, rpc: &Rpc, status: Status) -> EngineResult<()> {
     let current = client.container_status(rpc.object)?;
     if current.is_some_and(|current| current.state == cri::state::RUNNING) {

@@ -39,8 +39,8 @@ pub(super) struct Events {
     client: Arc<Client>,
     owners: Arc<OwnerCache>,
     stream: Stream,
-    /// Events that arrived while the reader was waiting for something else, and have not been
-    /// processed yet.
+    /// containerd events that arrived while waiting for the subscription or an exit to be
+    /// confirmed, and have not been processed yet.
     buffered: VecDeque<containerd::Envelope>,
     /// Exit events that the CRI's container status did not reflect in time. Each is delivered
     /// again, and is stored with its remaining number of repeats.
@@ -53,8 +53,8 @@ impl Containerd {
         load::delete_stale_lease(&self.client, &self.dirs);
         let rpc = Rpc::read("open the event stream", "", SUBSCRIBE);
         let connection = self.client.connect(&rpc)?;
-        // Register the socket before blocking, so that another thread can close a stream that is
-        // still being opened.
+        // Register the socket before blocking, so that another thread can close an event stream
+        // that is still being opened.
         if !self.events.lock().replace(EventSlot::Open(connection.shared_socket())) {
             return Err(rpc.error(Unreachable, "the agent is stopping"));
         }
@@ -103,7 +103,7 @@ impl Events {
             let timeout = self.client.timeouts.read;
             match self.stream.next(deadline_ms) {
                 Ok(Ok(Some(message))) => {
-                    // Skip an event that cannot be decoded.
+                    // Skip a containerd event that cannot be decoded.
                     let Ok(envelope) = decode(rpc, message) else { continue };
                     return Ok(Some(envelope));
                 }
@@ -207,7 +207,8 @@ fn parse_event(envelope: &containerd::Envelope) -> Option<(String, ContainerActi
         "/tasks/start" => ContainerAction::Started,
         "/tasks/exit" => {
             let exit = containerd::TaskExit::decode(value).ok()?;
-            // The exit of an exec process has a process ID that differs from the container ID.
+            // Only report the exit of the container's main process. In the exit event of an exec
+            // process, the process ID differs from the container ID.
             let is_main_process = exit.id == exit.container_id;
             return is_main_process.then_some((exit.container_id, ContainerAction::Died));
         }

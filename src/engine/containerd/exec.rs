@@ -43,7 +43,7 @@ pub(super) struct Exec {
     client: Arc<Client>,
     container: ContainerId,
     id: String,
-    /// The command's PID on the host, or 0 if the command was not started.
+    /// The host PID of the command executed in the container, or 0 if the command was not started.
     pid: u32,
     /// The reason why the command failed to start, kept until it has been returned as stderr
     /// output.
@@ -145,8 +145,8 @@ fn input_writer(
                 client.call::<()>(&rpc_for(RESIZE), &request)
             }
         };
-        // Ignore an error status: containerd only rejects these requests if the command has already
-        // exited.
+        // Ignore an error status: containerd only rejects closing stdin or resizing the terminal if
+        // the command has already exited.
         response.map(drop).map_err(io::Error::other)
     })
 }
@@ -221,8 +221,9 @@ impl Drop for FifoDir {
 }
 
 impl Exec {
-    /// Sends a task RPC about this exec process, with `wait` as the timeout. The default is the
-    /// short read timeout, because callers do not wait as long for a command as for a container.
+    /// Calls containerd's task service about this exec process, with `wait` as the timeout. The
+    /// default is the short read timeout, because callers do not wait as long for a command as for
+    /// a container.
     fn call<R: prost::Message + Default>(
         &self,
         method: &'static str,
@@ -310,7 +311,8 @@ impl exec::Exec for Exec {
 
 impl Drop for Exec {
     fn drop(&mut self) {
-        // Ignore errors: a caller that needs the result calls `kill` before dropping the command.
+        // Ignore errors from killing the exec process: a caller that needs the result calls `kill`
+        // before dropping it.
         let _ = exec::Exec::kill(self);
     }
 }

@@ -42,7 +42,7 @@ const LAYER_MEDIA_TYPE: &str = "application/vnd.docker.image.rootfs.diff.tar";
 /// containerd lease.
 static LOAD_LOCK: Mutex<()> = Mutex::new(());
 
-/// The entry for one image in an archive's `manifest.json`.
+/// The entry for one image in the `manifest.json` of a `docker save` archive.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct ArchiveManifest {
@@ -63,7 +63,8 @@ impl Containerd {
     /// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
     pub(crate) fn load_images(&self, archive: &mut dyn Read) -> EngineResult<Vec<String>> {
         let rpc = Rpc::write("load images", "", "/containerd.services.content.v1.Content/Write");
-        // Wait briefly for the lock, because `delete_stale_lease` also takes it for a short time.
+        // Wait briefly for the image load lock, because `delete_stale_lease` also takes it for a
+        // short time.
         let Some(_guard) = LOAD_LOCK.try_lock_for(Duration::from_millis(ENGINE_STATE_LAG_MS))
         else {
             return Err(rpc.error(Conflict, "another archive is being loaded; try again later"));
@@ -92,8 +93,8 @@ pub(super) fn delete_stale_lease(client: &Client, dirs: &StateDirs) {
 /// collection. An agent always uses the same lease name, so that it finds the lease after a crash.
 fn delete_lease(client: &Client, name: &str) {
     let rpc = Rpc::write("load images", "", "/containerd.services.leases.v1.Leases/Delete");
-    // Ignore errors: the lease may not exist, and one that remains is deleted on the next
-    // reconnect or image load.
+    // Ignore errors: the containerd lease may not exist, and one that remains is deleted on the
+    // next reconnect or image load.
     let _ = client.call::<()>(&rpc, &containerd::Lease { id: name.to_owned(), sync: true });
 }
 
@@ -102,7 +103,8 @@ struct ArchiveLoader<'a> {
     client: &'a Client,
     rpc: Rpc<'a>,
     lease: &'a str,
-    /// The number of blobs written so far, used to give each write a unique reference.
+    /// The number of blobs written to containerd so far during the image load, used to give each
+    /// write a unique reference.
     blob_count: usize,
 }
 
@@ -163,8 +165,8 @@ impl ArchiveLoader<'_> {
         let config = blob(&image.config)?;
         let layers = image.layers.iter().map(blob).collect::<Result<Vec<_>, _>>()?;
         let manifest = manifest(&config, &layers).to_string();
-        // These labels keep the config and layers from being garbage collected after the lease is
-        // deleted.
+        // containerd's `gc.ref` labels on the image manifest keep the config and layers from being
+        // garbage collected after the image load's lease is deleted.
         let referenced = [&config].into_iter().chain(&layers).enumerate();
         let gc_labels = referenced
             .map(|(n, blob)| (format!("containerd.io/gc.ref.content.{n}"), blob.digest.clone()));
@@ -243,7 +245,8 @@ impl ArchiveLoader<'_> {
                     request.offset = response.offset;
                     blob.digest = response.digest;
                 }
-                // The content store already has this blob, from another image or an earlier load.
+                // containerd's content store already has the uploaded blob, from another image or
+                // an earlier image load.
                 Err(status) if length == 0 && status.code == Code::AlreadyExists => {}
                 Err(status) => return Err(self.rpc.status_error(Transient, status)),
             }

@@ -16,7 +16,8 @@ use crate::domain::runtime::EngineErrorKind;
 
 const REOPEN: &str = "/runtime.v1.RuntimeService/ReopenContainerLog";
 
-/// Held while log files are renamed or opened, so that a reader sees each file exactly once.
+/// A lock that is held while container log files are rotated or opened, so that a reader sees each
+/// file exactly once.
 static RENAME_LOCK: Mutex<()> = Mutex::new(());
 
 /// Rotates the log of each running container that has reached its size limit. A failed rotation is
@@ -31,12 +32,13 @@ pub(super) fn rotate(client: &Client, dirs: &StateDirs, containers: &[cri::Conta
         let size = fs::metadata(dir.join(LOG_FILE)).map_or(0, |file| file.len());
         if size >= limit {
             let reopen = || {
-                // Reopening a log involves only containerd itself, so the short read timeout is
-                // enough.
+                // Reopening a container's log involves only containerd itself, so the short timeout
+                // for read-only calls is enough.
                 let rpc = Rpc::read("reopen the log of", &container.id, REOPEN);
                 client.call_by_id(&rpc, |_| EngineErrorKind::Transient).is_ok()
             };
-            // Ignore disk errors here. They are reported by the operations that need the disk.
+            // Ignore disk errors during log rotation. They are reported by the operations that need
+            // the disk.
             let _ = rotate_files(&dir, files, reopen);
         }
     }
@@ -94,7 +96,7 @@ mod tests {
         dir
     }
 
-    /// Returns the name and contents of each file in the directory, sorted by name.
+    /// Returns the name and contents of each file in the temporary log directory, sorted by name.
     fn read_files(dir: &tempfile::TempDir) -> Vec<(String, String)> {
         let entries = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap());
         let mut files: Vec<_> = entries

@@ -155,9 +155,9 @@ impl OwnerCache {
         self.0.lock().insert(id.to_string(), Some(uid.clone()));
     }
 
-    /// Replaces the cache with the owners from a full container list. Other entries are dropped:
-    /// those containers are removed, foreign or newer than the list, and are looked up again when
-    /// needed.
+    /// Replaces the cache of which workload owns each container with the owners from a full
+    /// container list. Other entries are dropped: those containers are removed, not bargee's or
+    /// newer than the list, and are looked up again when needed.
     fn replace_all(&self, listed: &[ContainerSummary]) {
         let ours =
             listed.iter().map(|summary| (summary.id.to_string(), Some(summary.labels.uid.clone())));

@@ -94,8 +94,8 @@ fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> EngineResult
             continue;
         };
         match container.map(|item| item.state) {
-            // The first container to start gets the port. A created container that loses its
-            // sandbox here finds that out when it is started.
+            // The first container to start gets the host port. A created container whose sandbox is
+            // stopped to free the port finds that out when it is started.
             None | Some(state::CREATED | state::EXITED) => {
                 remove::stop_sandbox(client, &sandbox.id)?;
             }

@@ -42,7 +42,8 @@ impl Containerd {
         let timeout = self.client.timeouts.stall;
         let connection = self.client.connect(&rpc)?;
         let shared_socket = connection.shared_socket();
-        // The pull has its own connection, and closing that connection cancels the pull.
+        // The image pull has its own connection to containerd, and closing that connection cancels
+        // the pull.
         if !cancel.begin(move || shared_socket.cancel()) {
             return Err(rpc.error(Transient, "the pull was canceled"));
         }

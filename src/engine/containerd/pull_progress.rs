@@ -23,12 +23,13 @@ const LIST_SNAPSHOTS: &str = "/containerd.services.snapshots.v1.Snapshots/List";
 pub(super) struct ProgressTracker {
     /// The registry and repository from which the image is pulled.
     origin: Origin,
-    /// The current and finished writes to containerd's content store, keyed by ingest reference.
+    /// The current and finished blob downloads into containerd's content store, keyed by
+    /// containerd's reference for each.
     blobs: BTreeMap<String, BlobProgress>,
     /// The boot-clock time in milliseconds at which all started downloads were complete. From then
     /// on containerd is unpacking the image, and no progress can be observed.
     unpacking_since_ms: Option<u64>,
-    /// The boot-clock time in milliseconds at which the pull last made progress.
+    /// The boot-clock time in milliseconds at which the image pull last made progress.
     pub last_progress_ms: u64,
 }
 
@@ -41,7 +42,8 @@ struct Origin {
 /// The download progress of one layer or other blob, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct BlobProgress {
-    /// Whether the blob belongs to the image being tracked, and not to a concurrent pull.
+    /// Whether the downloaded blob belongs to the image whose pull is being tracked, and not to a
+    /// concurrent pull.
     is_ours: bool,
     done: u64,
     total: u64,
@@ -50,7 +52,8 @@ struct BlobProgress {
 impl ProgressTracker {
     /// Starts tracking a pull of `image`.
     pub fn new(image: &str) -> Self {
-        // containerd's source label has the registry's host name without the port or IPv6 brackets.
+        // containerd's `distribution.source` label on pulled content has the registry's host name
+        // without the port or IPv6 brackets.
         let host = host_of(image);
         let is_port = |end: &str| end.bytes().all(|byte| byte.is_ascii_digit());
         let name = host.rsplit_once(':').filter(|(_, end)| is_port(end)).map_or(host, |(n, _)| n);
@@ -71,8 +74,8 @@ impl ProgressTracker {
         })
     }
 
-    /// Queries containerd and returns true if the pull has made progress. A failed query counts as
-    /// no progress.
+    /// Queries containerd and returns true if the image pull has made progress. A failed query
+    /// counts as no progress.
     pub fn poll(&mut self, client: &Client) -> bool {
         let progressed = self.query(client).unwrap_or(false);
         if progressed {
@@ -89,16 +92,17 @@ impl ProgressTracker {
             true => list_content(client, &self.origin.label)?,
             false => Vec::new(),
         };
-        // An earlier attempt may have downloaded everything, so that only unpacking remains.
+        // An earlier attempt to pull the image may have downloaded all layers, so that only
+        // unpacking remains.
         let unpacking = self.totals().total_bytes == 0 && is_unpacking(client).unwrap_or(false);
         Ok(self.update(&statuses, &registry_content, unpacking, clock::boot_ms()))
     }
 
-    /// Updates the pull's progress from containerd's current ingests, and returns true if it
-    /// advanced. Unpacking counts as progress for a limited time.
+    /// Updates an image pull's progress from containerd's blob downloads in progress (`ingests`),
+    /// and returns true if it advanced. Unpacking counts as progress for a limited time.
     ///
     /// `registry_content` is the stored content from the image's registry, and is only needed if
-    /// there is a new ingest. `unpacking` means that nothing of this image was downloaded yet and
+    /// there is a new download. `unpacking` means that nothing of this image was downloaded yet and
     /// some image is being unpacked.
     fn update(
         &mut self,
@@ -137,8 +141,9 @@ impl ProgressTracker {
 }
 
 impl Origin {
-    /// Returns true if a manifest from this repository refers to the blob that is being written as
-    /// `ingest`. An ingest's reference ends with the blob's digest.
+    /// Returns true if an image manifest from the repository being pulled refers to the blob that
+    /// containerd is downloading under the reference `ingest`. That reference ends with the blob's
+    /// digest.
     fn owns_ingest(&self, ingest: &str, registry_content: &[containerd::Content]) -> bool {
         let is_listed = |all: &String| all.split(',').any(|name| name == self.repository);
         let is_from_repository =
@@ -228,7 +233,7 @@ mod tests {
         assert!(progress.update(&[ingest("a", 1, 10), ingest("b", 5, 0)], &manifests(), false, 1));
         assert_eq!(totals(&progress), (6, 15));
         assert!(!progress.update(&[ingest("a", 1, 10), ingest("b", 5, 0)], &[], false, 2));
-        // The finished layer still counts toward the totals.
+        // A layer whose download has finished still counts toward the pull's byte totals.
         assert!(progress.update(&[ingest("a", 2, 10)], &[], false, 3));
         assert_eq!(totals(&progress), (7, 15));
         assert!(progress.update(&[], &[], false, 4));

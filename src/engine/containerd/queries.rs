@@ -60,8 +60,8 @@ impl Client {
             instance.map(|name| cri::PodSandboxFilter { label_selector: name_selector(name) });
         let request = cri::ListPodSandboxRequest { filter };
         let mut all = self.request::<cri::ListPodSandboxResponse>(&rpc, &request)?.items;
-        // Check the name too, because another client may have created a sandbox with a copy of
-        // bargee's labels.
+        // Check the sandbox's name as well as its labels, because another client may have created a
+        // sandbox with a copy of bargee's labels.
         let name_of =
             |sandbox: &cri::PodSandbox| sandbox.metadata.as_ref().map(|data| data.name.clone());
         all.retain(|sandbox| instance.is_none_or(|name| name_of(sandbox).as_deref() == Some(name)));
@@ -170,7 +170,7 @@ impl Client {
     }
 }
 
-/// Converts a `NotFound` status to `None`, and any other error status to a transient error.
+/// Converts a gRPC `NotFound` status to `None`, and any other error status to a transient error.
 fn not_found_as_none<R>(rpc: &Rpc, response: Result<R, Status>) -> EngineResult<Option<R>> {
     match response {
         Ok(response) => Ok(Some(response)),

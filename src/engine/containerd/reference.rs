@@ -9,7 +9,7 @@ pub(super) fn validation_error(image: &str) -> Option<String> {
     let (rest, digest) = image.split_once('@').unzip();
     let rest = rest.unwrap_or(image);
     let (name, tag) = match rest.rsplit_once(':') {
-        // A colon before the last slash belongs to the registry's port.
+        // In an image reference, a colon before the last slash belongs to the registry's port.
         Some((name, tag)) if !tag.contains('/') => (name, Some(tag)),
         _ => (rest, None),
     };

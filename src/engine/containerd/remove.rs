@@ -24,7 +24,8 @@ impl Containerd {
     /// Sends a signal through containerd's native task service. The CRI cannot do this: its
     /// `StopContainer` chooses the signal itself and follows it with SIGKILL after a timeout.
     pub(crate) fn signal(&self, id: &ContainerId, signal: &str) -> EngineResult<()> {
-        // containerd sends the signal immediately, so the short read timeout is enough.
+        // containerd sends the signal immediately, so the short timeout for read-only calls is
+        // enough.
         let rpc = Rpc::read("signal container", id.as_str(), KILL);
         let Some(signal) = signal::number(signal) else {
             return Err(rpc.error(InvalidSpec, format!("unknown signal {signal}")));
@@ -35,8 +36,8 @@ impl Containerd {
         };
         let kind = match status.code {
             Code::InvalidArgument => InvalidSpec,
-            // containerd returns these codes both for a missing process and for a missing
-            // container, so check whether the container exists.
+            // containerd returns `NotFound` or `FailedPrecondition` both for a missing process and
+            // for a missing container, so check whether the container exists.
             Code::NotFound | Code::FailedPrecondition => {
                 let exists = self.client.verbose_status(id.as_str())?.is_some();
                 if exists { Conflict } else { ContainerNotFound }

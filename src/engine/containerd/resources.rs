@@ -82,8 +82,8 @@ impl Containerd {
     ) -> EngineResult<()> {
         let method = "/runtime.v1.RuntimeService/UpdateContainerResources";
         let rpc = Rpc::write("limit container", id.as_str(), method);
-        // Patch the OCI spec first. The CRI update preserves the fields that it does not know, and
-        // passes the whole spec to the runtime.
+        // Patch the container's OCI spec before the CRI resource update. That update preserves the
+        // fields that the CRI does not know, and passes the whole spec to the runtime.
         if let Some(patch) = oci_spec_patch(limits) {
             runtime_spec::apply_patch(&self.client, &rpc, &patch)?;
         }

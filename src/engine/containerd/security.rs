@@ -57,7 +57,7 @@ pub(super) fn container_security_context(
         }),
         privileged: security.privileged,
         namespace_options: Some(namespaces(spec)),
-        // containerd parses this field as `user:group` and also accepts numeric IDs
+        // containerd parses `run_as_username` as `user:group` and also accepts numeric IDs
         // (containerd/pkg/cri/server/container_create.go, generateUserString).
         run_as_username: spec.user.clone().unwrap_or_default(),
         readonly_rootfs: security.read_only,

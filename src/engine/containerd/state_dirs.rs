@@ -26,7 +26,8 @@ pub(super) struct StateDirs {
 }
 
 impl StateDirs {
-    /// Uses the `logs` and `volumes` subdirectories of `data_dir`.
+    /// Keeps container logs and named volumes in the `logs` and `volumes` subdirectories of
+    /// `data_dir`, without creating them yet.
     pub fn new(data_dir: &Path) -> Self {
         Self { logs: data_dir.join("logs"), volumes: data_dir.join("volumes") }
     }
@@ -75,8 +76,9 @@ impl StateDirs {
         for entry in fs::read_dir(&self.logs).into_iter().flatten().flatten() {
             let name = entry.file_name();
             let Some(name) = name.to_str().filter(|name| !names.contains(name)) else { continue };
-            // This uses the wall clock, which can jump. At worst that removes the log directory of
-            // a container that is being created, and the directory is created again.
+            // The age of a log directory is measured on the wall clock, which can jump. At worst
+            // that removes the log directory of a container that is being created, and the
+            // directory is created again.
             let changed_ms =
                 entry.metadata().map_or(i64::MAX, |meta| meta.mtime()).saturating_mul(1_000);
             let now_ms = i64::try_from(clock::wall_ms()).unwrap_or(0);
@@ -153,8 +155,8 @@ impl StateDirs {
     fn rename_and_delete(&self, name: &str) -> io::Result<()> {
         for entry in fs::read_dir(&self.volumes)?.flatten() {
             if entry.file_name().to_str().is_some_and(|name| name.starts_with(DISCARDED_PREFIX)) {
-                // Ignore errors: a leftover directory is harmless, and the next volume removal
-                // tries again.
+                // Ignore errors: a partly deleted volume directory is harmless, and the next volume
+                // removal tries again.
                 let _ = fs::remove_dir_all(entry.path());
             }
         }

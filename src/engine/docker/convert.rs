@@ -139,7 +139,8 @@ mod tests {
             ("removing", ContainerState::Removing),
             ("exited", ContainerState::Exited),
             ("dead", ContainerState::Dead),
-            // The remaining states exist only in Podman.
+            // `configured`, `initialized` and `stopped` are container states that exist only in
+            // Podman.
             ("configured", ContainerState::Created),
             ("initialized", ContainerState::Created),
             ("stopped", ContainerState::Exited),

@@ -28,7 +28,8 @@ pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck
         "Labels": new.labels,
         "ExposedPorts": exposed_ports,
         "StopSignal": spec.stop.signal,
-        // The grace period in seconds that applies when the engine itself shuts down.
+        // `StopTimeout` is the container's grace period in seconds, which applies when the engine
+        // itself shuts down.
         "StopTimeout": spec.stop.grace.0.div_ceil(1_000),
         "Healthcheck": health_check.map(health::request_field),
         "HostConfig": host_config(new, spec),
@@ -41,7 +42,7 @@ fn host_config(new: &NewContainer, spec: &Spec) -> Value {
     config["PortBindings"] = json!(port_bindings(&spec.ports));
     config["Mounts"] = spec.mounts.iter().map(|mount| wire_mount(new, mount)).collect();
     config["NetworkMode"] = network_mode(new, spec).into();
-    // bargee restarts containers itself.
+    // Disable the engine's restart policy, because bargee restarts containers itself.
     config["RestartPolicy"] = json!({"Name": "no"});
     config["LogConfig"] = log_config(&spec.log);
     for (name, value) in security::host_config_fields(&spec.security_context) {
@@ -74,8 +75,8 @@ fn port_bindings(ports: &[Port]) -> BTreeMap<String, Vec<HostPort>> {
     bindings
 }
 
-/// Returns an entry of `HostConfig.Mounts`. This form fails if a bind source is missing, whereas
-/// the older `Binds` form creates the source.
+/// Returns an entry of Docker's `HostConfig.Mounts`. With `Mounts`, Docker fails if a bind source
+/// is missing, whereas with the older `Binds` field it creates the source.
 fn wire_mount(new: &NewContainer, mount: &Mount) -> Value {
     let mut entry = match &mount.source {
         MountSource::Host { path, .. } => json!({"Type": "bind", "Source": path}),
@@ -100,14 +101,15 @@ pub(super) fn shared_resource_labels(labels: &BTreeMap<String, String>) -> BTree
 fn log_config(log: &LogSpec) -> Value {
     let driver = if log.driver.is_empty() { "json-file" } else { &log.driver };
     let mut config = BTreeMap::new();
-    // Other log drivers store nothing on the device and reject these options.
+    // Log drivers other than `json-file` and `local` store nothing on the device and reject
+    // `max-size` and `max-file`.
     if matches!(driver, "json-file" | "local") {
         config.insert("max-size", log.max_size_bytes.to_string());
         config.insert("max-file", log.max_files.to_string());
     }
     if driver == "local" && log.max_files == 1 {
-        // The `local` driver compresses rotated files by default, and fails to start if there can
-        // be none.
+        // Docker's `local` log driver compresses rotated files by default, and fails to start if
+        // `max-file` allows none.
         config.insert("compress", "false".to_owned());
     }
     json!({"Type": driver, "Config": config})

@@ -34,7 +34,7 @@ impl EventStream for Events {
     }
 }
 
-/// Parses one line of the event stream. Returns `None` for irrelevant or malformed events.
+/// Parses one line of Docker's event stream. Returns `None` for irrelevant or malformed events.
 pub(super) fn parse_event(line: &[u8]) -> Option<ContainerEvent> {
     let line: EventLine = serde_json::from_slice(line).ok()?;
     if line.kind != "container" {
@@ -58,8 +58,8 @@ fn parse_action(action: &str) -> Option<ContainerAction> {
         "destroy" | "remove" => Some(ContainerAction::Removed),
         "oom" => Some(ContainerAction::OutOfMemory),
         "pause" | "unpause" | "update" | "rename" => Some(ContainerAction::Changed),
-        // The action looks like `health_status: healthy`. The current health is read by inspecting
-        // the container.
+        // A health event's action looks like `health_status: healthy`. The current health is read
+        // by inspecting the container.
         other if other.starts_with("health_status") => Some(ContainerAction::Changed),
         _ => None,
     }

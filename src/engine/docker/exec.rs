@@ -39,10 +39,10 @@ const ERRORS: ErrorKinds = &[(400, InvalidSpec), (404, ContainerNotFound), (409,
 struct ExecState {
     #[serde(default)]
     running: bool,
-    /// The command's exit code, or null while it is running.
+    /// The exec command's exit code, or null while it is running.
     exit_code: Option<i32>,
-    /// The command's PID on the host. It is 0 if the command has not started and, on Podman, also
-    /// after it has exited.
+    /// The exec command's PID on the host. It is 0 if the command has not started and, on Podman,
+    /// also after it has exited.
     #[serde(default)]
     pid: u32,
 }
@@ -61,13 +61,13 @@ pub(super) struct Exec {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ExecPhase {
-    /// The command has not written any output yet.
+    /// The exec command has not written any output yet.
     NoOutputYet,
-    /// The command has written output, and its output is still open.
+    /// The exec command has written output, and its output is still open.
     Streaming,
-    /// The command failed to start, and is reported with this exit code.
+    /// The exec command failed to start, and is reported with this exit code.
     FailedToStart(i32),
-    /// The command's output has closed, but the command may still be running.
+    /// The exec command's output has closed, but the command may still be running.
     OutputClosed,
     Finished,
 }
@@ -90,15 +90,16 @@ pub(super) fn start(
         "DetachKeys": DETACH_KEYS,
         "Cmd": command,
     });
-    // Use the short read timeout, because callers do not wait as long for a command as for a
-    // container.
+    // Create the exec with the short timeout for read-only calls, because callers do not wait as
+    // long for a command as for a container.
     let request = ApiRequest::post(CALL, container.as_str(), target).json(create);
     let request = request.with_timeout_class(TimeoutClass::Read);
     let created: IdResponse =
         transport.call(&request)?.check(&request, &[201], ERRORS)?.json(&request)?;
     let target = format!("/exec/{}/start", url::escape(&created.id));
     let (rows, columns) = attach.terminal.map(|size| (size.rows, size.columns)).unzip();
-    // Docker 23 and later take the initial size as `ConsoleSize`, and Podman as `h` and `w`.
+    // Docker 23 and later take the initial terminal size as `ConsoleSize`, and Podman as `h` and
+    // `w`.
     let size = rows.zip(columns);
     let start = json!({"Detach": false, "Tty": tty, "ConsoleSize": size, "h": rows, "w": columns});
     let request = ApiRequest::post(CALL, container.as_str(), target).json(start);
@@ -115,7 +116,7 @@ pub(super) fn start(
         exec.wait_for_process()?;
     }
     if let Some(size) = attach.terminal {
-        // Ignore errors: the command may have exited already.
+        // Ignore errors from resizing the terminal: the exec command may have exited already.
         let _ = resize(transport, &exec.id, size);
     }
     Ok(exec)
@@ -158,7 +159,8 @@ impl Exec {
                 count.map(|count| (count > 0).then_some((stdcopy::OUT, count)))
             }
         };
-        // A connection reset here means that the command exited without reading all of its input.
+        // A connection reset while reading an exec command's output means that the command exited
+        // without reading all of its input.
         let is_reset = matches!(&read, Err(error) if error.kind() == ConnectionReset);
         if is_reset && self.attach.has_input { Ok(None) } else { read }
     }
@@ -250,7 +252,8 @@ impl exec::Exec for Exec {
         }
         let (transport, id) = (Arc::clone(&self.transport), self.id.clone());
         let mut stream = self.stream().try_clone().ok()?;
-        // Writes have no timeout, because the command may take arbitrarily long to read its input.
+        // Writes to an exec command's stdin have no timeout, because the command may take
+        // arbitrarily long to read its input.
         stream.set_write_timeout(None).ok()?;
         Some(Box::new(move |input| match input {
             Input::Bytes(bytes) => stream.write_all(&bytes),
@@ -280,9 +283,10 @@ impl exec::Exec for Exec {
 
 impl Drop for Exec {
     fn drop(&mut self) {
-        // Ignore errors: a caller that needs the result calls `kill` before dropping the command.
+        // Ignore errors from killing the exec command: a caller that needs the result calls `kill`
+        // before dropping it.
         let _ = exec::Exec::kill(self);
-        // Shut the socket down explicitly, because the stdin writer holds a clone of it.
+        // Shut the exec's socket down explicitly, because the stdin writer holds a clone of it.
         let _ = self.stream().shutdown(Shutdown::Both);
     }
 }

@@ -85,8 +85,8 @@ impl Docker {
     /// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
     pub(crate) fn load_images(&self, archive: &mut dyn Read) -> EngineResult<Vec<String>> {
         let request = ApiRequest::post("load images", "", "/images/load?quiet=1");
-        // Check the archive format here, because the engine reports an invalid archive like an
-        // internal error.
+        // Check the image archive's format before uploading it, because the engine reports an
+        // invalid archive like an internal error.
         let mut header = Vec::new();
         if let Err(error) = archive.take(TAR_BLOCK_BYTES).read_to_end(&mut header) {
             return Err(request.error(InvalidSpec, format!("the upload was interrupted: {error}")));
@@ -97,8 +97,8 @@ impl Docker {
         }
         let reply = self.transport.upload(&request, &mut header.as_slice().chain(archive))?;
         let reply = reply.check(&request, &[200], &[])?;
-        // Docker sends status 200 before it reads the archive, so errors appear in the response
-        // body.
+        // Docker sends status 200 before it reads the uploaded image archive, so errors appear in
+        // the response body.
         let lines = reply.body.split(|byte| *byte == b'\n');
         let lines = lines.filter_map(|line| serde_json::from_slice::<PullLine>(line).ok());
         let mut names = Vec::new();
@@ -160,8 +160,8 @@ fn may_be_archive(header: &[u8]) -> bool {
         || compression_magics.iter().any(|magic| header.starts_with(magic))
 }
 
-/// Extracts the image names or IDs from a `Loaded image` line of the load response, which has no
-/// structured field for them. Podman lists all names on one line.
+/// Extracts the image names or IDs from a `Loaded image` line of Docker's image load response,
+/// which has no structured field for them. Podman lists all names on one line.
 fn loaded_images(line: &str) -> impl Iterator<Item = String> {
     let names =
         ["Loaded image: ", "Loaded image ID: "].iter().find_map(|prefix| line.strip_prefix(prefix));

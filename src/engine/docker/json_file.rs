@@ -61,8 +61,8 @@ fn open_files(newest: &Path) -> Vec<File> {
     files
 }
 
-/// Converts one line of a `json-file` log to a stream frame. A malformed line, such as one cut off
-/// by a power failure, is skipped.
+/// Converts one line of a `json-file` log to a frame of Docker's multiplexed stdout and stderr
+/// stream. A malformed line, such as one cut off by a power failure, is skipped.
 fn encode_line(line: &[u8], with_timestamps: bool, out: &mut VecDeque<u8>) {
     #[derive(Deserialize)]
     struct Line<'a> {

@@ -4,7 +4,8 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use crate::limits::ENGINE_LINE_BYTES;
 
-/// The buffer capacity in bytes that is retained between lines.
+/// The capacity in bytes that the line reader's buffer keeps between lines, so that one long line
+/// does not hold memory.
 const RETAINED_BYTES: usize = 8 << 10;
 
 /// Reads a stream line by line, skipping lines that exceed the maximum length.
@@ -12,7 +13,8 @@ const RETAINED_BYTES: usize = 8 << 10;
 pub(super) struct Lines<R> {
     reader: BufReader<R>,
     line: Vec<u8>,
-    /// Whether `line` has been returned. If not, it holds the part of a line read before an error.
+    /// Whether the buffered line has been returned to the caller. If not, the buffer holds the part
+    /// of a line read before an error.
     is_returned: bool,
     /// Whether the rest of a line that is too long is being skipped.
     is_skipping: bool,
@@ -88,7 +90,7 @@ mod tests {
         assert!(lines.line.capacity() <= RETAINED_BYTES);
     }
 
-    /// Times out once, and is then at its end.
+    /// A test reader that fails once with a timeout, and then reports the end of the stream.
     struct TimeoutOnce(bool);
 
     impl Read for TimeoutOnce {

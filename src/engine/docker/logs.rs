@@ -20,7 +20,8 @@ pub(super) struct Log {
     id: ContainerId,
     options: LogOptions,
     with_timestamps: bool,
-    /// A dedicated HTTP client, so that the stream can be canceled without affecting others.
+    /// A dedicated HTTP client, so that the log stream can be canceled without affecting other
+    /// requests.
     connection: Arc<Agent>,
     frames: Option<BodyReader<'static>>,
 }
@@ -42,8 +43,8 @@ impl Log {
         Self { transport, id, options, with_timestamps, connection, frames: None }
     }
 
-    /// Sends the logs request and returns the response body. Fails with `ContainerNotFound` if the
-    /// container does not exist.
+    /// Sends the container logs request to Docker and returns the response body. Fails with
+    /// `ContainerNotFound` if the container does not exist.
     pub fn open(&mut self) -> EngineResult<&mut BodyReader<'static>> {
         let tail = self.options.tail.map_or("all".to_owned(), |lines| lines.to_string());
         let target = format!(

@@ -105,9 +105,9 @@ impl Docker {
             // `/info` may be blocked, for example by a socket proxy that allows only some
             // endpoints.
             Ok(_) => Ok(None),
-            // Treat a timeout as an unknown identity, because all other work waits for this call.
-            // Engines have been seen to hang only in `/info`, where they query all plugins and
-            // drivers.
+            // Treat a timeout of `/info` as an unknown engine identity, because all other work
+            // waits for this call. Engines have been seen to hang only in `/info`, where they query
+            // all plugins and drivers.
             Err(error) if error.kind == Timeout => Ok(None),
             Err(error) => Err(error),
         }
@@ -122,14 +122,15 @@ impl Docker {
     }
 
     pub(super) fn inspect(&self, name_or_id: &str) -> EngineResult<Option<ContainerDetails>> {
-        // Once the exit is reported, the agent may start another container on the same ports.
+        // Wait for Podman to release an exited container's host ports, because once the exit is
+        // reported the agent may start another container on the same ports.
         let container = self.inspect_after_cleanup(name_or_id, podman::awaits_port_cleanup)?;
         let Some(container) = container else { return Ok(None) };
         let invalid_response =
             |message| EngineError::new(InvalidResponse, "inspect container", name_or_id, message);
         let details = convert::container_details(container).map_err(invalid_response)?;
-        // Check that the exit was not caused by Docker shutting down. Podman needs no check,
-        // because its containers keep running when it stops.
+        // Check that the container's exit was not caused by Docker shutting down. Podman needs no
+        // check, because its containers keep running when it stops.
         if details.state == ContainerState::Exited && !self.is_podman() {
             self.transport.check_accepts_connections()?;
         }
@@ -146,8 +147,9 @@ impl Docker {
         Ok(Environment { variables, secret_names: config.labels.remove(label::SECRETS) })
     }
 
-    /// Inspects a container until `awaits_cleanup` is false for it. The wait is short because it
-    /// occupies a worker, and a Podman cleanup process that was killed never finishes.
+    /// Inspects a container repeatedly until `awaits_cleanup` says that Podman has cleaned up after
+    /// its exit. The wait is short because it occupies a worker, and a Podman cleanup process that
+    /// was killed never finishes.
     fn inspect_after_cleanup(
         &self,
         name_or_id: &str,
@@ -195,8 +197,8 @@ impl Docker {
             ensure_network()?;
             reply = self.transport.call(&request)?;
         }
-        // On create, 404 always means a missing image. Docker only reports a missing network at
-        // start.
+        // On container create, status 404 always means a missing image. Docker only reports a
+        // missing network at start.
         let errors =
             [(400, InvalidSpec), (403, InvalidSpec), (404, ImageNotFound), (409, NameConflict)];
         let created: wire::IdResponse = reply.check(&request, &[201], &errors)?.json(&request)?;
@@ -208,8 +210,8 @@ impl Docker {
         let request = ApiRequest::post("start container", id.as_str(), target);
         let mut reply = self.call_restoring_network(&request)?;
         if reply.status == 404 {
-            // Either the container or its network is missing. `docker network prune` removes
-            // networks whose containers are all stopped.
+            // On container start, status 404 means that either the container or its network is
+            // missing. `docker network prune` removes networks whose containers are all stopped.
             let Some(container) = self.transport.inspect(id.as_str())? else {
                 return Err(reply.to_error(ContainerNotFound, &request));
             };
@@ -218,10 +220,11 @@ impl Docker {
                 reply = self.transport.call(&request)?;
             }
         } else if reply.status == 400 && self.deduplicate_network(id).unwrap_or(false) {
-            // The network name was ambiguous.
+            // The start failed because several networks had the same name. The duplicates are
+            // removed now, so retry.
             reply = self.transport.call(&request)?;
         }
-        // 304 means that the container is already running.
+        // On container start, status 304 means that the container is already running.
         let errors = [(400, InvalidSpec), (403, InvalidSpec), (409, Conflict)];
         reply.check(&request, &[204, 304], &errors).map(drop)
     }
@@ -277,8 +280,8 @@ impl Docker {
         let request = ApiRequest::get("open the event stream", "", target)
             .with_timeout_class(TimeoutClass::Stream);
         let agent = self.transport.dedicated_agent();
-        // Register the HTTP client before connecting, so that another thread can close a stream
-        // that is still being opened.
+        // Register the HTTP client before connecting, so that another thread can close an event
+        // stream that is still being opened.
         if !self.events.lock().replace(EventSlot::Open(Arc::new(agent.clone()))) {
             return Err(request.error(Unreachable, "the agent is stopping"));
         }

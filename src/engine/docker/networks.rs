@@ -50,7 +50,8 @@ impl Networks {
         Ok(())
     }
 
-    /// Clears the cache, so that each network is checked with the engine on its next use.
+    /// Clears the cache of networks that are known to exist, so that each network is checked with
+    /// the engine on its next use.
     pub fn clear_cache(&self) {
         self.0.lock().clear();
     }
@@ -58,8 +59,8 @@ impl Networks {
     /// Removes a network. Also succeeds if the network does not exist, or is in use and therefore
     /// kept.
     pub fn remove(&self, transport: &Transport, name: &str) -> EngineResult<()> {
-        // Hold the lock during the removal, so that no other worker finds the network in the cache
-        // meanwhile.
+        // Hold the network cache's lock during the removal, so that no other worker finds the
+        // network in the cache meanwhile.
         let mut known = self.0.lock();
         known.remove(name);
         let request = ApiRequest::delete("remove network", name, url::network(name));
@@ -110,7 +111,7 @@ impl Networks {
         self.restore(transport, name, container)?;
         let endpoint = container.network_settings.networks.get(name);
         let mut aliases = endpoint.map(|endpoint| endpoint.aliases.clone()).unwrap_or_default();
-        // Docker adds the short container ID as an alias itself.
+        // Do not pass the short container ID as a network alias, because Docker adds it itself.
         aliases.retain(|alias| !container.id.starts_with(alias.as_str()));
         let body = json!({"Container": container.id, "EndpointConfig": {"Aliases": aliases}});
         let target = format!("{}/connect", url::network(name));
@@ -141,7 +142,7 @@ pub(super) fn remove_duplicates(transport: &Transport, name: &str) -> EngineResu
     let filter = url::escape(&format!(r#"{{"name":["{name}"],"label":["{}"]}}"#, label::STORE));
     let request = ApiRequest::get("list networks", name, format!("/networks?filters={filter}"));
     let mut found: Vec<wire::Network> = transport.get_json(&request)?;
-    // The engine's name filter also matches substrings.
+    // The engine's filter on network names also matches substrings, so keep only exact matches.
     found.retain(|network| network.name == name);
     let mut remaining = found.len();
     for network in &found {

@@ -72,8 +72,8 @@ impl Docker {
         if !cancel.begin(move || cancel_handle.shutdown()) {
             return Err(request.error(Transient, "the pull was canceled"));
         }
-        // Other pull errors are transient, because the tag may be pushed, the registry may recover,
-        // or the credentials may be fixed.
+        // Image pull errors other than status 400 are transient, because the tag may be pushed, the
+        // registry may recover, or the credentials may be fixed.
         let mut lines =
             Lines::new(self.transport.stream(&agent, &request, &[(400, InvalidSpec)])?);
         let mut layers = Layers::default();
@@ -151,7 +151,7 @@ fn split_reference(image: &str) -> (&str, &str) {
     if image.contains('@') {
         return (image, "");
     }
-    // A colon before the last slash belongs to the registry's port.
+    // In an image reference, a colon before the last slash belongs to the registry's port.
     match image.rsplit_once(':') {
         Some((name, tag)) if !tag.contains('/') => (name, tag),
         _ => (image, "latest"),
@@ -276,7 +276,7 @@ mod tests {
         assert_eq!(apply_line(&mut layers, &line("b", 5, 50)), Some((15, 150)));
         assert_eq!(apply_line(&mut layers, &status("a", "Download complete")), Some((105, 150)));
         assert_eq!(apply_line(&mut layers, &status("c", "Pull complete")), Some((105, 150)));
-        // Extraction counts as progress, but does not add to the byte totals.
+        // Extracting an image layer counts as pull progress, but does not add to the byte totals.
         let extracting = line("a", 1, 100).replace("Downloading", "Extracting");
         assert_eq!(apply_line(&mut layers, &extracting), Some((105, 150)));
         assert_eq!(apply_line(&mut layers, &extracting), None);

@@ -36,7 +36,7 @@ pub(super) struct Limits<'a> {
 }
 
 impl<'a> Limits<'a> {
-    /// Returns the limits for a container create request.
+    /// Returns a workload's resource limits in the format of Docker's container create request.
     pub fn new(resources: &'a Resources) -> Self {
         let quota = resources.cpus_milli.map(quota);
         Self {
@@ -113,8 +113,8 @@ impl Docker {
         } else {
             post(format!("{path}/update")).json(json!(limits))
         };
-        // Podman returns 409 if the container is not running. Docker can update a stopped
-        // container, and returns 409 for limits that conflict with each other.
+        // For a resource limit update, Podman returns 409 if the container is not running. Docker
+        // can update a stopped container, and returns 409 for limits that conflict with each other.
         let conflict = if self.is_podman() { Conflict } else { InvalidSpec };
         let errors = [(400, InvalidSpec), (404, ContainerNotFound), (409, conflict)];
         self.transport.call(&request)?.check(&request, &[200, 201], &errors).map(drop)
@@ -129,13 +129,14 @@ impl Docker {
         limits: &ResourceUpdate,
     ) -> EngineResult<()> {
         if self.is_podman() {
-            // Wait for Podman's cleanup of the previous run, which would otherwise undo the
-            // initialization and the new limits with it.
+            // Wait for Podman's cleanup of the container's previous run, which would otherwise undo
+            // the container's initialization and its new resource limits.
             self.inspect_after_cleanup(id.as_str(), podman::awaits_cleanup)?;
             let target = format!("/libpod{}/init", url::container(id.as_str()));
             let request = ApiRequest::post("initialize container", id.as_str(), target);
             let reply = self.call_restoring_network(&request)?;
-            // 304 means that the container is already initialized, by an agent that then crashed.
+            // Podman's HTTP 304 means that the container is already initialized, by an agent that
+            // then crashed.
             reply.check(&request, &[204, 304], &[(404, ContainerNotFound)])?;
         }
         self.update_resources(id, limits)

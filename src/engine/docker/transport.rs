@@ -36,16 +36,16 @@ impl Cancelable for Agent {
 /// Selects the timeouts that apply to a Docker API request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TimeoutClass {
-    /// A read-only request, which must complete within `Timeouts::read`.
+    /// A read-only Docker API request, which must complete within `Timeouts::read`.
     Read,
-    /// A request that changes state, which must complete within `Timeouts::write`.
+    /// A Docker API request that changes state, which must complete within `Timeouts::write`.
     Write,
     /// A finite response stream, which must never be idle for longer than `Timeouts::read`.
     FiniteStream,
     /// An image pull, which must never be idle for longer than `Timeouts::stall`.
     Pull,
-    /// An image pull that may be idle while it makes progress. Each read times out after
-    /// `Timeouts::read`, and the caller decides whether to keep waiting.
+    /// An image pull that may send no data for a long time although it is making progress. Each
+    /// read times out after `Timeouts::read`, and the caller decides whether to keep waiting.
     QuietPull,
     /// A stream whose response headers must arrive within `Timeouts::read`, and which may then be
     /// idle indefinitely.
@@ -100,7 +100,8 @@ impl<'a> ApiRequest<'a> {
         Self { timeout_class, ..self }
     }
 
-    /// Builds an engine error that names this request's operation and object.
+    /// Builds an engine error that names this request's operation and the container, image or other
+    /// object that it acts on.
     pub fn error(&self, kind: EngineErrorKind, message: impl Into<String>) -> EngineError {
         EngineError::new(kind, self.call, self.object, message)
     }
@@ -114,7 +115,8 @@ impl<'a> ApiRequest<'a> {
     }
 }
 
-/// The error kind for each HTTP status that has a specific meaning. Any other is `Transient`.
+/// The engine error kind for each HTTP status that has a specific meaning for a request. Any other
+/// status is a `Transient` error.
 pub(super) type ErrorKinds<'a> = &'a [(u16, EngineErrorKind)];
 
 /// A Docker API response whose body has been read completely.
@@ -146,7 +148,7 @@ impl Reply {
         (self.status != 404).then(|| self.check(request, &[200], &[])?.json(request)).transpose()
     }
 
-    /// Fails with the engine's message unless the status is one of `success`.
+    /// Fails with the engine's error message unless the response's HTTP status is one of `success`.
     pub fn check(
         self,
         request: &ApiRequest,
@@ -178,7 +180,7 @@ pub(super) struct Transport {
 }
 
 impl Transport {
-    /// Creates a transport without connecting to the socket.
+    /// Creates the HTTP client for Docker or Podman, without connecting to the socket.
     pub fn new(flavor: Flavor, socket: PathBuf, timeouts: Timeouts) -> Self {
         let agent = unix::agent(&socket, timeouts.connect);
         Self { flavor, socket, timeouts, agent, version: Mutex::new(None) }
@@ -273,7 +275,8 @@ impl Transport {
             return Ok(version);
         }
         self.ping()?;
-        // The version can only be missing here if another thread's ping failed in the meantime.
+        // The negotiated API version was just stored, so it can only be missing if another thread's
+        // ping failed in the meantime.
         Ok(self.version.lock().unwrap_or(NEWEST_TESTED))
     }
 
@@ -288,7 +291,8 @@ impl Transport {
         self.call(request)?.check(request, &[200], &[])?.json(request)
     }
 
-    /// Returns the unconverted inspect response, or `None` if the container does not exist.
+    /// Inspects a container and returns the response in Docker's own format, or `None` if the
+    /// container does not exist.
     pub fn inspect(&self, name_or_id: &str) -> EngineResult<Option<wire::Container>> {
         let target = format!("{}/json", url::container(name_or_id));
         let request = ApiRequest::get("inspect container", name_or_id, target);
@@ -324,8 +328,9 @@ impl Transport {
         Err(read_reply(request, response)?.classify(request, errors))
     }
 
-    /// Sends a request that upgrades its connection to a raw byte stream. Returns the bytes already
-    /// received and the socket. If the engine does not upgrade, `errors` classifies its status.
+    /// Sends a Docker API request that upgrades its connection to a raw byte stream. Returns the
+    /// bytes already received and the socket. If the engine does not upgrade, `errors` maps the
+    /// HTTP status to an error kind.
     pub fn upgrade(
         &self,
         request: &ApiRequest,

@@ -16,8 +16,8 @@ pub(super) fn network(name_or_id: &str) -> String {
 
 /// Returns the Docker API path of a container.
 pub(super) fn container(name_or_id: &str) -> String {
-    // An empty name would produce the path of another endpoint, so use `-`, which is never a valid
-    // container name.
+    // An empty container name would produce the URL path of another endpoint, so use `-`, which is
+    // never a valid container name.
     let name_or_id = if name_or_id.is_empty() { "-" } else { name_or_id };
     format!("/containers/{}", escape(name_or_id))
 }

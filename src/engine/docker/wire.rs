@@ -227,8 +227,8 @@ pub(super) struct PullLine {
     pub id: String,
     #[serde(deserialize_with = "lenient")]
     pub progress_detail: ProgressDetail,
-    /// A free-text message. Podman's native pull endpoint sends this instead of the status, ID and
-    /// progress fields.
+    /// A free-text progress message of an image pull or load. Podman's native pull endpoint sends
+    /// this instead of the status, ID and progress fields.
     #[serde(deserialize_with = "lenient")]
     pub stream: String,
     error: Option<Value>,
@@ -353,7 +353,8 @@ mod tests {
         assert_eq!(error_message(404, b"404 page not found\n"), "404 page not found");
         assert_eq!(error_message(503, b""), "HTTP status 503");
         assert_eq!(error_message(500, b"{\"message\":\"\"}"), "HTTP status 500");
-        // A three-byte character straddles the length limit.
+        // Test truncation of an error message in which a three-byte character straddles the length
+        // limit.
         let long = "\u{20ac}".repeat(limits::MAX_ENGINE_MESSAGE_BYTES);
         let kept = error_message(500, long.as_bytes());
         assert!(
@@ -383,7 +384,8 @@ mod tests {
         assert_eq!(listed.labels.into_iter().collect::<Vec<_>>(), [("a".into(), "1".into())]);
     }
 
-    /// The ID is stored, and a different one means that the engine was replaced.
+    /// The format of the engine ID must not change: the agent stores the ID, and takes a different
+    /// one to mean that the engine was replaced.
     #[test]
     fn engine_id_format_is_unchanged() {
         let info: Info = serde_json::from_str(r#"{"ID":"A:B","DockerRootDir":"/data"}"#).unwrap();

@@ -62,7 +62,8 @@ mod tests {
         let error = check(&[port(Protocol::Tcp, number)]).unwrap_err();
         assert_eq!(error.kind, EngineErrorKind::Transient);
         assert_eq!(error.object, format!("127.0.0.1:{number}/tcp"));
-        // Binding all addresses conflicts with a listener on any one of them.
+        // Binding a port on all addresses conflicts with a listener on that port on any one
+        // address.
         let all = Port { host_ip: None, ..port(Protocol::Tcp, number) };
         assert!(check(&[all]).is_err());
         drop(listener);

@@ -4,11 +4,12 @@
 /// One parsed line of a CRI log file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Entry<'a> {
-    /// The line's timestamp as written in the file, or empty if the line is not in CRI format.
+    /// The log line's timestamp as written in the log file, or empty if the line is not in CRI
+    /// format.
     pub time: &'a [u8],
     /// The text that the container's process wrote.
     pub text: &'a [u8],
-    /// Whether the text was written to stderr.
+    /// Whether the container wrote this log line to stderr.
     pub is_stderr: bool,
     /// Whether the process's output line continues in the next log entry.
     pub is_partial: bool,
@@ -22,7 +23,8 @@ pub(crate) fn parse_entry(line: &[u8]) -> Entry<'_> {
     let (Some(time), Some(stream), Some(tag)) = (parts.next(), parts.next(), parts.next()) else {
         return raw;
     };
-    // The tag field may contain further tags, separated by colons.
+    // The tag field of a CRI log line starts with `P` (partial) or `F` (final), which further
+    // colon-separated tags may follow.
     let is_partial = match tag.split(|byte| *byte == b':').next() {
         Some(b"P") => true,
         Some(b"F") => false,
@@ -39,7 +41,7 @@ pub(crate) fn parse_entry(line: &[u8]) -> Entry<'_> {
 #[derive(Debug, Default)]
 pub(crate) struct LineSplitter {
     buffer: Vec<u8>,
-    /// The number of bytes at the start of `buffer` that have already been returned.
+    /// The number of bytes at the start of `buffer` that have already been returned as lines.
     consumed: usize,
 }
 

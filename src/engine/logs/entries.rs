@@ -1,4 +1,4 @@
-//! Parses a framed container log with timestamps into individual log items.
+//! Parses a container log, given as Docker-style stdout and stderr frames, into timestamped lines.
 
 use std::io::{self, Read};
 
@@ -14,17 +14,19 @@ const MAX_TIMESTAMP_BYTES: usize = 36;
 /// meaningful.
 pub struct LogEntries {
     frames: Frames<Box<dyn Read + Send>>,
-    /// The timestamp and text of the last stdout and stderr line, used to detect repeats. `None` if
-    /// the engine never repeats lines.
+    /// The timestamp and text of the last stdout and stderr log line, used to detect lines that the
+    /// engine sends twice. `None` if the engine never repeats lines.
     last_lines: Option<[(u64, Vec<u8>); 2]>,
-    /// The line to return next, after the marker for possible duplicates that precedes it.
+    /// A log line that is held back because a `PossibleDuplicates` marker was returned first. The
+    /// iterator returns it next.
     pending: Option<LogItem>,
 }
 
 impl LogEntries {
-    /// Wraps a framed log. Set `may_repeat` when following a log on Docker, because Docker 20.10
-    /// sometimes reads the new file twice after a rotation. Repeats are detected by timestamp,
-    /// since timestamps within one stream only increase unless the clock is set.
+    /// Creates an iterator over a container log given as stdout and stderr frames. Set `may_repeat`
+    /// when following a log on Docker, because Docker 20.10 sometimes reads the new log file twice
+    /// after a rotation. Repeats are detected by timestamp, since timestamps within one stream only
+    /// increase unless the clock is set.
     pub(crate) fn new(log: Box<dyn Read + Send>, may_repeat: bool) -> Self {
         let last_lines = may_repeat.then(Default::default);
         Self { frames: Frames::new(log), last_lines, pending: None }
@@ -35,8 +37,8 @@ impl LogEntries {
         let Some(last_lines) = &mut self.last_lines else { return LogItem::Text(line.0, line.1) };
         let last =
             std::mem::replace(&mut last_lines[usize::from(stream == stdcopy::ERR)], line.clone());
-        // The parts of one long line share a timestamp, so an identical entry only counts as a
-        // repeat if it ends a line.
+        // The parts of one long log line share a timestamp, so a part identical to the previous one
+        // only counts as a duplicate if it ends with a newline.
         let may_be_repeat =
             line.0 != 0 && (line.0 < last.0 || line == last && line.1.ends_with(b"\n"));
         let line = LogItem::Text(line.0, line.1);

@@ -24,11 +24,12 @@ use crate::os::http::stdcopy;
 /// Interval for inspecting a container whose log is being followed, in case its exit was missed.
 const LOG_FOLLOW_MS: u64 = 2_000;
 
-/// A function that opens the files of the log at a path, newest first.
+/// A function that opens a container's current and rotated log files, newest first, given the log's
+/// path.
 pub(crate) type OpenFiles = fn(&Path) -> Vec<File>;
 
-/// A function that converts one line of a log file to a stream frame and appends it, optionally
-/// with its timestamp.
+/// A function that converts one line of a container's log file to a Docker-style stdout or stderr
+/// frame, optionally with its timestamp, and appends the frame to a buffer.
 pub(crate) type LineEncoder = fn(line: &[u8], is_timed: bool, to: &mut VecDeque<u8>);
 
 /// The number of bytes at the start of a CRI log line that suffice to tell whether it is a partial
@@ -49,7 +50,8 @@ pub(crate) struct Log {
     /// The newer log files that remain to be read, oldest first.
     newer_files: VecDeque<File>,
     lines: LineSplitter,
-    /// Encoded frames that have not been returned to the caller yet.
+    /// Container log output, encoded as stdout and stderr frames, that has not been returned to the
+    /// caller yet.
     ready: VecDeque<u8>,
     with_timestamps: bool,
     /// Whether log files may have been rotated away unread between the current file and the next.
@@ -58,15 +60,16 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Opens the CRI-format log at `path`. If the request has a tail, reading starts that many
-    /// lines before the end.
+    /// Opens the CRI-format container log at `path`. If the request sets `tail`, reading starts
+    /// that many lines before the end.
     pub fn new(
         path: PathBuf,
         open_files: OpenFiles,
         follow: Option<Follower>,
         request: LogRequest,
     ) -> Self {
-        // Open all files before reading any, so that a rotation cannot remove one in between.
+        // Open all of the container's log files before reading any, so that a log rotation cannot
+        // remove one in between.
         let mut files = open_files(&path);
         if let Some(tail) = request.options.tail {
             keep_tail(&mut files, tail);
@@ -86,13 +89,14 @@ impl Log {
         }
     }
 
-    /// Sets the encoder for log files that are not in CRI format. Such logs do not support a tail.
+    /// Sets the line encoder for log files that are not in CRI format. Such logs do not support the
+    /// `tail` option.
     pub fn with_encoder(self, encoder: LineEncoder) -> Self {
         Self { encoder, ..self }
     }
 
-    /// Encodes all complete buffered lines into the output buffer. With `at_end`, also encodes a
-    /// final unterminated line.
+    /// Encodes all complete buffered log lines as stdout and stderr frames. With `at_end`, also
+    /// encodes a final unterminated line.
     fn encode_lines(&mut self, at_end: bool) {
         loop {
             let line = match self.lines.next_line(ENGINE_LINE_BYTES) {
@@ -107,8 +111,8 @@ impl Log {
     /// Advances to the next log file. Returns false if there is no newer file yet.
     fn next_file(&mut self) -> bool {
         if self.newer_files.is_empty() && self.follow.is_some() && self.check_for_rotation() {
-            // Stay on the old file for one more read, to get what was written to it just before the
-            // rotation.
+            // Stay on the old log file for one more read, to get what was written to it just before
+            // the log was rotated.
             return true;
         }
         let Some(next) = self.newer_files.pop_front() else { return false };
@@ -125,8 +129,8 @@ impl Log {
         let mut newer = (self.open_files)(&self.path);
         match newer.iter().position(|file| inode(file) == current) {
             Some(at) => newer.truncate(at),
-            // The current file was rotated away, so lines may be missing. For a log that keeps only
-            // one file, this happens on every rotation and does not indicate a gap.
+            // The log file being read was deleted by rotation, so lines may be missing. For a log
+            // that keeps only one file, this happens on every rotation and does not indicate a gap.
             None => self.has_gap = current.is_some() && newer.len() > 1,
         }
         if let Some(follow) =
@@ -181,15 +185,15 @@ fn encode_cri_line(line: &[u8], with_timestamps: bool, out: &mut VecDeque<u8>) {
     parts.into_iter().for_each(|part| out.extend(part));
 }
 
-/// Drops and seeks `files`, ordered newest first, so that only the container's last `tail` output
-/// lines remain. The files are scanned backward, so the cost depends on `tail` and not on their
-/// size.
+/// Drops and seeks the log files in `files`, ordered newest first, so that only the container's
+/// last `tail` output lines remain. The files are scanned backward, so the cost depends on `tail`
+/// and not on their size.
 fn keep_tail(files: &mut Vec<File>, mut tail: u64) {
     let mut is_last = true;
     let found = files.iter().enumerate().find_map(|(age, file)| {
         let mut is_before_tail = |line: &[u8]| {
-            // The last entry always counts as a line, even if the process did not terminate it with
-            // a newline.
+            // The log's last entry always counts as a line, even if the container did not terminate
+            // it with a newline.
             let ends_line = std::mem::take(&mut is_last) || !parse_entry(line).is_partial;
             let is_too_many = ends_line && tail == 0;
             tail = tail.saturating_sub(u64::from(ends_line));
@@ -199,7 +203,8 @@ fn keep_tail(files: &mut Vec<File>, mut tail: u64) {
     });
     if let Some((age, at)) = found {
         files.truncate(age + 1);
-        // Ignore errors: if the seek fails, the caller just gets more lines than requested.
+        // Ignore errors: if seeking to the log's tail fails, the caller just gets more log lines
+        // than requested.
         let _ = files[age].seek(SeekFrom::Start(at));
     }
 }
@@ -255,14 +260,14 @@ pub(crate) struct Follower {
     /// The boot-clock time in milliseconds until which the container is polled frequently, because
     /// its log file was closed and it has probably exited.
     fast_poll_until_ms: u64,
-    /// The time until the next check for the container's exit. It starts short, because the log
-    /// file may have been closed before the directory watch was set up.
+    /// The time until the log follower next checks whether the container has exited. It starts
+    /// short, because the log file may have been closed before the directory watch was set up.
     wait_ms: u64,
     /// For a single-file log, the temporary name of each new file before it is renamed over the
     /// current one.
     temp_name: Option<String>,
-    /// The number of replacement log files that were seen, minus the number that the reader
-    /// switched to.
+    /// How often a single-file log was replaced by rotation, minus how often the reader switched to
+    /// a new file. More than 1 means that a file was missed.
     unread_files: i64,
 }
 
@@ -293,8 +298,8 @@ impl Follower {
         if !cancel_set.add(&stopper) || !cancel.begin(move || cancelled.cancel()) {
             return Err(io::Error::other(CANCELED_MESSAGE));
         }
-        // Check for the exit after the watch is set up, so that no write is missed and an already
-        // exited container is not waited for.
+        // Check whether the container has exited only after the log directory is being watched, so
+        // that no write is missed and an already exited container is not waited for.
         let has_exited = check_exited().unwrap_or(false);
         Ok(Self {
             check_exited,
@@ -315,8 +320,8 @@ impl Follower {
         Self { temp_name: Some(temp_name), ..self }
     }
 
-    /// Processes the directory changes that occurred while the log was being read, without
-    /// blocking.
+    /// Processes the changes to the log directory that occurred while the log was being read,
+    /// without blocking.
     fn catch_up(&mut self) {
         if self.temp_name.is_some()
             && let Ok(WakeReason::Changed(changes)) = self.watch.wait(0, false)
@@ -329,8 +334,8 @@ impl Follower {
     /// file was skipped.
     fn record_file_switch(&mut self) -> bool {
         let has_skipped = self.unread_files > 1;
-        // The count goes negative if the newest file appeared after the last processed directory
-        // change.
+        // The count of unread log files goes negative if the newest file appeared after the last
+        // processed directory change.
         self.unread_files = self.unread_files.min(1) - 1;
         has_skipped
     }
@@ -346,8 +351,8 @@ impl Follower {
                 _ => return,
             }
         }
-        // This close was caused by the rotation and not by the container exiting, so it must not
-        // count for the next rotation.
+        // The log file was closed by a rotation and not by the container exiting, so forget the
+        // close. Otherwise the next rotation would not wait for its own file to be closed.
         self.fast_poll_until_ms = 0;
     }
 
@@ -362,8 +367,8 @@ impl Follower {
         }
     }
 
-    /// Waits for the log to change or for the next exit check. Returns false if the container has
-    /// exited and no more output will come.
+    /// Waits until the container's log changes or it is time to check whether the container has
+    /// exited. Returns false if it has exited and no more output will come.
     fn wait(&mut self) -> io::Result<bool> {
         if self.has_exited {
             return Ok(false);

@@ -10,8 +10,8 @@ use crate::yaml::field::Schema;
 
 const PAGE: &str = include_str!("../../../docs/manifest.md");
 
-/// Returns each documented workload field with its engine support columns. `NAME` in a field path
-/// stands for a key that the user chooses.
+/// Returns each workload field listed in `docs/manifest.md`, with the table columns that show which
+/// engines support it. `NAME` in a field path stands for a key that the user chooses.
 fn documented() -> Vec<(String, Vec<String>)> {
     rows(PAGE.split("\n## Registries\n").next().unwrap())
 }
@@ -27,8 +27,8 @@ fn rows(part: &str) -> Vec<(String, Vec<String>)> {
     .collect()
 }
 
-/// Returns the expected documentation cell for a field and engine: the general support, followed by
-/// any values whose support differs.
+/// Returns the expected table cell in `docs/manifest.md` for how an engine supports a field: its
+/// support in general, followed by any field values whose support differs.
 fn cell(field: &str, engine: EngineKind) -> String {
     let describe = |support| match support {
         Support::Native => "native",

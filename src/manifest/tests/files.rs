@@ -1,4 +1,5 @@
-//! Tests for applies with several documents and files, and for files that are not manifests.
+//! Tests for applying several manifest documents and files together, and for files that are not
+//! manifests.
 
 use super::*;
 
@@ -50,7 +51,7 @@ fn apply_without_workloads_is_rejected() {
         parse_files(&[("1.yaml", ""), ("2.yaml", "")]).unwrap_err(),
         ["1.yaml: no workload is defined in this file or the following files"]
     );
-    // An empty file is not an error if another file defines a workload.
+    // An empty manifest file is not an error if another file applied with it defines a workload.
     assert_eq!(parse_files(&[("1.yaml", ""), ("2.yaml", &workload(""))]).unwrap().len(), 1);
 }
 
@@ -125,8 +126,8 @@ fn accepts_crlf_and_byte_order_mark() {
 
 #[test]
 fn huge_values_are_handled_efficiently() {
-    // One value that fills almost the whole file, then as many bindings of the same port number as
-    // fit in a file.
+    // Test two extreme manifests: one with a value that fills almost the whole file, and one with
+    // as many bindings of the same port number as fit in a file.
     let long = workload(&format!("  user: \"{}\"\n", "x ".repeat(500_000)));
     let error = parse_files(&[("f.yaml", &long)]).unwrap_err().remove(0);
     assert!(error.len() < 300, "{error}");

@@ -41,7 +41,7 @@ fn parses_and_renders_every_form_of_test() {
     assert_eq!(check("{test: [CMD, /p, 8080, \"\", no]}").test, Test::Exec(args));
     let off = accepted(&workload("  healthCheck: {test: [NONE]}\n"));
     assert_eq!(off.spec.health_check, Some(HealthCheck::Off));
-    // A plain string is always treated as a shell command.
+    // A health check's `test` that is a plain string is always treated as a shell command.
 
     assert_eq!(
         rendered("  healthCheck: {test: exit 0}\n"),
@@ -164,7 +164,8 @@ fn validates_health_check_fields() {
 fn all_fields_except_on_unhealthy_affect_spec_hash() {
     let hash = |line: &str| spec_hash(&accepted(&workload(line)));
     let with = |fields: &str| hash(&format!("  healthCheck: {{{fields}}}\n"));
-    // The hash of a spec without a health check is the same as before health checks were added.
+    // A workload without a health check must keep the spec hash that it had before bargee supported
+    // health checks, or an upgrade would recreate its container.
     assert_eq!(hash("").as_str(), "2-d2fb003724d3cb0bb63476cbdf39815f");
     let plain = with("test: [CMD, a, b]");
     assert_eq!(with("test: [CMD, a, b], onUnhealthy: none"), plain);

@@ -5,7 +5,8 @@ use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::{Device, Network, SecurityOpt, Tmpfs, Ulimit};
 use crate::manifest::workload::render;
 
-/// One non-default value for each field, in the order of the documentation.
+/// One non-default value for each manifest field that controls privileges, host access or
+/// resources, in the order of the documentation.
 const ALL: &[&str] = &[
     "platform: linux/arm64",
     "groupAdd: [dialout, 20]",
@@ -39,7 +40,8 @@ const ALL: &[&str] = &[
 fn each_non_default_field_gives_a_distinct_spec_hash() {
     let hash = |line: &str| spec_hash(&accepted(&workload(line)));
     let mut hashes = std::collections::BTreeMap::new();
-    // Resource limits are changed in place, so they do not affect the spec hash.
+    // Resource limits are changed on the running container, so they do not affect the spec hash,
+    // which decides whether a container must be recreated.
     let (limits, others): (Vec<_>, Vec<_>) =
         ALL.iter().partition(|line| line.starts_with("resources"));
     for line in limits {
@@ -49,7 +51,8 @@ fn each_non_default_field_gives_a_distinct_spec_hash() {
         let hash = hash(&format!("  {line}\n")).as_str().to_owned();
         assert_eq!(hashes.insert(hash, line), None, "{line}");
     }
-    // Setting a field to its default value does not change the spec hash.
+    // Setting a manifest field to its default value does not change the hash of the workload's
+    // spec.
     let defaults = [
         "privileged: false",
         "readOnly: false",
@@ -72,8 +75,8 @@ fn each_non_default_field_gives_a_distinct_spec_hash() {
     }
 }
 
-/// Existing containers carry these spec hashes. If they changed, an agent upgrade would recreate
-/// the containers.
+/// Containers created by earlier versions carry the hash of their spec. If the hash of an unchanged
+/// manifest changed, an agent upgrade would recreate them.
 #[test]
 fn spec_hashes_of_existing_manifests_are_unchanged() {
     let full = "  entrypoint: [/init]\n  command: [serve, -v]\n  workingDir: /srv\n  \
@@ -435,8 +438,8 @@ fn secret_digest_affects_spec_hash_but_is_not_rendered() {
     assert_eq!(rendered, *manifest.json);
 }
 
-/// A sample spec for each entry of the support table that some engine rejects, as `(field, values,
-/// spec lines)`.
+/// A sample spec for each manifest field or value that some engine does not support, as `(field,
+/// values, spec lines)`.
 const SAMPLES: &[(&str, &str, &str)] = &[
     ("spec.platform", "", "platform: linux/arm64"),
     ("spec.groupAdd", "a group name", "groupAdd: [20, dialout]"),

@@ -27,7 +27,7 @@ fn parse_files(files: &[(&str, &str)]) -> Result<Vec<WorkloadManifest>, Vec<Stri
     all.map_err(|errors| errors.iter().map(ValidationError::to_string).collect())
 }
 
-/// Parses `text`, which must be valid, and returns its only workload.
+/// Parses the manifest `text`, which must be valid, and returns its only workload.
 #[track_caller]
 fn accepted(text: &str) -> WorkloadManifest {
     let mut workloads = parse_files(&[("f.yaml", text)]).unwrap();

@@ -370,7 +370,8 @@ proptest! {
 
 #[test]
 fn largest_manifest_can_be_stored() {
-    // JSON escaping turns each control character into six bytes.
+    // JSON escaping turns each control character into six bytes, so this input produces the largest
+    // possible stored manifest.
     let text = workload(&format!("  env: {{A: \"{}\"}}\n", "\u{1}".repeat(1_000_000)));
     let manifest = accepted(&text);
     assert!(manifest.json.len() > 6_000_000);

@@ -51,10 +51,10 @@ const CAPABILITIES: &[&str] = &[
     "WAKE_ALARM",
 ];
 
-/// The keyword that stands for every capability.
+/// The keyword in `capAdd` and `capDrop` that stands for every Linux capability.
 const ALL: &str = "ALL";
 
-/// Parses a list and rejects duplicate items.
+/// Parses a manifest field that holds a list, and rejects duplicate items.
 pub fn list<T: PartialEq + Clone>(
     field: &Field,
     (expected_list, expected_item): (&str, &str),
@@ -80,7 +80,8 @@ pub fn groups(field: &Field) -> Option<Vec<String>> {
     })
 }
 
-/// Parses `capDrop`, and rejects a capability that is also in `added`.
+/// Parses `spec.capDrop`, and rejects a Linux capability that is also in `added`, the value of
+/// `spec.capAdd`.
 pub fn dropped(field: &Field, added: &[String]) -> Option<Vec<String>> {
     let dropped = capability_list(field)?;
     match dropped.iter().find(|name| added.contains(name)) {

@@ -37,12 +37,12 @@ pub enum Document {
     Registry(Registry),
 }
 
-/// Decodes one manifest document. Returns `None` after reporting an error.
+/// Decodes one manifest document. If it is invalid, records a validation error and returns `None`.
 pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
     context.begin_document();
 
-    // Check `kind` first, because with the wrong kind every other key would be reported as an
-    // error.
+    // Check the manifest's `kind` first, because with the wrong kind every other key would be
+    // reported as an error.
     let kind = root
         .mapping("a mapping with apiVersion, kind, metadata and spec")?
         .required("kind", choice(KINDS))?;
@@ -92,13 +92,14 @@ pub fn label(field: &Field) -> Option<DnsLabel> {
     })
 }
 
-/// Decodes the `spec` section. Every field is read even after an error, so that all errors are
-/// reported at once.
+/// Decodes the `spec` section of a workload manifest. Every field is read even after an error, so
+/// that all errors are reported at once.
 fn spec(field: &Field, context: &mut ParseContext) -> Option<Spec> {
     let members = field.members(&schema::SPEC)?;
     let (env, env_files) = members.or_default("env", env::env);
     let image = members.required("image", strings::image);
-    // An invalid `restart` has no policy, so that the fields that depend on it are not blamed.
+    // If `spec.restart` is invalid, the restart policy is unknown, so that fields validated against
+    // it, such as `rerun`, get no follow-up errors.
     let restart =
         members.get("restart").map_or(Some(RestartSpec::default()), |field| restart(&field));
     let policy = restart.map(|restart| restart.policy);
@@ -123,7 +124,8 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<Spec> {
         depends_on: members.or_default("dependsOn", |field| depends::depends_on(field, context)),
         security_context: security::security_context(&members),
         network,
-        // These two come last, so that an error in them does not skip the other fields.
+        // `image` and `restart` come last, because an error in them returns early and would skip
+        // validating the other spec fields.
         image: image?,
         restart: restart?,
     };
@@ -149,8 +151,8 @@ fn restart(field: &Field) -> Option<RestartSpec> {
     Some(restart)
 }
 
-/// Decodes `rerun`. The value `boot` is rejected with restart policy `always`, because such a
-/// workload never finishes.
+/// Decodes `spec.rerun`. The value `boot`, which runs a finished workload again at each boot, is
+/// rejected with restart policy `always`, because such a workload never finishes.
 fn rerun(field: &Field, policy: Option<RestartPolicy>) -> Option<Rerun> {
     let rerun = choice(enums::RERUN)(field)?;
     if rerun == Rerun::Boot && policy == Some(RestartPolicy::Always) {

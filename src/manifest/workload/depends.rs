@@ -13,7 +13,8 @@ use crate::manifest::validate_set::ParseContext;
 use crate::util::text::quoted;
 use crate::yaml::field::Field;
 
-/// The allowed values of `onUpdate`.
+/// The allowed values of `onUpdate` in `spec.dependsOn`, which says how a workload reacts when its
+/// dependency is updated.
 const ON_UPDATE: &[(&str, OnUpdate)] =
     &[("restart", OnUpdate::Restart), ("wait", OnUpdate::Wait), ("ignore", OnUpdate::Ignore)];
 
@@ -22,8 +23,8 @@ pub fn depends_on(
     field: &Field,
     context: &mut ParseContext,
 ) -> Option<BTreeMap<WorkloadKey, Dependency>> {
-    // If the workload's own name is invalid, that is already reported. Use a placeholder
-    // application that matches no other.
+    // If the workload's own name is invalid, that error is already reported. Resolve its
+    // dependencies in a placeholder application that matches no other.
     let own_application = context.application().unwrap_or_else(DnsLabel::lowest);
     let members = field.mapping("a mapping such as {db: running}")?;
     let count = members.all().count();
@@ -60,7 +61,8 @@ fn key(name: &str, own_application: &DnsLabel) -> Result<WorkloadKey, String> {
     Ok(WorkloadKey { application, name: part(name)? })
 }
 
-/// Parses one dependency: either just a condition, or a mapping with `condition` and `onUpdate`.
+/// Parses one entry of `spec.dependsOn`: either just a condition such as `healthy`, or a mapping
+/// with `condition` and `onUpdate`.
 fn dependency(field: &Field) -> Option<Dependency> {
     let condition = choice(Condition::NAMES);
     if !field.is_mapping() {
@@ -75,7 +77,8 @@ fn dependency(field: &Field) -> Option<Dependency> {
     members.if_valid(Dependency { condition, on_update })
 }
 
-/// Renders the dependencies of a workload in `own_application`, each in its shortest form.
+/// Renders `spec.dependsOn` in its shortest form, omitting a default `onUpdate` and the application
+/// of dependencies in `own_application`.
 pub fn render(spec: &Spec, own_application: &DnsLabel) -> BTreeMap<String, Value> {
     let all = spec.depends_on.iter().map(|(key, Dependency { condition, on_update })| {
         let is_own = key.application == *own_application;

@@ -18,13 +18,14 @@ pub fn devices(field: &Field) -> Option<Vec<Device>> {
     list_with_unique_targets(field, (expected, DEVICE), device, |device| &device.target)
 }
 
-/// Parses `spec.tmpfs`.
+/// Parses `spec.tmpfs`, a workload's list of tmpfs mounts.
 pub fn tmpfs(field: &Field) -> Option<Vec<Tmpfs>> {
     let expected = r#"a list of tmpfs mounts such as ["/tmp:size=8Mi"]"#;
     list_with_unique_targets(field, (expected, TMPFS), parse_tmpfs, |tmpfs| &tmpfs.target)
 }
 
-/// Parses a list whose items must all have different paths in the container.
+/// Parses a manifest's list of mounts or devices, whose items must all have different paths in the
+/// container.
 pub fn list_with_unique_targets<T>(
     field: &Field,
     (expected_list, expected_item): (&str, &str),
@@ -67,7 +68,7 @@ fn device(text: &str) -> Result<Device, String> {
     Ok(Device { path, target, permissions: in_order })
 }
 
-/// Formats a device in the syntax that [`device`] parses.
+/// Formats a host device mapping in manifest syntax, as in `/dev/a:/dev/b:rwm`.
 pub fn format_device(device: &Device) -> String {
     format!("{}:{}:{}", device.path, device.target, device.permissions)
 }

@@ -47,7 +47,8 @@ pub fn env(field: &Field) -> Option<Env> {
     all_valid.then_some((env, files))
 }
 
-/// Parses a variable's value of the form `{file: /path}`.
+/// Parses an environment variable's value of the form `{file: /path}`, which is read from a host
+/// file.
 fn file(value: &Field) -> Option<EnvFile> {
     let members = value.members(&schema::ENV_VALUE)?;
     let path = members.required("file", strings::absolute)?;

@@ -9,7 +9,8 @@ use crate::util::text::quoted;
 use crate::yaml::Value;
 use crate::yaml::field::{Field, Members};
 
-/// The allowed values of `onUnhealthy`.
+/// The allowed values of `spec.healthCheck.onUnhealthy`, which says whether an unhealthy container
+/// is restarted.
 pub const ON_UNHEALTHY: &[(&str, OnUnhealthy)] =
     &[("restart", OnUnhealthy::Restart), ("none", OnUnhealthy::Report)];
 
@@ -41,7 +42,7 @@ fn reject_other_keys(members: &Members) -> bool {
     let mut only_test = true;
     for (key, field) in members.all().filter(|(key, _)| *key != "test") {
         only_test = false;
-        // Unknown keys have already been reported.
+        // Skip unknown `healthCheck` keys, which have already been reported as errors.
         if schema::HEALTH_CHECK.keys.contains(&key) {
             field.report("has no effect when test is NONE; remove it");
         }
@@ -53,8 +54,8 @@ fn reject_other_keys(members: &Members) -> bool {
 fn test(field: &Field) -> Option<Option<Test>> {
     if !matches!(field.node.value, Value::Sequence(_)) {
         let line = field.text(TEST)?;
-        // A Dockerfile puts these keywords before the command. Passed to a shell, they would make
-        // every probe fail.
+        // A Dockerfile's `HEALTHCHECK` puts keywords such as `CMD` or `NONE` before the command.
+        // Passed to a shell, they would make every probe fail.
         let word = line.split_whitespace().next().unwrap_or_default();
         if matches!(word, "NONE" | "CMD" | "CMD-SHELL") {
             let message = format!("has {word} at the start of a shell command; use {TEST}");
@@ -95,8 +96,8 @@ fn shell(field: &Field, line: &str) -> Option<Test> {
     Some(Test::Shell(line.to_owned()))
 }
 
-/// Parses `onUnhealthy`. With restart policy `never`, the default is `none` and `restart` is
-/// rejected.
+/// Parses `spec.healthCheck.onUnhealthy`. With restart policy `never`, the default is `none` and
+/// `restart` is rejected.
 fn on_unhealthy(members: &Members, policy: Option<RestartPolicy>) -> OnUnhealthy {
     let never = policy == Some(RestartPolicy::Never);
     let default = if never { OnUnhealthy::Report } else { OnUnhealthy::Restart };

@@ -103,7 +103,7 @@ fn ulimit(field: &Field) -> Option<Ulimit> {
 fn limit(field: &Field) -> Option<Option<u64>> {
     field.parse_opt("a number, or -1 for no limit", |text| match text {
         "-1" => Some(None),
-        // Engines use signed 64-bit integers.
+        // Engines store ulimits as signed 64-bit integers, so larger values are rejected.
         _ => digits::<i64>(text).map(|number| Some(number.unsigned_abs())),
     })
 }

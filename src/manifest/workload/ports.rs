@@ -9,7 +9,8 @@ use crate::yaml::field::Field;
 
 const EXPECTED: &str = "a port such as 8080:80, 127.0.0.1:5353:53/udp, [::1]:80:80 or 80";
 
-/// Parses `spec.ports`. A host address and port may be published only once in an apply.
+/// Parses `spec.ports`. A host address and port may be published only once in the manifests that
+/// are applied together.
 ///
 /// Ports are rejected on the networks `host` and `none`, where the engine would ignore them.
 pub fn ports(field: &Field, network: &Network, context: &mut ParseContext) -> Option<Vec<Port>> {
@@ -24,7 +25,7 @@ pub fn ports(field: &Field, network: &Network, context: &mut ParseContext) -> Op
     }
 }
 
-/// Formats a port in the syntax that [`port`] parses.
+/// Formats a published port in manifest syntax, as in `127.0.0.1:5353:53/udp`.
 pub fn format_port(port: &Port) -> String {
     let host_port = port.host_port.map(|port| port.to_string()).unwrap_or_default();
     let host = match port.host_ip {

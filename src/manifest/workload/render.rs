@@ -18,7 +18,8 @@ use crate::util::size::format_size;
 struct Object(Vec<(&'static str, Box<RawValue>)>);
 
 impl Object {
-    /// Adds a field, unless `value` is `None`, `false`, or an empty list or mapping.
+    /// Adds a field to the JSON object, unless `value` is `None`, `false`, or an empty list or
+    /// mapping.
     fn with(mut self, key: &'static str, value: impl Serialize) -> Self {
         let json = to_raw_value(&value).expect("string keys and plain values always serialize");
         if !matches!(json.get(), "null" | "false" | "[]" | "{}") {
@@ -27,7 +28,7 @@ impl Object {
         self
     }
 
-    /// Adds a list of strings, unless it is empty.
+    /// Adds a field with a list of strings to the JSON object, unless the list is empty.
     fn with_list<T>(self, key: &'static str, items: &[T], format: fn(&T) -> String) -> Self {
         self.with(key, items.iter().map(format).collect::<Vec<_>>())
     }
@@ -120,8 +121,8 @@ fn with_security(json: Object, security: &SecurityContext) -> Object {
 
 fn resources_json(resources: &Resources) -> Object {
     Object::default()
-        // The conversion is exact when printed, because an `f64` has 15 significant digits and a
-        // `u32` has at most 10.
+        // Converting millicores to a fractional number of CPUs is exact when printed, because an
+        // `f64` has 15 significant digits and a `u32` has at most 10.
         .with("cpus", resources.cpus_milli.map(|milli| f64::from(milli) / 1_000.0))
         .with("memory", resources.memory_bytes.map(format_size))
         .with("memoryReservation", resources.memory_reservation_bytes.map(format_size))

@@ -16,7 +16,7 @@ pub fn mounts(field: &Field) -> Option<Vec<Mount>> {
     list_with_unique_targets(field, (expected, EXPECTED), mount, |mount| &mount.target)
 }
 
-/// Formats a mount in the syntax that [`mount`] parses.
+/// Formats a volume or bind mount in manifest syntax, as in `data:/var/lib/app:ro`.
 pub fn format_mount(mount: &Mount) -> String {
     let (source, mounted) = match &mount.source {
         MountSource::Volume(name) => (name, false),
@@ -59,8 +59,8 @@ fn mount(text: &str) -> Result<Mount, String> {
     Ok(Mount { source, target: target.to_owned(), read_only })
 }
 
-/// Parses mount options into `(read_only, mounted)`. Returns `None` for an unknown or repeated
-/// option, or for both `ro` and `rw`.
+/// Parses the options of a volume or bind mount into whether it is read-only and whether it has the
+/// option `mounted`. Returns `None` for an unknown or repeated option, or for both `ro` and `rw`.
 fn flags(options: &str) -> Option<(bool, bool)> {
     let (mut read_only, mut mounted) = (None, false);
     for option in options.split(',') {

@@ -151,7 +151,8 @@ fn parse_mount(line: &str) -> Option<Mount> {
     Some(Mount { root: unescape(root), point: PathBuf::from(unescape(point)), kind })
 }
 
-/// Decodes a path from `mountinfo`, in which the kernel escapes exactly these four characters.
+/// Decodes a path from `mountinfo`, in which the kernel escapes only space, tab, newline and
+/// backslash.
 fn unescape(text: &str) -> String {
     text.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n").replace(r"\134", "\\")
 }

@@ -33,7 +33,8 @@ pub fn read_limits(proc: &Path, id: &str, pid: u32) -> Option<CgroupLimits> {
         return None;
     }
     let mounts = layout::mounts(proc).ok()?;
-    // The arguments are the cgroup v1 controller, the v1 file name and the v2 file name.
+    // Reads one of the container's cgroup files, given the cgroup v1 controller, the v1 file name
+    // and the v2 file name.
     let read = |controller, v1_file, v2_file| {
         layout::read(proc, &mounts, id, pid, (controller, v1_file, v2_file))
     };

@@ -36,8 +36,8 @@ impl FakeHost {
         let path = self.dir.path().join(path);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         if path.exists() {
-            // Overwrite the file in place, as the kernel does, so that an already open descriptor
-            // sees the new value.
+            // Overwrite the fake cgroup file in place, as the kernel does, so that an already open
+            // descriptor sees the new value.
             let file = fs::OpenOptions::new().write(true).truncate(true).open(&path).unwrap();
             file.write_all_at(text.as_bytes(), 0).unwrap();
         } else {
@@ -205,8 +205,8 @@ fn new_pid_resets_cpu_baseline() {
 fn keeps_files_open_until_container_is_no_longer_sampled() {
     let mut host = v1();
     host.sample(0).unwrap();
-    // The sampler reads through open descriptors, so it no longer needs the process entry or the
-    // cgroup paths.
+    // The usage sampler keeps a container's cgroup files open, so it must still work after
+    // `/proc/PID` and the cgroup directories are deleted.
     fs::remove_dir_all(host.dir.path().join("proc/7")).unwrap();
     fs::remove_dir_all(host.dir.path().join("sys")).unwrap();
     assert!(host.sample(1_000).is_some());

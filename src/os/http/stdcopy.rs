@@ -6,26 +6,27 @@ use std::io::{self, Read};
 
 use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
 
-/// The stream ID of standard input.
+/// The stream ID of standard input in Docker's multiplexed stream format.
 pub const IN: u8 = 0;
-/// The stream ID of standard output.
+/// The stream ID of standard output in Docker's multiplexed stream format.
 pub const OUT: u8 = 1;
-/// The stream ID of standard error.
+/// The stream ID of standard error in Docker's multiplexed stream format.
 pub const ERR: u8 = 2;
-/// The stream ID for messages from the server or the client itself, as opposed to the container's
-/// input and output.
+/// The ID of the multiplexed stream for messages from the server or the client itself, as opposed
+/// to the container's input and output.
 pub const SERVER: u8 = 3;
 /// The stream ID that marks log lines lost to log rotation. It is internal to the agent: no
 /// container engine sends it, and no API client receives it.
 pub const GAP: u8 = 4;
 
-/// Returns the header of a frame on `stream` with a payload of `length` bytes.
+/// Returns the header of a frame in Docker's multiplexed stream format, for `stream` and a payload
+/// of `length` bytes.
 pub fn header(stream: u8, length: usize) -> [u8; 8] {
     let [a, b, c, d] = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes();
     [stream, 0, 0, 0, a, b, c, d]
 }
 
-/// Encodes `bytes` as one complete frame on `stream`.
+/// Encodes `bytes` as one complete frame for `stream` in Docker's multiplexed stream format.
 pub fn frame(stream: u8, bytes: &[u8]) -> Vec<u8> {
     [&header(stream, bytes.len()), bytes].concat()
 }
@@ -36,9 +37,9 @@ pub fn frame(stream: u8, bytes: &[u8]) -> Vec<u8> {
 pub(crate) struct Frames<R> {
     source: R,
     header: [u8; 8],
-    /// The number of bytes of the next frame header that have been read so far.
+    /// The number of bytes read so far of the next frame header in the multiplexed stream.
     filled: usize,
-    /// The number of payload bytes in the current frame that have not been read yet.
+    /// The number of unread payload bytes in the current frame of the multiplexed stream.
     remaining: u32,
 }
 
@@ -47,13 +48,13 @@ impl<R: Read> Frames<R> {
         Self { source, header: [0; 8], filled: 0, remaining: 0 }
     }
 
-    /// Returns the underlying reader that the frames are read from.
+    /// Returns the underlying reader of the multiplexed stream.
     pub fn source(&mut self) -> &mut R {
         &mut self.source
     }
 
-    /// Reads payload into `buffer` and returns its stream ID and the number of bytes read, or
-    /// `None` at the end of the input. Empty frames are skipped.
+    /// Reads payload from Docker's multiplexed stream into `buffer` and returns its stream ID and
+    /// the number of bytes read, or `None` at the end of the input. Empty frames are skipped.
     ///
     /// # Errors
     /// Fails if the input is truncated or not framed. Errors from the underlying reader are passed
@@ -77,8 +78,8 @@ impl<R: Read> Frames<R> {
         if amount == 0 {
             return Err(truncated_frame_error());
         }
-        // The subtraction cannot underflow, because the read was limited to the frame's remaining
-        // bytes.
+        // The count of the frame's unread payload bytes cannot underflow, because the read was
+        // limited to that count.
         self.remaining -= u32::try_from(amount).unwrap_or(self.remaining);
         Ok(Some((self.header[0], amount)))
     }
@@ -104,8 +105,8 @@ impl<R: Read> Frames<R> {
         Ok(Some((stream, bytes)))
     }
 
-    /// Returns `prefix` followed by the rest of the current frame as text. Stops reading once the
-    /// result has `max` bytes.
+    /// Returns `prefix` followed by the rest of the multiplexed stream's current frame, as text.
+    /// Stops reading once the result has `max` bytes.
     pub fn read_text(&mut self, prefix: &[u8], max: usize) -> io::Result<String> {
         let mut text = prefix.to_vec();
         let read_len = u64::from(self.remaining).min(max.saturating_sub(text.len()) as u64);
@@ -145,8 +146,8 @@ impl<R: Read> Read for MergedOutput<R> {
         }
         loop {
             match self.0.next(buffer)? {
-                // A frame from the server itself explains why the output ends early, so return its
-                // text as an error.
+                // A frame on the `SERVER` stream carries the engine's explanation of why the
+                // container's output ends early, so return its text as an error.
                 Some((SERVER, amount)) => {
                     let message = self.0.read_text(&buffer[..amount], MAX_ENGINE_MESSAGE_BYTES)?;
                     return Err(io::Error::other(message));

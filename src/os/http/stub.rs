@@ -21,9 +21,9 @@ pub(crate) struct StubRequest {
 /// The stub server's choice of keeping a connection open or closing it after a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AfterResponse {
-    /// Keep the connection open for the next request.
+    /// The stub HTTP server keeps the connection open for the next request.
     Keep,
-    /// Close the connection.
+    /// The stub HTTP server closes the connection.
     Close,
 }
 
@@ -64,12 +64,12 @@ impl HttpStub {
         self.directory.path().join("s")
     }
 
-    /// Returns the method and target of every request received so far.
+    /// Returns the method and target of every request that the stub HTTP server has received.
     pub fn requests(&self) -> Vec<String> {
         self.requests.lock().clone()
     }
 
-    /// Returns the number of connections accepted so far.
+    /// Returns the number of connections that the stub HTTP server has accepted.
     pub fn connections(&self) -> usize {
         *self.connections.lock()
     }

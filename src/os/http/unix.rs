@@ -50,7 +50,7 @@ pub fn agent(socket: &Path, connect_timeout: Duration) -> Agent {
 /// The reason why an HTTP request over a Unix socket got no response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failure {
-    /// The socket file does not exist.
+    /// The server's Unix socket file does not exist.
     NoSocket,
     /// The socket file exists, but no process is listening on it.
     Refused,
@@ -58,7 +58,7 @@ pub enum Failure {
     NoPermission,
     /// The server did not accept the connection in time.
     ConnectTimeout,
-    /// The response did not arrive in time.
+    /// The HTTP response did not arrive in time.
     Timeout,
     /// The connection closed before the response was complete, or connecting failed for a reason
     /// that no other variant covers.
@@ -100,7 +100,7 @@ pub struct Upgraded {
     /// The bytes already read after the response head: the start of the upgraded stream, or the
     /// error body if the server declined.
     pub initial_bytes: Vec<u8>,
-    /// The raw connection, with the request's read and write timeouts still set.
+    /// The raw socket of the HTTP upgrade request, with its read and write timeouts still set.
     pub stream: UnixStream,
 }
 
@@ -351,8 +351,8 @@ mod tests {
             AfterResponse::Close
         });
         let agent = agent(&server.socket(), LONG);
-        // The server may close a connection only after the client has reused it, which makes that
-        // one request fail.
+        // The stub server closes each connection after responding, but may do so only after the
+        // client has already reused it. Some requests are therefore allowed to fail.
         let succeeded = (0..100).filter(|_| get(&agent, LONG).is_ok()).count();
         assert!(succeeded >= 50, "{succeeded}");
         assert_eq!(server.connections(), server.requests().len());

@@ -68,7 +68,7 @@ pub fn upload(
     let send = |bytes: &[u8]| match send_all(&stream, bytes) {
         Ok(()) => Ok(true),
         // The server has responded and closed the connection, so it does not want the rest of the
-        // body.
+        // upload.
         Err(Errno::EPIPE | Errno::ECONNRESET) => Ok(false),
         Err(errno) => Err(io::Error::from(errno)),
     };
@@ -76,7 +76,8 @@ pub fn upload(
     let mut keep_sending = send(head.as_bytes())?;
     while keep_sending {
         let length = read(source, &mut buffer).map_err(UploadError::Source)?;
-        // At the end of the source, this sends the empty chunk that terminates a chunked body.
+        // At the end of the uploaded data, the read returns 0 bytes, which produces the empty chunk
+        // that terminates a chunked HTTP body.
         let chunk = [format!("{length:x}\r\n").as_bytes(), &buffer[..length], b"\r\n"].concat();
         keep_sending = send(&chunk)? && length > 0;
     }
@@ -163,7 +164,8 @@ mod tests {
             let (mut stream, _) = listener.accept().unwrap();
             let mut received = String::new();
             (&mut stream).take(read_limit).read_to_string(&mut received).unwrap();
-            // The write fails if the client has given up and disconnected, which is expected.
+            // Writing the test server's response fails if the client has given up and disconnected,
+            // which is expected.
             let _ = stream.write_all(text.as_bytes());
             received
         };

@@ -1,5 +1,5 @@
-//! Locates the store's files, reads the sidecar files next to the database, and moves damaged files
-//! aside.
+//! Locates the store's files, reads `store-id` and `workloads.json` next to the database, and moves
+//! damaged files aside.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -30,7 +30,7 @@ pub struct Files {
     pub id: PathBuf,
     /// `workloads.json`, a snapshot of the desired state.
     pub snapshot: PathBuf,
-    /// The reserve file, which is deleted to free space when the disk is full.
+    /// The file that reserves disk space. It is deleted to free that space when the disk is full.
     pub reserve: PathBuf,
 }
 
@@ -121,8 +121,8 @@ impl Files {
             .filter(|name| name.starts_with(prefix))
             .filter(|name| !suffixes.iter().any(|suffix| name.ends_with(suffix)))
             .collect();
-        // The timestamp in each name has a fixed width, so sorting by name is chronological, except
-        // within one second.
+        // The timestamp in the name of each damaged file has a fixed width, so sorting by name is
+        // chronological, except within one second.
         kept.sort();
         let surplus = kept.len().saturating_sub(DAMAGED_FILES_KEPT);
         for name in &kept[..surplus] {
@@ -150,7 +150,7 @@ pub struct Sidecars {
 #[derive(Debug)]
 pub enum IdFile {
     Missing,
-    /// The file does not contain a valid ID.
+    /// The `store-id` file does not contain a valid ID.
     Damaged,
     Valid(RandomId),
 }
@@ -207,7 +207,8 @@ fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-/// Returns true if the operation succeeded, and false if the file did not exist.
+/// Converts the result of a file operation to true if it succeeded, and to false if the file did
+/// not exist.
 fn ignore_not_found(result: io::Result<()>) -> io::Result<bool> {
     match result {
         Ok(()) => Ok(true),

@@ -26,7 +26,8 @@ use crate::domain::spec::Registries;
 use crate::store::rows::meta::Meta;
 use crate::util::text::join_limited;
 
-/// Maximum number of workload names listed in a notice; the rest are only counted.
+/// Maximum number of workload names listed in the message about a database repair; the rest are
+/// only counted.
 const MAX_NAMES_LISTED: usize = 8;
 
 /// Opens the store, creating it if necessary. Damaged files are moved aside and rebuilt.
@@ -60,7 +61,7 @@ struct Opener<'a> {
     sidecars: Sidecars,
     wall_ms: u64,
     parse: StoredManifestParser<'a>,
-    /// The ID to use if the store does not have one yet.
+    /// A freshly generated random ID, used if the store does not have an ID yet.
     new_id: RandomId,
     journal: Journal,
     reserve: ReserveFile,
@@ -88,7 +89,8 @@ struct Loaded {
 }
 
 impl Opener<'_> {
-    /// Opens the database. If the disk is full, deletes the reserve file and tries once more.
+    /// Opens the database. If the disk is full, deletes the file that reserves disk space and tries
+    /// once more.
     fn open_database_with_reserve(&mut self) -> Result<(Connection, Loaded), StoreError> {
         match self.open_database() {
             Err(error) if error.is_full() && self.reserve.release() => {
@@ -108,7 +110,8 @@ impl Opener<'_> {
                     self.notices.extend(loaded.repair_notice.clone());
                     return Ok((connection, loaded));
                 }
-                // The initial check passed, but a page that it did not read may still be corrupt.
+                // SQLite's integrity check at startup passed, but may have missed a corrupt
+                // database page that it did not read.
                 Err(WriteError::Sqlite(error)) if is_corruption(&error) => {
                     recover::close_without_checkpoint(connection);
                     format!("could not be repaired ({error})")
@@ -193,7 +196,8 @@ impl Opener<'_> {
     }
 
     /// Returns the highest journal sequence number that must not be reused. If the database may
-    /// have lost commits, numbering continues after the block reserved in `workloads.json`.
+    /// have lost commits, numbering continues after the numbers that `workloads.json` reserved in
+    /// advance.
     fn load_last_seq(
         &self,
         connection: &Connection,
@@ -212,8 +216,8 @@ impl Opener<'_> {
         Ok(last_seq)
     }
 
-    /// Returns the store ID from the database. If it is missing, saves and returns the ID from the
-    /// sidecar files, or else a new one.
+    /// Returns the store ID from the database. If it is missing, saves and returns the ID from
+    /// `store-id` or `workloads.json`, or else a new one.
     fn load_or_restore_id(&self, connection: &Connection) -> Result<RandomId, WriteError> {
         let stored = get_meta(connection, Meta::Id)?;
         if let Some(id) = stored.as_deref().and_then(RandomId::parse) {
@@ -231,8 +235,8 @@ impl Opener<'_> {
         }
     }
 
-    /// Rewrites the sidecar files where they disagree with the database, and returns the opened
-    /// store.
+    /// Rewrites `store-id` and `workloads.json` where they disagree with the database, and returns
+    /// the opened store.
     fn finish(mut self, connection: Connection, loaded: Loaded) -> Result<OpenedStore, StoreError> {
         let Loaded { id, last_seq, records, registries, .. } = loaded;
         let read = |key| {
@@ -286,8 +290,8 @@ impl Opener<'_> {
         })
     }
 
-    /// Creates the reserve file if it is missing. A failure only produces a notice, because the
-    /// store works without the file.
+    /// Creates the file that reserves disk space, if it is missing. A failure only produces a
+    /// message for the operator, because the store works without the file.
     fn ensure_reserve(&mut self) {
         if self.reserve.is_missing()
             && let Err(error) = self.reserve.create()
@@ -310,7 +314,8 @@ impl Opener<'_> {
             IdFile::Missing => {}
         }
         if let Err(error) = self.files.write_id(id) {
-            // The database still has the store ID, and the next start retries writing the file.
+            // Failing to write `store-id` is not fatal: the database still has the ID, and the next
+            // agent start retries the write.
             self.notices.push(format!("failed to write {file}: {error}"));
         }
     }

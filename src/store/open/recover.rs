@@ -23,9 +23,10 @@ use crate::store::{StoredManifestParser, migrate};
 pub enum DatabaseState {
     /// The database is usable, although it may still be blank.
     Usable(Connection),
-    /// The directory has never held a store.
+    /// There is no database, and the data directory has never held one.
     New,
-    /// The database must be rebuilt. Holds the reason, as a phrase that follows the file name.
+    /// The database is damaged and must be rebuilt. Holds the reason, worded to follow the file
+    /// name in a message, such as "is truncated".
     Damaged(String),
 }
 
@@ -68,7 +69,8 @@ pub fn check_database(files: &Files, sidecars: &Sidecars) -> Result<DatabaseStat
 /// Closes a damaged database without checkpointing its write-ahead log, to preserve both files for
 /// inspection.
 pub fn close_without_checkpoint(connection: Connection) {
-    // If this setting fails, SQLite checkpoints on close as usual, which is not worth an error.
+    // If disabling the checkpoint on close fails, SQLite checkpoints the damaged database as usual,
+    // which is not worth an error.
     let _ = connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true);
 }
 
@@ -115,7 +117,8 @@ fn check_contents(connection: &Connection, store_existed: bool) -> rusqlite::Res
     let version = database::header_number(connection, "user_version")?;
     let stored = match database::get_meta(connection, Meta::Schema) {
         Ok(stored) => stored.and_then(|text| text.parse::<i64>().ok()),
-        // A newer schema might not have the `meta` table, but every older one does.
+        // A database with a newer schema might not have the `meta` table, so failing to read the
+        // table is not corruption. Every older schema has it.
         Err(_) if version > migrate::latest_version() => None,
         Err(error) => return Err(error),
     };
@@ -132,9 +135,9 @@ fn check_contents(connection: &Connection, store_existed: bool) -> rusqlite::Res
 /// The workload rows read from the database, split into valid and damaged ones.
 #[derive(Debug, Default)]
 pub struct Rows {
-    /// Records decoded from the valid rows.
+    /// The workload records decoded from the valid database rows.
     pub records: Vec<WorkloadRecord>,
-    /// Rows that failed their checksum or could not be decoded.
+    /// The workload rows that failed their checksum or could not be decoded.
     pub damaged: Vec<DamagedRow>,
     /// The number of desired-state changes that the database has recorded, or `None` if unknown, as
     /// in a newly created database.
@@ -164,13 +167,13 @@ impl Rows {
 /// The writes that repair the database, and the records that it holds afterwards.
 #[derive(Debug, Default)]
 pub struct RepairPlan {
-    /// All workload records after the repair.
+    /// All workload records that the database holds after it is repaired.
     pub records: Vec<WorkloadRecord>,
     /// Damaged data to move to the `damaged_rows` table.
     pub quarantine: Vec<DamagedRow>,
-    /// Records to be inserted or replaced.
+    /// The workload records that the database repair inserts or replaces.
     pub put: Vec<WorkloadRecord>,
-    /// Rows to be deleted.
+    /// The UIDs of the workloads whose rows the database repair deletes.
     pub delete: Vec<Uid>,
 }
 
@@ -250,8 +253,8 @@ impl RepairPlan {
     }
 }
 
-/// Copies the desired state from a snapshot entry into `record`, unless the record is newer.
-/// Returns true if the record changed.
+/// Copies a workload's desired state from its entry in `workloads.json` into `record`, unless the
+/// record is newer. Returns true if the record changed.
 fn apply_entry(
     record: &mut WorkloadRecord,
     entry: &Entry,

@@ -1,4 +1,4 @@
-//! Encodings shared by database rows and `workloads.json`: manifests, secret digests, one-off run
+//! Encodings shared by database rows and `workloads.json`: manifests, secret digests, `bargee run`
 //! options and enum values.
 
 use std::collections::BTreeMap;
@@ -43,8 +43,8 @@ pub fn parse_manifest(
     Ok(Arc::new(parsed))
 }
 
-/// Returns true if a field has its default value and can be omitted, which keeps most rows below
-/// 1.5 KiB.
+/// Returns true if a field has its default value and can be omitted from the stored JSON, which
+/// keeps most workload rows below 1.5 KiB.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -67,13 +67,15 @@ impl OriginRow {
     }
 }
 
-/// The stored form of how a workload was submitted.
+/// The stored form of how a workload was submitted: its source, its manifest file if any, and its
+/// `bargee run` options if any.
 #[derive(Serialize, Deserialize)]
 pub struct SubmissionRow {
     pub source: String,
     #[serde(skip_serializing_if = "is_default")]
     pub origin: Option<OriginRow>,
-    /// The JSON key is a stored name and must not change.
+    /// The options of a job started with `bargee run`. The JSON key is part of the on-disk format
+    /// and must not change.
     #[serde(rename = "errand", skip_serializing_if = "is_default")]
     pub one_off: Option<OneOffRunRow>,
 }
@@ -86,7 +88,7 @@ impl SubmissionRow {
     }
 }
 
-/// The stored form of a one-off run's options.
+/// The stored form of the options of a job started with `bargee run`.
 #[derive(Serialize, Deserialize, PartialEq)]
 pub struct OneOffRunRow {
     #[serde(rename = "removes", default, skip_serializing_if = "is_default")]

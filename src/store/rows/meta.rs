@@ -11,20 +11,23 @@ use crate::domain::time::BootInstant;
 pub enum Meta {
     /// The random ID of the store.
     Id,
-    /// `1` once the store is complete, meaning that it knows every container it created.
+    /// The key whose value is `1` once the store has a record of every container that the agent
+    /// created with it.
     Complete,
     /// Counts changes to the desired state, to tell whether the database or `workloads.json` is
     /// newer.
     Revision,
-    /// A checksummed copy of the schema version in the SQLite header.
+    /// The key for a checksummed copy of the schema version that is in the SQLite header.
     Schema,
     /// The highest sequence number ever given to a journal entry.
     LastSeq,
-    /// The current reconciliation pause, or empty if reconciliation is not paused.
+    /// The key for the current pause of reconciliation (`bargee quiesce`). Its value is empty if
+    /// reconciliation is not paused.
     Quiesce,
     /// ID of the engine that holds the containers.
     EngineId,
-    /// The kind of engine (Docker, Podman or containerd) that responded last.
+    /// The key for the kind of container engine (Docker, Podman or containerd) that the agent last
+    /// reached.
     EngineKind,
     /// The configured image registries.
     Registries,
@@ -32,12 +35,13 @@ pub enum Meta {
     ManagedImages,
     /// The state of a migration to another container engine.
     EngineMigration,
-    /// An upper bound on the sequence numbers given to state transitions.
+    /// The key for an upper bound on the sequence numbers given to workload state transitions.
     LastEvent,
 }
 
 impl Meta {
-    /// Returns the key as stored. These are stored names and must not change.
+    /// Returns the key's name in the `meta` table. The names are part of the on-disk format and
+    /// must not change.
     pub fn key(self) -> &'static str {
         match self {
             Self::Id => "id",
@@ -56,7 +60,8 @@ impl Meta {
     }
 }
 
-/// Returns the key and value that `write` stores, or `None` if it changes another table.
+/// Returns the key and value that `write` stores in the `meta` table, or `None` if it changes
+/// another table.
 pub fn encode(write: &Write) -> Option<(Meta, String)> {
     Some(match write {
         Write::MarkComplete => (Meta::Complete, "1".to_owned()),
@@ -75,7 +80,7 @@ pub fn encode(write: &Write) -> Option<(Meta, String)> {
     })
 }
 
-/// Parses `<since> <until> <boot ID>`.
+/// Parses a stored pause of reconciliation, which has the format `<since> <until> <boot ID>`.
 pub fn decode_quiesce(text: &str) -> Option<Quiesce> {
     let (since, rest) = text.split_once(' ')?;
     let (until, boot) = rest.split_once(' ')?;
@@ -89,7 +94,9 @@ pub fn decode_images(text: &str) -> ManagedImages {
     ManagedImages::from_ids(text.split_whitespace().filter(is_hex))
 }
 
-/// Writes one `left <engine> <containers>` line per old engine, then `brought <images>`.
+/// Encodes the state of an engine migration as text: one `left <engine> <containers>` line for the
+/// containers left on each old engine, then `brought <images>` for the images pulled by the
+/// migration.
 fn encode_migration(migration: &EngineMigration) -> String {
     let mut text = String::new();
     for (engine, containers) in &migration.old_engines {
@@ -101,7 +108,8 @@ fn encode_migration(migration: &EngineMigration) -> String {
     }
 }
 
-/// Parses the output of [`encode_migration`], skipping malformed lines.
+/// Parses the stored state of an engine migration, as written by [`encode_migration`], skipping
+/// malformed lines.
 pub fn decode_migration(text: &str) -> EngineMigration {
     let mut migration = EngineMigration::default();
     for line in text.lines() {

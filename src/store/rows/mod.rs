@@ -1,4 +1,5 @@
-//! The stored form of domain types. Field names here are a file format and must not change.
+//! The stored form of domain types. The serialized field names are part of the on-disk format and
+//! must not change.
 
 pub(crate) mod common;
 pub(crate) mod meta;

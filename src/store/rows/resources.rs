@@ -75,7 +75,8 @@ impl LimitsRow {
             memory_reservation_bytes: self.memory_reservation,
             memory_swap_bytes: self.memory_swap,
             cpuset: self.cpuset,
-            // CPU pinning is not stored, because it is already reflected in the stored `cpuset`.
+            // The `cpuBind` flag, which asks for dedicated CPUs, is not stored with a container's
+            // limits, because the stored `cpuset` already reflects it.
             cpu_bind: false,
             pids: self.pids,
         }

@@ -31,7 +31,7 @@ pub struct EncodedRow {
     pub generation: i64,
     /// The workload's record as JSON, without its UID and generation.
     pub body: String,
-    /// Checksum of the row's UID, generation and body.
+    /// Checksum of the UID, generation and JSON body in a workload's database row.
     pub sum: String,
 }
 
@@ -57,7 +57,7 @@ pub fn decode(row: &RawRow, parse: StoredManifestParser<'_>) -> Result<WorkloadR
     body.into_domain(Uid::new(row.uid.as_str()), generation, parse)
 }
 
-/// Returns true if the row's stored checksum matches its contents.
+/// Returns true if the checksum stored in a workload's database row matches the row's contents.
 pub fn has_valid_checksum(row: &RawRow) -> bool {
     row.generation.is_some_and(|generation| row.sum == sum(&row.uid, generation, &row.body))
 }
@@ -263,7 +263,8 @@ struct FailedUpdateRow {
     generation: u64,
     cause: String,
     at_ms: u64,
-    /// ID of the failed container whose last output lines have yet to be read.
+    /// After a failed update, the ID of the failed container, as long as its last output lines have
+    /// yet to be read.
     #[serde(skip_serializing_if = "is_default")]
     output_of: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -336,8 +337,8 @@ impl<'a> RecordRow<'a> {
             uid,
             source: common::parse_source(&submission.source)?,
             origin: submission.origin.map(OriginRow::into_domain),
-            // The manifest from before a resize differs only in its limits, so it shares the
-            // current secret digests.
+            // The manifest from before a change of resource limits differs from the current one
+            // only in those limits, so both have the same digests of secret files.
             pre_resize_manifest: self.pre_resize_manifest.and_then(|manifest| {
                 common::parse_manifest(manifest, self.secret_digests.clone(), parse).ok()
             }),
@@ -401,8 +402,9 @@ impl<'a> ContainerRow<'a> {
         })
     }
 
-    /// Converts the row to a container record. A stored manifest that no longer passes validation
-    /// is dropped: it cannot be rolled back to, and must not invalidate the whole row.
+    /// Converts a container's stored form to its record. If the container's stored manifest no
+    /// longer passes validation, the manifest is dropped: it cannot be rolled back to, and must not
+    /// invalidate the whole workload row.
     fn into_domain(self, parse: StoredManifestParser<'_>) -> ContainerRecord {
         ContainerRecord {
             name: ContainerName::new(self.name),
@@ -476,8 +478,8 @@ impl HealthRow {
         Self { health: health.as_str().into(), since_ms: since.0, was_stable: *was_stable }
     }
 
-    /// Returns `None` for a health value written by a newer version, so that the agent asks the
-    /// engine instead.
+    /// Decodes a container's stored health status. Returns `None` for a value written by a newer
+    /// version of bargee, so that the agent asks the engine instead.
     fn into_domain(self) -> Option<RunHealth> {
         let health = Health::parse(&self.health)?;
         Some(RunHealth { health, since: BootInstant(self.since_ms), was_stable: self.was_stable })
@@ -527,7 +529,8 @@ impl ExitRow {
             code: exit.code(),
             oom_killed: exit.oom_killed,
             error: exit.error().into(),
-            // The row has one flag for both an interruption and a requested start.
+            // The stored form of a container exit has a single flag for both cases that force a
+            // restart: the run was interrupted, or a start was requested.
             interrupted: exit.forces_restart(),
             unhealthy: exit.unhealthy,
             maybe_shutdown: exit.maybe_shutdown,

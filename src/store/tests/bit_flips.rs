@@ -53,7 +53,8 @@ impl Template {
             }
             overwrite(&dir.join(name), &bytes);
         }
-        // The contents of the reserve file are never read, so all copies can share one.
+        // The file that reserves disk space is never read, so all copies of the test store can
+        // share one.
         fs::hard_link(self.test_dir.file("reserve"), dir.join("reserve")).unwrap();
         open_at(dir).unwrap()
     }
@@ -83,7 +84,7 @@ fn survives_bit_flips_in_database() {
     let template = Template::closed();
     let length = template.length("bargee.db");
     assert!(length > 50_000);
-    // Corrupt four bytes per page, at different offsets in each page.
+    // Corrupt about four bytes per database page, one at a time, at different offsets in each page.
     for (number, at) in (0..length).step_by(1_021).enumerate() {
         template.check_flip("bargee.db", at, if number % 2 == 0 { 0xff } else { 0x01 });
     }

@@ -35,7 +35,7 @@ fn quiesce_is_persisted_until_cleared() {
     let boot = BootId::new("b 1");
     let quiesce = Quiesce { boot, since: BootInstant(5), until: BootInstant(905_000) };
     let longer = Quiesce { until: BootInstant(9_000_000), ..quiesce.clone() };
-    // When one transaction writes the pause twice, the last write wins.
+    // When one transaction stores a pause of reconciliation twice, the last write wins.
     let writes = [&quiesce, &longer].map(|pause| Write::Quiesce(Some(pause.clone())));
     let group = writes.map(|write| commit(false, vec![write]));
     assert!(test_dir.open().store.commit(&group, 0).iter().all(Result::is_ok));
@@ -312,7 +312,8 @@ fn snapshot_write_failure_does_not_fail_commit() {
     let notices = opened.store.take_notices();
     assert_eq!(notices.len(), 1, "the failure should be reported once: {notices:?}");
     fs::remove_dir_all(&file).unwrap();
-    // The next apply retries writing `workloads.json`, even though it changes nothing itself.
+    // The next commit of desired state retries the failed write of `workloads.json`, even though
+    // that commit changes nothing itself.
     commit_ok(&mut opened.store, true, vec![update(&minimal_record(3))]);
     assert_eq!(opened.store.take_notices().len(), 1, "the recovery should be reported");
     assert!(fs::read_to_string(&file).unwrap().contains(minimal_record(2).uid.as_str()));
@@ -373,8 +374,8 @@ fn b08_thousands_of_restarts_do_not_grow_the_files() {
 fn commit_on_full_disk_fails_and_changes_nothing() {
     let test_dir = store_with(&[minimal_record(1)]);
     let mut opened = test_dir.open();
-    // SQLite never lowers the page limit below the pages in use, so a limit of 1 leaves no free
-    // page.
+    // Simulate a full disk. SQLite never lowers its page limit below the pages in use, so a limit
+    // of 1 leaves no free page.
     limit_pages(&opened.store, 1);
     let text = "x".repeat(20_000);
     let large = WorkloadRecord { errors: last_error(text), ..minimal_record(2) };

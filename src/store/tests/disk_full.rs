@@ -1,4 +1,5 @@
-//! Tests that on a full disk the reserve file is released for journal writes and recreated later.
+//! Tests that on a full disk the store frees its reserved disk space for journal writes, and
+//! reserves it again later.
 
 use std::process::Command;
 
@@ -49,7 +50,8 @@ impl Drop for Disk {
     }
 }
 
-/// Commits large rows that do not touch the journal until one fails, and returns that error.
+/// Commits large workload rows, without journal writes, until a commit fails on the full disk.
+/// Returns that error.
 fn commit_until_full(store: &mut Store) -> StoreError {
     for number in 1_000..2_000 {
         let large =
@@ -74,8 +76,8 @@ fn reserve_is_released_only_for_journal_writes_and_recreated() {
     assert!(error.is_full(), "{error}");
     assert!(disk.has_reserve() && opened.store.take_notices().is_empty());
 
-    // Within one group, the journal write succeeds by using the reserved space, while the new
-    // workload is rejected.
+    // On a full disk, of two commits submitted together, the journal write succeeds by using the
+    // reserved disk space, while the new workload is rejected.
     let large = WorkloadRecord { errors: last_error("x".repeat(20_000)), ..minimal_record(2) };
     let group = [commit(true, vec![insert(&large)]), commit(false, vec![append_entry(1)])];
     let results = opened.store.commit(&group, 0);
@@ -88,7 +90,8 @@ fn reserve_is_released_only_for_journal_writes_and_recreated() {
         "{notices:?}"
     );
 
-    // Run far more commits than would fit in the released space if the write-ahead log only grew.
+    // Run far more commits than would fit in the freed disk space if SQLite's write-ahead log only
+    // grew.
     for seq in 2..500 {
         commit_ok(&mut opened.store, false, vec![append_entry(seq), update(&minimal_record(1))]);
         commit_ok(
@@ -148,7 +151,8 @@ fn store_opens_on_full_disk() {
     assert_eq!(opened.notices.len(), 1, "{:?}", opened.notices);
     assert!(opened.notices[0].contains("released the reserved space"), "{:?}", opened.notices);
     drop(opened);
-    // The released space is still free, but it is not enough to recreate the reserve file.
+    // The disk space that the store released is still free, but it is not enough for the store to
+    // reserve that space again.
     let opened = open_at(&disk.dir()).unwrap();
     assert!(!disk.has_reserve());
     assert!(opened.notices.iter().any(|n| n.contains("failed to create")), "{:?}", opened.notices);

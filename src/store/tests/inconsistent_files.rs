@@ -1,4 +1,5 @@
-//! Tests which of the store's files is trusted when they disagree.
+//! Tests whether the store trusts its SQLite database or its backup file `workloads.json` when they
+//! disagree.
 
 use std::fs;
 
@@ -81,8 +82,9 @@ fn stale_snapshot_does_not_resurrect_removed_workload() {
     let with_pending_removal = fs::read(test_dir.file("workloads.json")).unwrap();
     commit_ok(&mut opened.store, false, vec![Write::Delete(removing.uid)]);
     drop(opened);
-    // Try two stale snapshots: one that lists the removal as pending, and one from before the
-    // removal, as after a kill between the commit and the rewrite of `workloads.json`.
+    // Try two stale versions of the backup file `workloads.json`: one that lists the workload's
+    // removal as pending, and one from before the removal, as after a kill between the commit and
+    // the file's rewrite.
     for text in [with_pending_removal, old] {
         overwrite(&test_dir.file("workloads.json"), &text);
         let opened = test_dir.open();
@@ -191,10 +193,12 @@ fn meta_values_with_bad_checksum_are_ignored() {
     assert_eq!(opened.store_id, id);
     assert_eq!(opened.records, [full_record(1)]);
     drop(opened);
-    // Corrupt the checksum of the "complete" flag, so the store must no longer trust it.
+    // Corrupt the checksum of the flag that says the database lists every workload, so the store
+    // must no longer trust the flag.
     test_dir.sql("UPDATE meta SET sum = 'x' WHERE key = 'whole'");
     assert!(!test_dir.open().is_complete);
-    // If the store trusted this corrupt revision, it would not notice the missing row.
+    // If the store trusted this corrupt revision (its counter of desired-state changes), it would
+    // not notice the missing workload row.
     test_dir.sql("UPDATE meta SET value = '999' WHERE key = 'revision'");
     test_dir.sql("DELETE FROM workloads");
     assert_eq!(test_dir.open().records, [rebuilt(&full_record(1))]);

@@ -119,8 +119,8 @@ fn seq_continues_after_database_rebuild() {
     let mut highest = 0;
     for round in 1..=3 {
         let mut opened = test_dir.open();
-        // Use more sequence numbers than one reserved block holds, without changing the desired
-        // state.
+        // Use more journal sequence numbers than the store reserves at a time, without changing the
+        // desired state.
         for step in 0..SEQ_BLOCK * 2 / 100 {
             let from = opened.next_seq.0 + step * 100;
             let writes = (from..from + 100).map(append_entry).collect();
@@ -248,7 +248,8 @@ fn resolving_foreign_entry_fails_and_writes_nothing() {
     assert_eq!((seqs(&opened.entries), &opened.records[..]), (vec![1], &[minimal_record(1)][..]));
     // Resolving a journal entry that does not exist succeeds.
     commit_ok(&mut opened.store, false, vec![update(&observed), Write::JournalResolve(Seq(7))]);
-    // An operator may drop another process's entry, and dropping it twice is harmless.
+    // An operator may drop a journal entry that another agent process wrote, and dropping it twice
+    // is harmless.
     commit_ok(
         &mut opened.store,
         false,

@@ -38,9 +38,10 @@ mod unreadable_entries;
 
 /// A fixed wall-clock time, used in the names of damaged files.
 const WALL_MS: u64 = 1_709_251_200_000;
-/// The node's name.
+/// The node name with which tests open the store.
 const ADDRESS: &str = "node-1";
-/// The process token that tests use by default.
+/// The default process token in tests. The token identifies the agent process that owns a journal
+/// entry.
 const TOKEN: &str = "0123456789abcdef";
 
 /// A temporary directory that holds a store.
@@ -68,7 +69,8 @@ impl TestDir {
         self.try_open().unwrap()
     }
 
-    /// Opens the store with a different node name or process token.
+    /// Opens the store with a different node name or process token (the ID of the agent process
+    /// that owns journal entries).
     fn open_as(&self, address: &str, token: &str) -> OpenedStore {
         open_with(&self.dir(), address, token, &parse).unwrap()
     }
@@ -343,7 +345,7 @@ fn commit_ok(store: &mut Store, changes_desired_state: bool, writes: Vec<Write>)
     results.into_iter().for_each(|result| result.unwrap());
 }
 
-/// Returns a journal entry that carries the default process token.
+/// Returns a journal entry owned by the agent process that tests simulate by default.
 fn entry(seq: u64, intent: Intent) -> JournalEntry {
     JournalEntry {
         seq: Seq(seq),
@@ -365,12 +367,11 @@ fn append_entry(seq: u64) -> Write {
     Write::JournalAppend(create_entry(seq))
 }
 
-/// Returns the sequence numbers of `entries`.
 fn seqs(entries: &[JournalEntry]) -> Vec<u64> {
     entries.iter().map(|entry| entry.seq.0).collect()
 }
 
-/// Creates a store that holds `records`, marks it complete, and closes it.
+/// Creates a store that holds `records`, marks it as listing every workload, and closes it.
 fn store_with(records: &[WorkloadRecord]) -> TestDir {
     let test_dir = TestDir::new();
     let mut opened = test_dir.open();
@@ -379,7 +380,7 @@ fn store_with(records: &[WorkloadRecord]) -> TestDir {
     test_dir
 }
 
-/// Returns the desired state of each record, keyed by UID.
+/// Returns the desired state of each workload record, keyed by UID.
 fn desired_states(records: &[WorkloadRecord]) -> BTreeMap<Uid, Entry> {
     records.iter().map(|record| (record.uid.clone(), Entry::from_record(record))).collect()
 }

@@ -68,7 +68,7 @@ fn commit_succeeds_when_data_is_found_after_sync_error() {
         text.contains(minimal_record(5).uid.as_str())
             && !text.contains(minimal_record(2).uid.as_str())
     );
-    // The store accepts further commits.
+    // The store still accepts commits after the failed disk sync.
     commit_ok(&mut opened.store, false, vec![append_entry(5), Write::JournalResolve(Seq(5))]);
     drop(opened);
     assert_eq!(test_dir.open().next_seq, Seq(6));
@@ -181,8 +181,8 @@ fn next_commit_undoes_commit_with_unknown_outcome() {
         false,
         vec![update(&observed), append_entry(5), Write::JournalResolve(Seq(1))],
     );
-    // Once the uncertain update is overwritten, an older generation can again not replace a newer
-    // one.
+    // A successful write has replaced the update whose outcome was unknown, so the store again
+    // refuses to overwrite a newer workload generation with an older one.
     commit_ok(&mut opened.store, false, vec![update(&newer)]);
     commit_ok(&mut opened.store, false, vec![update(&observed)]);
     drop(opened);
@@ -230,8 +230,8 @@ fn rolled_back_group_is_retried_commit_by_commit() {
     assert_eq!(seqs(&test_dir.open().entries), [1, 2, 3, 4, 5]);
 }
 
-/// Commits `committed` to a prepared store, then returns true if read-back verification finds the
-/// writes in `expected`.
+/// Commits `committed` to a store with sample data, then returns true if reading the database back
+/// finds the writes in `expected`.
 fn is_found(committed: Vec<Write>, expected: Vec<Write>) -> bool {
     let (_home, mut opened) = prepared_store();
     commit_ok(&mut opened.store, true, committed);
@@ -263,7 +263,7 @@ fn verification_combines_writes_of_one_group() {
     assert!(is_found(gone(), gone()));
     let appended_and_resolved = || vec![append_entry(4), Write::JournalResolve(Seq(4))];
     assert!(is_found(appended_and_resolved(), appended_and_resolved()));
-    // An update that has no effect counts as committed, whatever the row contains.
+    // An update of a workload that has no database row changes nothing, so it counts as committed.
     assert!(is_found(vec![], vec![update(&minimal_record(9))]));
 }
 

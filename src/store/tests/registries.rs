@@ -48,7 +48,7 @@ fn lost_registries_are_restored_from_snapshot() {
     assert_eq!(opened.registries, registries("hunter2"));
     assert!(!opened.notices.concat().contains("hunter2"), "{:?}", opened.notices);
     drop(opened);
-    // Conversely, a healthy database supplies the registries when `workloads.json` is missing.
+    // A healthy database supplies the registries when the backup file `workloads.json` is missing.
     fs::remove_file(test_dir.file("workloads.json")).unwrap();
     assert_eq!(test_dir.open().registries, registries("hunter2"));
     assert!(test_dir.file_names().contains(&"workloads.json".to_owned()));

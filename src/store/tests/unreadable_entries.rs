@@ -158,8 +158,8 @@ fn bit_flip_corrupts_only_one_entry() {
         let part = good[from..].windows(text.len()).position(|part| part == text.as_bytes());
         from + part.unwrap()
     };
-    // Locate the fifth entry's bytes in the file: they start with its key and end with its
-    // container name.
+    // Locate the fifth journal entry's bytes in the database file: they start with its key and end
+    // with its container name.
     let key = find("/wal/node-1/00000000000000000005", 0);
     let (kind, end) = (find("create-workload", key), find("bargee-w-00000005", key) + 17);
     for at in key..end {
@@ -182,8 +182,8 @@ fn bit_flip_corrupts_only_one_entry() {
             );
             assert_eq!(corrupted[0].seq, Seq(5));
         } else {
-            // A flipped bit in the key can misorder the entry or assign it to another node, but
-            // must never produce an operation that was not journaled.
+            // A flipped bit in a journal entry's key can misorder the entry or assign it to another
+            // node, but must never produce an operation that was not journaled.
             assert!(!opened.notices.is_empty() || corrupted.len() == 1, "byte {at}");
         }
         for entry in corrupted {

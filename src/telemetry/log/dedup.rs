@@ -6,10 +6,11 @@ use log::Level;
 /// Number of distinct log lines that are tracked to detect repeats.
 const AGENT_LOG_TRACKED_LINES: usize = 32;
 
-/// How often the same informational line is written within one repeat window.
+/// How many times the same info-level log line is written per hour before further repeats are only
+/// counted.
 const AGENT_LOG_MAX_INFO_REPEATS: u32 = 12;
-/// How often the same warning or error is written within one repeat window, if other lines come in
-/// between.
+/// How many times the same warning or error is logged per hour, if other lines come in between,
+/// before further repeats are only counted.
 const AGENT_LOG_MAX_WARNING_REPEATS: u32 = 3;
 /// The window in which repeats of the same log line are counted instead of written.
 const AGENT_LOG_REPEAT_MS: u64 = 3_600_000;

@@ -40,10 +40,11 @@ impl Logger {
             None => writer::start(Box::new(Stderr), None, Some(rfc3339::utc)),
         }?;
         let filter = env_logger::Builder::new()
-            // Let everything through here. The `log` crate's global maximum filters by level,
-            // because a reload can change it.
+            // Let `env_logger` pass every level. The `log` crate's global maximum filters by level
+            // instead, because a configuration reload can change it.
             .filter_level(LevelFilter::Trace)
-            // The HTTP client logs every call at debug level.
+            // The `ureq` HTTP client logs every request at debug level, so keep only its warnings
+            // and errors.
             .filter_module("ureq", LevelFilter::Warn)
             .filter_module("ureq_proto", LevelFilter::Warn)
             .build();

@@ -106,8 +106,8 @@ impl Log {
         let wait = Duration::from_millis(limits::AGENT_LOG_STOP_MS);
         let (stopped, stopped_receiver) = bounded(0);
         if self.sender.send_timeout(LogMessage::Stop(stopped), wait).is_ok() {
-            // The writer thread never sends on this channel; it signals that it has finished by
-            // dropping the sender.
+            // The log writer thread never sends on the `stopped` channel; it signals that it has
+            // finished by dropping the sender.
             let _ = stopped_receiver.recv_timeout(wait);
         }
     }
@@ -122,8 +122,8 @@ struct Writer {
     dropped: Arc<AtomicU64>,
     /// The number of lost log lines that have not been reported in the log yet.
     lost: u64,
-    /// The error from the last failed write. `None` if lines were lost only because the queue was
-    /// full.
+    /// The error from the last failed log write. `None` if log lines were lost only because the
+    /// queue was full.
     cause: Option<io::Error>,
 }
 
@@ -199,8 +199,8 @@ impl Writer {
         self.cause = Some(error);
     }
 
-    /// Logs how many lines were lost, if any. Returns `false` if that notice could not be written
-    /// either.
+    /// Logs how many log lines were lost, if any. Returns `false` if that notice could not be
+    /// written either.
     fn report_lost_lines(&mut self) -> bool {
         self.lost += self.dropped.swap(0, Ordering::Relaxed);
         if self.lost == 0 {
@@ -364,8 +364,8 @@ mod tests {
         // Reaching this point shows that logging did not block, although the writer thread is stuck
         // on one line and the queue is full.
         drop(hanging);
-        // Poll until every line is accounted for. `Log::stop` waits at most half a second, which
-        // may be too short on a slow machine.
+        // Poll until every log line is either written or reported as lost. `Log::stop` waits at
+        // most half a second, which may be too short on a slow machine.
         let missing = loop {
             // The writer thread may report the lost lines in several separate notices, so add up
             // their counts.

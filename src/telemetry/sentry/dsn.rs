@@ -6,7 +6,7 @@ use std::fmt;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Dsn {
     key: String,
-    /// The host, with the port and path if present.
+    /// The Sentry server's host, with the port and path if present.
     server: String,
     project: String,
 }
@@ -22,7 +22,7 @@ impl Dsn {
         let parts = || {
             let (login, rest) = text.strip_prefix("http://")?.split_once('@')?;
             let (server, project) = rest.rsplit_once('/')?;
-            // Old DSNs have a secret after the key, which servers no longer use.
+            // Old Sentry DSNs have a secret after the key, which servers no longer use.
             let parts = [login.split(':').next()?, server, project];
             let is_word =
                 |word: &&str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_graphic());
@@ -44,7 +44,7 @@ impl Dsn {
     }
 }
 
-/// Hides the key.
+/// Formats the Sentry DSN with its secret key hidden.
 impl fmt::Display for Dsn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "http://***@{}/{}", self.server, self.project)

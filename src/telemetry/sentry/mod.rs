@@ -39,7 +39,8 @@ pub struct ErrorReporter(Sender<Message>);
 #[derive(Debug)]
 enum Message {
     Report(Box<Report>),
-    /// A flush request. The sender is dropped once all earlier reports have been sent.
+    /// A request to flush the queued Sentry reports. The channel sender is dropped once all earlier
+    /// reports have been sent.
     Flush {
         _done: Sender<()>,
     },
@@ -99,8 +100,8 @@ impl ErrorReporter {
         let remaining = || Duration::from_millis(deadline_ms.saturating_sub(clock::boot_ms()));
         let (done, wait) = bounded(0);
         if self.0.send_timeout(Message::Flush { _done: done }, remaining()).is_ok() {
-            // Nothing is ever sent on this channel. The reporter thread signals completion by
-            // closing it.
+            // Nothing is ever sent on the `done` channel. The Sentry reporter thread closes it to
+            // signal that the flush is complete.
             let _ = wait.recv_timeout(remaining());
         }
     }
@@ -113,7 +114,8 @@ fn send_all(dsn: &Dsn, node: &str, messages: &Receiver<Message>) {
     let mut deduplicator = Deduplicator::default();
     let (mut hour, mut count, mut is_failing) = (0, 0, false);
     for message in messages {
-        // A flush request is answered by dropping it.
+        // Dropping a flush request closes its channel, which tells the caller that all earlier
+        // Sentry reports were sent.
         let Message::Report(report) = message else { continue };
         let now_ms = clock::boot_ms();
         if now_ms / HOUR_MS != hour {

@@ -5,7 +5,7 @@ use crate::domain::runtime::Capabilities;
 /// Selects which real engine a [`FakeEngine`](super::FakeEngine) imitates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EngineBehavior {
-    /// The name that the engine reports.
+    /// The product name that the fake engine reports, such as `docker`.
     pub name: &'static str,
     /// Length of container ids in hex digits, a multiple of 16. Short ids keep traces readable.
     pub id_digits: usize,
@@ -17,7 +17,7 @@ pub struct EngineBehavior {
     pub live_restore: bool,
     /// A signaled container is reported as `stopping` until its process exits.
     pub reports_stopping: bool,
-    /// Events arrive late, and some arrive twice.
+    /// Whether the fake engine delivers container events late, and some of them twice.
     pub delays_events: bool,
     /// Updated resource limits revert to the initial ones when the container exits.
     pub resets_limits_on_exit: bool,
@@ -26,7 +26,7 @@ pub struct EngineBehavior {
 }
 
 impl EngineBehavior {
-    /// Docker with its default configuration.
+    /// The behavior of Docker with its default configuration.
     pub const DOCKER: Self = Self {
         name: "docker",
         id_digits: 16,
@@ -38,10 +38,10 @@ impl EngineBehavior {
         runs_health_checks: true,
     };
 
-    /// Docker with `live-restore`.
+    /// The behavior of Docker with `live-restore` enabled.
     pub const DOCKER_LIVE_RESTORE: Self = Self { live_restore: true, ..Self::DOCKER };
 
-    /// Podman with its default configuration.
+    /// The behavior of Podman with its default configuration.
     pub const PODMAN: Self = Self {
         name: "podman",
         reports_stopping: true,
@@ -51,7 +51,7 @@ impl EngineBehavior {
         ..Self::DOCKER_LIVE_RESTORE
     };
 
-    /// containerd, or another engine that is used through the CRI.
+    /// The behavior of containerd, or another engine that is used through the CRI.
     pub const CRI: Self = Self {
         name: "containerd",
         recreate_on_restart: true,

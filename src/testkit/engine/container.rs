@@ -17,31 +17,32 @@ pub struct FakeContainer {
     pub id: ContainerId,
     /// The container name, unique within the engine.
     pub name: String,
-    /// bargee's labels; `None` for a foreign container.
+    /// The container's ownership labels; `None` if bargee did not create the container.
     pub labels: Option<OwnerLabels>,
-    /// The image reference given at creation.
+    /// The image reference that the container was created with.
     pub image: Arc<str>,
     /// The network that must exist when the container starts, if any.
     pub network: Option<String>,
-    /// The state that the engine reports.
+    /// The container state that the engine reports.
     pub state: ContainerState,
-    /// Start of the last run in Unix nanoseconds; 0 if the container never ran.
+    /// The container's last start time in Unix nanoseconds; 0 if it never ran.
     pub started_at_ns: u64,
-    /// Time of the last exit in Unix nanoseconds, or 0. As on Docker, a restart keeps it.
+    /// The container's last exit time in Unix nanoseconds, or 0. As on Docker, a restart does not
+    /// reset it.
     pub ended_at_ns: u64,
-    /// Exit code of the last run.
+    /// The exit code of the container's last run.
     pub exit_code: i32,
-    /// Process id of the last run.
+    /// The process id of the container's last run.
     pub last_pid: u32,
-    /// Number of successful starts.
+    /// How many times the container was started successfully.
     pub runs: u32,
     /// Health of the last run; `None` if the container has no health check.
     pub health: Option<Health>,
     /// The agent runs the health check, so the engine does not report `health`.
     pub agent_runs_check: bool,
-    /// The current resource limits.
+    /// The container's current resource limits.
     pub limits: Resources,
-    /// The resource limits given at creation.
+    /// The resource limits that the container was created with.
     pub initial_limits: Resources,
     /// The container's sandbox was stopped, for example by a reboot.
     pub sandbox_stopped: bool,
@@ -74,15 +75,16 @@ impl FakeContainer {
         }
     }
 
-    /// Returns bargee's labels.
+    /// Returns the ownership labels that bargee set on the container.
     ///
     /// # Panics
-    /// If the container is foreign.
+    /// If bargee did not create the container.
     pub fn labels(&self) -> &OwnerLabels {
         self.labels.as_ref().expect("the container has bargee's labels")
     }
 
-    /// Like [`Self::labels`], but for editing the labels.
+    /// Returns the container's ownership labels for editing. Panics if bargee did not create the
+    /// container.
     pub fn labels_mut(&mut self) -> &mut OwnerLabels {
         self.labels.as_mut().expect("the container has bargee's labels")
     }
@@ -97,12 +99,14 @@ impl FakeContainer {
         self.state.is_live() && !self.process_lost
     }
 
-    /// Returns true if the container's name differs from its instance label.
+    /// Returns true if the container's name differs from the name that bargee recorded in its
+    /// labels.
     pub fn is_misnamed(&self) -> bool {
         self.labels.as_ref().is_some_and(|tags| tags.container_name.as_str() != self.name)
     }
 
-    /// Returns the workload that owns the container, unless it is foreign or misnamed.
+    /// Returns the UID of the workload that owns the container. `None` if bargee did not create the
+    /// container, or its name differs from the one in its labels.
     pub fn owner(&self) -> Option<&Uid> {
         self.labels.as_ref().filter(|_| !self.is_misnamed()).map(|tags| &tags.uid)
     }

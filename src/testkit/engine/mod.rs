@@ -20,10 +20,10 @@ mod container;
 pub use behavior::EngineBehavior;
 pub use container::FakeContainer;
 
-/// The result of a successful start request.
+/// The result of a successful request to start a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartOutcome {
-    /// A new run began.
+    /// The container was not running and has been started.
     Started,
     /// The container was already running, and nothing changed.
     AlreadyRunning,
@@ -32,17 +32,19 @@ pub enum StartOutcome {
 /// The state of a fake container engine.
 #[derive(Clone, Debug)]
 pub struct FakeEngine {
-    /// The real engine that this one imitates.
+    /// The behavior of the real engine that the fake engine imitates.
     pub behavior: EngineBehavior,
-    /// Containers by id. Tests may edit these to arrange states that no call leads to.
+    /// The fake engine's containers by id. Tests may edit them to set up states that no API call
+    /// produces.
     pub containers: BTreeMap<ContainerId, FakeContainer>,
     /// Names of the networks that exist.
     pub networks: BTreeSet<String>,
     /// References of the images that are present.
     pub images: BTreeSet<Arc<str>>,
-    /// Pending events, each with the uid label of its container.
+    /// Container events that have not been collected yet, each with the workload UID from its
+    /// container's labels.
     events: Vec<(ContainerId, Option<Uid>, ContainerAction)>,
-    /// Counts creates and starts, to derive unique ids, pids and start times.
+    /// Counts container creations and starts, to derive unique ids, pids and start times.
     counter: u64,
 }
 
@@ -65,13 +67,12 @@ impl FakeEngine {
         }
     }
 
-    /// Returns an engine on another disk: same images, no containers, and different ids.
+    /// Returns a fake engine as if its data directory were on another disk: same images, no
+    /// containers, and different container ids.
     pub fn on_other_disk(&self) -> Self {
         let images = self.images.clone();
         Self { images, counter: self.counter + (1 << 40), ..Self::new(self.behavior) }
     }
-
-    // --- queries -------------------------------------------------------------------------------
 
     /// Returns all containers, ordered by id.
     pub fn all(&self) -> impl Iterator<Item = &FakeContainer> {
@@ -84,7 +85,8 @@ impl FakeEngine {
         by_id.or_else(|| self.all().find(|container| container.name == id_or_name))
     }
 
-    /// Finds a container by id or name, for changes that bypass the transitions and emit no event.
+    /// Finds a container by id or name, so that a test can edit it directly without emitting an
+    /// event.
     pub fn find_mut(&mut self, id_or_name: &str) -> Option<&mut FakeContainer> {
         let id = self.find(id_or_name)?.id.clone();
         self.containers.get_mut(&id)
@@ -103,12 +105,11 @@ impl FakeEngine {
             .collect()
     }
 
-    /// Removes and returns the pending events of all containers, including foreign ones.
+    /// Removes and returns the pending events of all containers, including those that bargee did
+    /// not create.
     pub fn take_unfiltered_events(&mut self) -> Vec<(ContainerId, ContainerAction)> {
         self.events.drain(..).map(|(id, _, action)| (id, action)).collect()
     }
-
-    // --- API calls -----------------------------------------------------------------------------
 
     /// Creates a workload's container, and its network if that is missing. Fails with
     /// `ImageNotFound` or `NameConflict`.
@@ -147,7 +148,7 @@ impl FakeEngine {
             ));
         }
         self.counter += 1;
-        // Scrambled, because the ids of real engines do not sort by age.
+        // Scramble the container id, because the ids of real engines do not sort by age.
         let id = format!("{:016x}", self.counter.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let id = ContainerId::new(id.repeat(self.behavior.id_digits / id.len()));
         let container = FakeContainer::new(id.clone(), name, tags, image);
@@ -195,7 +196,8 @@ impl FakeEngine {
         }
         let container = self.find_mut(id).expect("check_start found the container");
         container.state = ContainerState::Running;
-        // The offset keeps start times unique, since they identify a run.
+        // Add a small offset to keep start times unique, since a start time identifies one run of a
+        // container.
         container.started_at_ns = wall_ns + counter % 1_000_000 + 1;
         container.exit_code = 0;
         container.health = container.health.map(|_| Health::Starting);
@@ -302,8 +304,6 @@ impl FakeEngine {
         Ok(())
     }
 
-    // --- changes that the agent did not request ------------------------------------------------
-
     /// Ends a container's process at `wall_ns`. Returns false if there is no process.
     pub fn exit(&mut self, id: &str, code: i32, wall_ns: u64) -> bool {
         let resets_limits = self.behavior.resets_limits_on_exit;
@@ -324,7 +324,8 @@ impl FakeEngine {
         }
     }
 
-    /// Gives a container that has not been started the health check of `other`.
+    /// Copies the health check of container `other` to container `id`, which must not have been
+    /// started yet.
     pub fn copy_health_check(&mut self, id: &str, other: &FakeContainer) {
         if let Some(container) = self.find_mut(id) {
             container.health = other.health.map(|_| Health::Starting);
@@ -361,7 +362,8 @@ impl FakeEngine {
         }
     }
 
-    /// Leaves the empty sandbox of a create that failed halfway.
+    /// Simulates a CRI container creation that failed halfway and left a pod sandbox without a
+    /// container.
     pub fn add_empty_sandbox(&mut self, new: &NewContainer) {
         let tags = OwnerLabels::read(|label| new.labels.get(label).map(String::as_str));
         let network = new.network.as_ref().map(|network| network.name.clone());
@@ -393,7 +395,8 @@ impl FakeEngine {
         }
     }
 
-    /// Ends every process and sandbox, as a reboot does. Emits no events and drops pending ones.
+    /// Stops every container and pod sandbox, as a reboot does. Emits no events and drops pending
+    /// ones.
     pub fn exit_all(&mut self, code: i32, wall_ns: u64) {
         for container in self.containers.values_mut() {
             container.sandbox_stopped = true;

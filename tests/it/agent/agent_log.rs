@@ -83,8 +83,8 @@ fn unwritable_log_disk_is_reported_and_agent_keeps_working() {
         disk.fill();
         let before = read(&file);
         trigger_engine_outage(&device);
-        // Retry if another log line was written in between and left free space in the file's last
-        // page.
+        // Retry filling the disk if the log file still grew, which happens when a line logged just
+        // after the padding left free space in the file's last page.
         if read(&file) == before {
             break before;
         }

@@ -32,7 +32,8 @@ fn hanging_starts_are_limited_to_four_and_block_nothing_else() {
     until("four starts", || (device.engine.in_flight(Route::Start) == 4).then_some(()));
     let waiting = device.until("w29", |workload| workload.reason == wire::Reason::Queued);
     assert_eq!(waiting.full_state(), "Pending(Starting)");
-    // Stopping, removing and inspecting containers must still work while four starts hang.
+    // Stopping, removing and inspecting containers must still work while four container start
+    // requests hang.
     for args in [["stop", "runs"], ["rm", "goes"], ["rm", "w29"]] {
         let output = device.cli(&args);
         assert_eq!(output.code, 0, "{args:?}: {}", output.err);
@@ -84,8 +85,9 @@ fn lower_schedules_start_first() {
     let mut order: Vec<_> =
         names.iter().map(|name| (device.container(name).started, *name)).collect();
     order.sort_unstable();
-    // Starts are sent in order but run in parallel, so a start can only overtake those that are in
-    // flight when it is sent. A slow start can be overtaken by any number of later ones.
+    // Container start requests are sent in order but run in parallel, so a request can only
+    // overtake those that are in flight when it is sent. A slow request can be overtaken by any
+    // number of later ones.
     for (at, (_, name)) in order.iter().enumerate() {
         let expected_position = names.iter().rev().position(|other| other == name).unwrap();
         assert!(expected_position < at + limits::MAX_CONCURRENT_STARTS, "{order:?}");
@@ -109,7 +111,7 @@ fn hanging_registry_blocks_no_other_and_unneeded_pulls_are_canceled() {
     device.until_running(&["wa", "wb"]);
     assert_eq!(device.engine.in_flight(Route::Pull), 1);
 
-    // Stopping a workload cancels its pull and gives the pull slot to the next workload.
+    // Stopping a workload cancels its image pull, so that the next queued pull can begin.
     assert_eq!(device.cli(&["stop", "ha"]).code, 0);
     until("the pull to be canceled", || (device.engine.canceled_pulls() == 1).then_some(()));
     device.until("hb", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
@@ -117,7 +119,7 @@ fn hanging_registry_blocks_no_other_and_unneeded_pulls_are_canceled() {
     device.deploy(&service("hb"));
     device.until_running(&["hb"]);
     until("the pull to be canceled", || (device.engine.canceled_pulls() == 2).then_some(()));
-    // Removing a workload cancels its pull.
+    // Removing a workload cancels its image pull.
     assert_eq!(device.cli(&["start", "--no-wait", "ha"]).code, 0);
     device.until("ha", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
     assert_eq!(device.cli(&["rm", "ha"]).code, 0);
@@ -125,7 +127,7 @@ fn hanging_registry_blocks_no_other_and_unneeded_pulls_are_canceled() {
     let requests = device.engine.requests().into_iter().filter(|(route, _)| *route == Route::Pull);
     assert_eq!(requests.count(), 5, "{}", device.engine.request_summary());
     assert_eq!(device.engine.max_in_flight(Route::Pull), 2);
-    // Stopping the agent cancels its pulls too.
+    // Stopping the agent cancels its image pulls.
     device.deploy(&service_with_image("hc", "hangs:5000/b:1"));
     device.until("hc", |workload| workload.pull_progress.is_some_and(|pull| pull.done_bytes == 1));
     let mut device = device;
@@ -158,8 +160,8 @@ fn stalled_pull_releases_its_slot_and_is_retried() {
 }
 
 /// During a host shutdown, containers are signaled at the same time as the agent, so an exit just
-/// before the agent stops counts as an interruption and not as a crash. Completed jobs still stay
-/// completed here, because the host did not actually reboot.
+/// before the agent stops counts as an interruption and not as a crash. In this test, completed
+/// jobs stay completed, because the host did not actually reboot.
 #[test]
 fn exit_just_before_agent_shutdown_counts_as_interruption() {
     let job = service("job").replace("restart: {delay: 1s}", "restart: {policy: never}");
@@ -173,7 +175,8 @@ fn exit_just_before_agent_shutdown_counts_as_interruption() {
     pause(Duration::from(device.timing().shutdown_exit) * 2);
     let before = device.fingerprint();
     device.sigterm();
-    // From here on, every exit is recent enough to count as part of the next shutdown.
+    // Use a very long shutdown window, so that every later container exit is attributed to the
+    // agent's next shutdown.
     device.set_timing(Timing { shutdown_exit: NEVER, ..TIMING });
     device.start();
     device.engine.exit(&device.container("job").name, 0);

@@ -130,7 +130,8 @@ fn b116_changed_image_id_does_not_replace_container() {
     device.engine.close_event_streams();
     device.sigterm();
     device.start();
-    // Make the agent inspect the container too, so that it sees the changed image ID there as well.
+    // Make the agent inspect the container, so that it sees the changed image ID in the inspect
+    // response as well as in the container list.
     device.engine.set_status(&web.name, "running");
     device.engine.close_event_streams();
     device.until_running(&["web"]);

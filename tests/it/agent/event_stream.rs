@@ -10,8 +10,8 @@ use crate::support::until;
 use bargee::domain::timing::Timing;
 use bargee::os::clock;
 
-/// Agent timing with the periodic full compare disabled, so that only events and polling can reveal
-/// a container exit.
+/// Agent timing that disables the periodic listing of all containers, so that only events and
+/// fallback polling can reveal a container exit.
 const NO_FULL_COMPARE: Timing = Timing { full_compare: NEVER, ..TIMING };
 
 #[test]
@@ -97,7 +97,8 @@ fn missing_start_event_causes_polling_and_reconnect() {
     device.until_state("web", "Running(Ok)");
     device.engine.clear_requests();
     device.allow_retries(4);
-    // Allow one list request, because a poll may already have been scheduled.
+    // Allow one container list request, because the agent may have scheduled a poll before the
+    // event stream recovered.
     assert!(device.engine.count(Route::List) <= 1, "{}", device.engine.request_summary());
 }
 

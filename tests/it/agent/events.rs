@@ -14,7 +14,8 @@ fn events(device: &Device, since: u64) -> Vec<Transition> {
     output.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Returns the number of transitions in the database and the highest sequence number among them.
+/// Returns the number of workload state transitions in the database and the highest sequence number
+/// among them.
 fn stored(device: &Device) -> (i64, i64) {
     let database = rusqlite::Connection::open(device.data("bargee.db")).unwrap();
     let sql = "SELECT count(*), coalesce(max(seq), 0) FROM events";
@@ -45,7 +46,8 @@ fn events_have_reasons_and_survive_agent_stop_and_crash() {
     assert_eq!(states.map(cause), ["specChanged", "engine", "exit", "request"]);
     assert!(before.iter().zip(1..).all(|(event, seq)| event.seq == seq && event.uptime_ms > 0));
 
-    // The last transition must be written to the database even though no other commit follows it.
+    // The last workload state transition must be written to the database even though no other
+    // commit follows it.
     let last = before.len() as u64;
     until("all transitions to be stored", || {
         (stored(&device).1.cast_unsigned() == last).then_some(())
@@ -59,8 +61,8 @@ fn events_have_reasons_and_survive_agent_stop_and_crash() {
         ("default/db", wire::TransitionReason::AgentStart)
     );
 
-    // The latest transitions were reported to a client but are lost in this crash. Their sequence
-    // numbers must not be reused.
+    // The latest workload state transitions were reported to a client but are lost when the agent
+    // is killed. Their sequence numbers must not be reused.
     device.kill9();
     device.start();
     assert!(events(&device, last)[0].seq > found.last().unwrap().seq);
@@ -74,8 +76,8 @@ fn events_have_reasons_and_survive_agent_stop_and_crash() {
 #[test]
 fn oldest_events_are_dropped_at_the_limit() {
     let mut device = Device::started();
-    // Each of these workloads produces exactly one transition, and then waits forever for a missing
-    // dependency.
+    // Each generated workload produces exactly one state transition, and then waits forever for a
+    // missing dependency.
     let waiting = |n| workload(&format!("w{n}"), "serve", "dependsOn: {none: running}");
     for round in 0..3 {
         device.deploy(&(round * 400..(round + 1) * 400).map(waiting).collect::<String>());

@@ -1,4 +1,5 @@
-//! Tests that `/health/live` detects a stuck monitor thread.
+//! Tests that `/health/live` detects when the agent's monitor thread, which watches the container
+//! engine, is stuck.
 
 use std::{fs, io, ptr};
 
@@ -20,13 +21,14 @@ fn monitor_thread_id(device: &Device) -> libc::pid_t {
 #[expect(unsafe_code, reason = "nix is built without its ptrace feature")]
 fn with_thread_stopped(thread: libc::pid_t, run: impl FnOnce()) {
     let check = |result: i64| assert!(result >= 0, "{}", io::Error::last_os_error());
-    // SAFETY: these requests use neither the address nor the data argument.
+    // SAFETY: the ptrace requests SEIZE, INTERRUPT and DETACH dereference neither the address nor
+    // the data argument.
     let ptrace = |request| check(unsafe { libc::ptrace(request, thread, 0_usize, 0_usize) } as i64);
     ptrace(libc::PTRACE_SEIZE);
     ptrace(libc::PTRACE_INTERRUPT);
-    // SAFETY: the status pointer may be null.
+    // SAFETY: `waitpid` accepts a null status pointer.
     check(unsafe { libc::waitpid(thread, ptr::null_mut(), libc::__WALL) }.into());
-    // Detach even if `run` panics, because a process with a traced thread cannot be reaped.
+    // Detach ptrace even if `run` panics, because a process with a traced thread cannot be reaped.
     let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
     ptrace(libc::PTRACE_DETACH);
     result.unwrap();
@@ -41,7 +43,8 @@ fn liveness_check_fails_while_monitor_thread_is_stuck() {
     });
     let live = || device.get("/health/live").unwrap();
     with_thread_stopped(monitor_thread_id(&device), || {
-        // The monitor misses the deadline of its next full compare.
+        // Wait until the stopped monitor thread has missed the deadline for its next periodic
+        // listing of all containers.
         pause(device.timing().full_compare.into());
         pause(device.timing().monitor_stall.into());
         let (_, body) = until("the check to fail", || Some(live()).filter(|reply| reply.0 == 503));

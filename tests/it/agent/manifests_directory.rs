@@ -105,8 +105,8 @@ fn b122_file_is_not_applied_while_being_written() {
     device.start();
     wait_until_only_running(&device, &["db", "web"]);
     let before = device.fingerprint();
-    // The first half of the file is a valid manifest on its own. Applying it would wrongly remove
-    // the workload `db`.
+    // The first half of the manifest file is valid on its own. Applying it would wrongly remove the
+    // workload `db`.
     let mut file = File::create(device.manifests("a.yaml")).unwrap();
     file.write_all(changed("web").as_bytes()).unwrap();
     pause(PAST_DEBOUNCE);
@@ -136,8 +136,8 @@ fn b121_duplicate_name_or_invalid_file_keeps_existing_workloads() {
     write(&device.manifests("b.yaml"), &service("db").replace("pull: never", "pull: never, x: 1"));
     until_condition(&device, "ManifestsRejected", &["b.yaml:5: spec.x: "]);
     assert_eq!(device.workload("db").state, wire::State::Running);
-    // After an agent crash, the workloads of a file that has become invalid are restored from the
-    // store.
+    // After an agent crash, the workloads of a manifest file that has become invalid are restored
+    // from the store.
     device.kill9();
     device.start();
     until_condition(&device, "ManifestsRejected", &["b.yaml:5: spec.x: "]);
@@ -159,8 +159,8 @@ fn b61_removes_workloads_whose_file_was_deleted_while_agent_was_down() {
     write(&device.manifests("b.yaml"), &service("db"));
     device.start();
     wait_until_only_running(&device, &["db", "web"]);
-    // Wait for the journal to empty, because a container whose creation is unfinished when the
-    // agent dies would be recreated.
+    // Wait until the agent's journal of unfinished operations is empty, because a container whose
+    // creation is unfinished when the agent dies would be recreated.
     until("the journal to be empty", || device.journal().is_empty().then_some(()));
     let container = device.container("web");
     device.kill9();
@@ -249,8 +249,8 @@ fn unmounting_directory_removes_no_workloads() {
     let before = device.fingerprint();
     drop(card);
     until_condition(&device, "ManifestSyncSuspended", &["a different file system", "card-1"]);
-    // Files in the directory beneath the mount point must not be mistaken for the contents of the
-    // unmounted file system.
+    // Manifests in the directory beneath the mount point must not be mistaken for the contents of
+    // the unmounted file system.
     write(&device.manifests("b.yaml"), &service("db"));
     pause(PAST_DEBOUNCE);
     assert_eq!((names(&device), device.fingerprint()), (vec!["web".to_owned()], before.clone()));
@@ -414,7 +414,7 @@ fn registry_is_added_and_removed_with_its_file() {
     fs::remove_file(device.manifests("a.yaml")).unwrap();
     device.start();
     // An empty manifests directory may just be unmounted, so the agent suspends syncing instead of
-    // removing the registry.
+    // removing the image registry that a manifest declared.
     until_condition(&device, "ManifestSyncSuspended", &["registry corp"]);
     assert_eq!(sources(&device), ["directory"]);
     write(&device.manifests("b.yaml"), &service("web"));

@@ -12,9 +12,9 @@ use bargee::domain::timing::Timing;
 
 const WORKLOAD_COUNT: usize = 1_000;
 
-/// Agent timing for counting engine requests: containers become stable quickly, and the periodic
-/// full compare is off. Stats sampling is off too, because it reads the fake `/proc`, and the
-/// access times of those files count as writes.
+/// Agent timing for counting engine requests: containers soon count as stable, and the periodic
+/// listing of all containers is off. Stats sampling is off too, because it reads the fake `/proc`,
+/// and the access times of those files count as disk writes.
 const QUIET: Timing = Timing { stable: SHORT, full_compare: NEVER, stats: NEVER, ..TIMING };
 
 #[test]
@@ -50,7 +50,8 @@ fn until_all_run(device: &Device) {
 /// that identify the engine. Ping and version are requested twice, because engine detection sends
 /// them too.
 fn check_restart(device: &mut Device) {
-    // A clean stop writes the observed state, including that every container is stable.
+    // Wait until every container has run long enough to count as stable, so that the agent's clean
+    // shutdown records that in the store.
     pause(device.timing().stable.into());
     device.sigterm();
     device.use_fake_proc();
@@ -76,7 +77,7 @@ fn check_full_compare(device: &mut Device) {
     device.allow_batched_writes();
     device.engine.clear_requests();
     let before = (device.bytes_written(), device.files());
-    // The second list request shows that the agent has processed the result of the first.
+    // The second container list request shows that the agent has processed the result of the first.
     for count in 1..=2 {
         until("a full compare", || (device.engine.count(Route::List) >= count).then_some(()));
     }
@@ -113,7 +114,8 @@ fn check_single_exit(device: &mut Device) {
         (2, 1),
         "{requests:?}"
     );
-    // The agent pings once to check that the exit was not caused by the engine shutting down.
+    // The agent pings the engine once to check that the container's exit was not caused by the
+    // engine shutting down.
     assert_eq!(device.engine.count(Route::Ping), 1, "{requests:?}");
     assert_eq!(requests.len(), 4, "{requests:?}");
 }

@@ -21,7 +21,8 @@ fn device_with_recordings() -> Device {
 #[test]
 fn workload_recovers_from_recorded_engine_errors() {
     let device = device_with_recordings();
-    // The containers in the recorded list belong to another node, so the agent must not touch them.
+    // The containers in the recorded Docker response belong to another node, so the agent must not
+    // touch them.
     assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.request_summary());
 
     device.engine.inject_next(Route::Create, 1, replay_fault("create-no-image"));

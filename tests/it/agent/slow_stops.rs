@@ -84,7 +84,7 @@ fn two_hundred_slow_stops_block_nothing_else() {
     );
     assert_eq!(device.status().queue.tasks, 60);
 
-    // Now let all the signaled containers exit.
+    // Let all containers that were sent their stop signal exit.
     for container in
         device.engine.containers().iter().filter(|container| signalled.contains(&*container.id))
     {

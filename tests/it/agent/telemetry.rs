@@ -51,7 +51,8 @@ fn removed_workloads_leak_no_series_and_scrapes_skip_the_engine() {
     );
 }
 
-/// Receives datagrams until they hold one round of metrics in which `web` is running.
+/// Receives statsd datagrams until they hold one complete batch of metrics in which the workload
+/// `web` is running.
 fn next_statsd_round(listener: &UdpSocket) -> String {
     let (mut buffer, mut sent) = ([0; 2_000], String::new());
     while !sent.contains("workload_state.default.web:1|") || !sent.contains("process_open_fds") {
@@ -83,8 +84,8 @@ fn statsd_matches_prometheus_and_may_be_unavailable() {
     device.start();
     device.deploy(&service("web"));
     device.until_running(&["web"]);
-    // Early statsd rounds show the deploy in progress, so compare each round with the current
-    // Prometheus values.
+    // The first batches of statsd metrics show the deploy in progress, so compare each batch with
+    // the current Prometheus values.
     until("statsd to get the values of a scrape", || {
         let sent = next_statsd_round(&listener);
         let expected = scrape(&device).into_iter().filter_map(statsd_line);
@@ -115,7 +116,8 @@ fn next_report(sink: &TcpListener) -> Value {
     let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
     let mut body = vec![0; length.parse().unwrap()];
     stream.read_exact(&mut body).unwrap();
-    // The write may fail if the reporting process has already exited, which is fine.
+    // Sending the fake Sentry server's response may fail if the reporting process has already
+    // exited, which is fine.
     let _ = stream.get_mut().write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
     serde_json::from_slice(body.split(|byte| *byte == b'\n').nth(2).unwrap()).unwrap()
 }

@@ -154,8 +154,8 @@ fn reload_applies_valid_config_and_ignores_invalid_config() {
 #[test]
 fn exec_that_does_not_start_in_time_returns_504() {
     let device = Device::running(&["web"]);
-    // Each of the two engine calls finishes within its own timeout, but together they exceed the
-    // timeout for starting an exec.
+    // Creating and inspecting the exec each finish within their own timeout, but together they
+    // exceed the timeout for starting an exec.
     let slow = InjectedFault::DelayedResponse(std::time::Duration::from_secs(10));
     device.engine.replace_faults(&[(Route::CreateExec, slow.clone()), (Route::InspectExec, slow)]);
     let (status, body) = device.post("/v1/ms/web/exec/sessions", br#"{"command":["true"]}"#);

@@ -1,4 +1,4 @@
-//! The HTTP API over a real socket, with a fake backend.
+//! Tests of the HTTP API over a real socket, with a fake backend in place of the agent.
 
 mod access;
 pub mod http;

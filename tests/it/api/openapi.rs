@@ -33,13 +33,14 @@ pub struct Operation {
     pub method: String,
     pub path: String,
     pub statuses: Vec<u16>,
-    /// The name, location (`path` or `query`) and example value of each parameter.
+    /// The name, location (`path` or `query`) and example value of each parameter of the OpenAPI
+    /// operation.
     parameters: Vec<[String; 3]>,
 }
 
 impl Operation {
-    /// Builds a request URL with the operation's required parameters, or with all of them if `all`
-    /// is set.
+    /// Builds a request URL with the OpenAPI operation's required parameters, or with all of them
+    /// if `all` is set.
     pub fn target(&self, all: bool) -> String {
         let mut target = format!("{}?", self.path);
         for [name, location, example] in &self.parameters {
@@ -109,7 +110,8 @@ fn each_route_is_documented() {
     let arms: Vec<_> = arms.map(|(segments, _)| format!("\"{segments}")).collect();
     assert!(arms.len() > 30, "{arms:?}");
     for arm in arms {
-        // An unquoted segment in a route's match arm is a wildcard.
+        // In the match arms of `src/api/route.rs`, a path segment that is not a string literal
+        // matches any value.
         let segments: Vec<_> = arm.split(", ").collect();
         let fits = |path: &String| {
             let is =

@@ -73,7 +73,8 @@ fn start_time_is_corrected_after_clock_jump_from_1970() {
     let test_server = serve(FakeBackend::new().with([old]));
     let started = || get(&test_server.socket, "/v1/ms/web").json()["startedAt"].as_u64().unwrap();
     assert_eq!(started(), NOW.wall_ms - 61_000 - 1_000);
-    // A small clock adjustment, such as NTP slewing, does not change the reported start time.
+    // A small clock adjustment, such as NTP slewing, does not change the container start time that
+    // the API reports.
     let seen = Now { wall_ms: NOW.wall_ms - 61_000 + 29_000, ..seen };
     let view =
         modified(view("shop", "web", WEB), |status| status.container.run_observed_at = Some(seen));
@@ -407,8 +408,8 @@ fn truncated_body_is_not_applied() {
     let head = format!("POST {APPLY} HTTP/1.1\r\nHost: x\r\nContent-Length: 4000\r\n\r\nkind");
     short.send(head.as_bytes());
     drop(short);
-    // If the truncated body were mistaken for a complete one, it would be applied before this next
-    // request.
+    // If the server mistook the truncated request body for a complete manifest, it would apply it
+    // before the following request.
     assert_eq!(post(&test_server.socket, APPLY, "application/yaml", b"whole").status, 200);
     test_server.fake.set(|state| {
         assert!(state.applied.iter().all(|(files, _)| files[0].text == "whole"));

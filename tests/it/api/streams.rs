@@ -152,7 +152,8 @@ fn stream_over_limit_is_rejected_until_a_client_disconnects() {
     );
 
     streams.pop();
-    // The server must notice the disconnect even though it writes nothing to that stream.
+    // The server must notice that a client of the event stream has disconnected, even though it has
+    // no events to write.
     while open(&test_server, path).1.status != 200 {
         std::thread::park_timeout(std::time::Duration::from_millis(20));
     }

@@ -36,7 +36,8 @@ fn selects_by_uid_key_name_or_prefix() {
         ("2222AAAA", "shop/job"),
         ("11111111-0000", "shop/web"),
         ("22222", "lab/web"),
-        // An exact name match wins over UIDs that start with the same text.
+        // A workload's exact name takes precedence over other workloads' UIDs that start with the
+        // same text.
         ("2222", "shop/2222"),
     ];
     for (name, key) in found {

@@ -1,4 +1,4 @@
-//! `bargee config`.
+//! Tests of the `bargee config` command.
 
 use bargee::cli::Setting;
 use insta::assert_snapshot;

@@ -1,4 +1,5 @@
-//! Dependencies in the API, in `bargee graph`, and in commands that wait.
+//! Tests how dependencies between workloads appear in the API, in `bargee graph`, and in CLI
+//! commands that wait.
 
 use std::sync::Arc;
 
@@ -156,7 +157,8 @@ fn graph_as_tree_dot_and_yaml() {
     assert_snapshot!(Terminal::of(&agent_with_graph()).transcript(&commands));
 }
 
-/// The agent rejects cycles, so this only guards against a faulty one.
+/// The agent rejects dependency cycles, so `bargee graph` can only get one from a faulty agent, but
+/// must still terminate.
 #[test]
 fn graph_terminates_on_a_cycle() {
     let a = with_dependencies(view("shop", "a", WEB), &[("b", Condition::Running)]);
@@ -164,7 +166,8 @@ fn graph_terminates_on_a_cycle() {
     assert_snapshot!(Terminal::of(&serve(FakeBackend::new().with([a, b]))).transcript(&["graph"]));
 }
 
-/// Serves shop/db, whose removal is blocked by shop/web with the given desired state.
+/// Starts a fake agent in which the removal of workload `shop/db` is blocked by its dependent
+/// `shop/web`, whose desired state is `web`.
 fn blocked_removal(web: Desired) -> TestServer {
     let db = modified(in_state("db", DB, State::StoppingWaitingToStop), |status| {
         status.desired = Desired::Deleted;
@@ -200,8 +203,8 @@ fn rm_waits_for_dependents_that_are_stopping() {
     }
 }
 
-/// Runs `deploy --wait` while the statuses follow `statuses_at(time in ms)`. Returns the transcript
-/// and the elapsed time.
+/// Runs `bargee deploy --wait` while the fake agent reports the workload statuses `statuses_at(time
+/// in ms)`. Returns the command's output and the elapsed time.
 fn deploy(
     names: &[(&str, &str)],
     statuses_at: impl Fn(u64) -> Vec<WorkloadStatus>,
@@ -252,7 +255,8 @@ fn deploy_waits_for_a_dependency_that_it_deployed() {
     };
     let web = || waiting(view("shop", "web", WEB), &[("job", Condition::Succeeded)]);
     let (transcript, _) = deploy(&[("web", WEB), ("job", JOB)], |now| match now {
-        // The agent's clock is fixed, so move the start to make the status message count up.
+        // The fake agent's clock is fixed, so backdate the workload's last state change to make the
+        // duration in the status message count up.
         0..4_000 => {
             let state_since = NOW.instant - Millis(12_000 + now);
             vec![web(), WorkloadStatus { state_since, ..job(State::PendingStarting) }]

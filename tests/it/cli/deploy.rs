@@ -1,4 +1,4 @@
-//! `bargee deploy`.
+//! Tests of the `bargee deploy` command.
 
 use std::fs;
 use std::io::Write;
@@ -28,7 +28,7 @@ fn applied(name: &str, uid: &str, generation: u64, change: Change) -> Applied {
     Applied { key, uid: Uid::new(uid), generation, change }
 }
 
-/// Serves an agent that responds to every apply with `result`.
+/// Starts a fake agent that responds to every request to apply manifests with `result`.
 fn agent(result: Result<Vec<Applied>, BackendError>) -> TestServer {
     let server = serve(FakeBackend::new());
     server.fake.set(|state| state.apply_results.push_back(result));
@@ -99,7 +99,7 @@ fn unusable_files_fail_before_anything_is_sent() {
     fs::create_dir(path("empty")).unwrap();
     write_file(&path("binary"), b"a: 1\nb: \xff\xfe");
     write_file(&path("large"), &vec![b'#'; limits::BODY_BYTES + 1]);
-    // This file exceeds the limit only after JSON escaping.
+    // A file full of quotes exceeds the request size limit only after JSON escaping.
     write_file(&path("quotes"), &vec![b'"'; limits::BODY_BYTES - 1]);
     for (name, message) in [
         ("missing", "missing: No such file or directory"),
@@ -150,7 +150,8 @@ fn agent_updating_web() -> TestServer {
     agent(Ok(vec![applied("web", WEB, 2, Change::Replaced)]))
 }
 
-/// Runs `command` while the status of shop/web follows `status_at(time in ms)`.
+/// Runs the CLI `command` while the fake agent reports `status_at(time in ms)` as the status of
+/// workload `shop/web`.
 fn deploy_web(command: &str, status_at: impl Fn(u64) -> WorkloadStatus) -> String {
     let server = agent_updating_web();
     let update = |now| server.fake.set(|state| state.views = vec![Arc::new(status_at(now))]);
@@ -236,7 +237,8 @@ fn verifying() -> WorkloadStatus {
     modified(running(), |status| status.rollout.phase = RolloutPhase::Verifying)
 }
 
-/// The statuses of an update to `sh -c 'sleep 12; exit 1'`.
+/// Returns a workload's status `now_ms` into an update whose new container crashes after 12 seconds
+/// and is rolled back.
 fn crashing_after_12_seconds(now_ms: u64) -> WorkloadStatus {
     match now_ms {
         0..12_000 => verifying(),

@@ -1,4 +1,4 @@
-//! `bargee events`.
+//! Tests of the `bargee events` command.
 
 use std::io::{self, Write};
 use std::sync::Arc;

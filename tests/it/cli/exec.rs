@@ -1,4 +1,4 @@
-//! `bargee exec` and its API route.
+//! Tests of `bargee exec` and its API route.
 
 use bargee::domain::runtime::Output::{self, Err, Exited, Out};
 use bargee::domain::runtime::{EngineError, EngineErrorKind};
@@ -11,7 +11,8 @@ use crate::support::fake_backend::{DB, FakeBackend, TestServer, WEB, serve, stop
 
 const PATH: &str = "/v1/ms/web/exec/sessions";
 
-/// Returns an agent, and a sender that scripts the output of the next executed command.
+/// Returns a fake agent, and a sender through which the test supplies the output of the next
+/// `bargee exec` command.
 fn agent() -> (TestServer, Sender<Result<Output, EngineError>>) {
     let server =
         serve(FakeBackend::new().with([view("shop", "web", WEB), stopped("shop", "db", DB)]));
@@ -66,7 +67,7 @@ fn session_ends_when_the_client_disconnects() {
     assert_eq!((head.status, head.header("Content-Type")), (200, Some(kind)));
     server.fake.set(|state| state.streams.command = None);
     drop(client);
-    // Sending fails once the server has dropped the session.
+    // Sending exec output fails once the API server has dropped the exec session.
     while process.send(Ok(Out(b"still here".to_vec()))).is_ok() {
         std::thread::yield_now();
     }

@@ -1,4 +1,4 @@
-//! `bargee image` and `bargee volume`, and their API routes.
+//! Tests of `bargee image` and `bargee volume`, and their API routes.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -176,7 +176,8 @@ fn load_streams_the_archive_and_reports_errors() {
     assert_eq!(output.exit, 2, "{}", output.err);
 }
 
-/// curl sends `Content-Length`, whereas the CLI uses chunked encoding.
+/// The image load route must accept a `Content-Length` body, as curl sends it, and not only the
+/// CLI's chunked encoding.
 #[test]
 fn load_route_accepts_content_length_and_can_reject_early() {
     let server = agent();

@@ -1,4 +1,4 @@
-//! `bargee journal`, `adopt` and `confirm`, and their API routes.
+//! Tests of `bargee journal`, `bargee adopt` and `bargee confirm`, and their API routes.
 
 use std::sync::Arc;
 
@@ -31,7 +31,8 @@ fn name(text: &str) -> ContainerName {
     ContainerName::new(text)
 }
 
-/// Returns one entry of each kind. The workload with the UID `DB` no longer exists.
+/// Returns one journal entry of each kind. The `Remove` entry refers to a workload that no longer
+/// exists.
 fn entries() -> Vec<Entry> {
     let create = Intent::Create { uid: Uid::new(WEB), container_name: name("bargee-web-1") };
     let remove = Intent::Remove {

@@ -1,4 +1,4 @@
-//! `bargee start`, `stop`, `restart`, `rebuild`, `kill` and `rm`.
+//! Tests of the commands `bargee start`, `stop`, `restart`, `rebuild`, `kill` and `rm`.
 
 use bargee::api::backend::BackendError;
 use bargee::cli::Clock;
@@ -9,7 +9,8 @@ use insta::assert_snapshot;
 use crate::cli::terminal::{CommandOutput, Terminal};
 use crate::support::fake_backend::{DB, FakeBackend, TestServer, WEB, serve, stopped, view};
 
-/// Serves two workloads. Successive polls of the first task return `states`.
+/// Starts a fake agent with two workloads. When the CLI polls the task for its first action, it
+/// gets each of `states` in turn.
 fn agent(states: &[TaskState], message: &str) -> TestServer {
     let web = WorkloadStatus { reason: StatusReason::StopRequested, ..view("shop", "web", WEB) };
     let server = serve(FakeBackend::new().with([web, stopped("shop", "db", DB)]));

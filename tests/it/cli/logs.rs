@@ -1,4 +1,5 @@
-//! `bargee logs` and its API route. Following never repeats a line, and marks every gap.
+//! Tests of `bargee logs` and its API route. Following a log never repeats a line, and marks every
+//! gap.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ fn append_log(state: &mut FakeState, container: &str, lines: &[(u64, &str)]) {
     log.extend(lines.iter().map(|(at, text)| (*at, format!("{text}\n"))));
 }
 
-/// Starts a new run of shop/web in `container`.
+/// Makes the fake agent report that workload `shop/web` has started again, in `container`.
 fn start_run(state: &mut FakeState, container: &str) {
     let before = WorkloadStatus::clone(&state.views[0]);
     let (container, started_at_ms) =

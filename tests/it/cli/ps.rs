@@ -1,4 +1,4 @@
-//! `bargee ps` and `bargee inspect`.
+//! Tests of the `bargee ps` and `bargee inspect` commands.
 
 use crate::support::fake_backend::{downloading, modified, restarting};
 use bargee::domain::record::Desired;
@@ -12,7 +12,7 @@ use crate::support::fake_backend::{
     DB, FakeBackend, JOB, NOW, TestServer, WEB, serve, stopped, view,
 };
 
-/// Serves one running, one stopped and one pulling workload.
+/// Starts a fake agent with three workloads: one running, one stopped, and one pulling its image.
 fn agent() -> TestServer {
     let pulling = modified(stopped("shop", "job", JOB), |status| {
         status.state = State::PendingStarting;

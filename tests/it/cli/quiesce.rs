@@ -1,4 +1,5 @@
-//! `bargee quiesce` and `resume`, and the behavior of the API and other commands while quiesced.
+//! Tests of `bargee quiesce` and `bargee resume`, which pause and resume reconciliation, and of the
+//! API and other commands during the pause.
 
 use std::sync::Arc;
 
@@ -16,7 +17,8 @@ use crate::api::http::get;
 use crate::cli::terminal::Terminal;
 use crate::support::fake_backend::{DB, FakeBackend, NOW, TestServer, WEB, serve, view};
 
-/// Serves one crashed and one running workload, with 14 minutes of the pause left.
+/// Starts a fake agent with one crashed and one running workload, and with reconciliation paused
+/// for another 14 minutes.
 fn quiesced_agent() -> TestServer {
     let crashed = modified(view("shop", "web", WEB), |status| {
         status.state = State::PendingStarting;

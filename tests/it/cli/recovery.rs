@@ -1,4 +1,5 @@
-//! The API and the CLI while the agent is_replaying its journal after a restart.
+//! Tests of the API and the CLI while the agent replays its journal of unfinished operations after
+//! a restart.
 
 use bargee::cli::Clock;
 use bargee::domain::status::{ReplayProgress, TaskState};
@@ -114,7 +115,7 @@ fn second_replay_gets_a_new_timeout() {
     let states = [TaskState::Pending, TaskState::Done];
     server.fake.set(|state| state.tasks.insert(1, states.into()));
     let terminal = Terminal::of(&server).on_sleep(|now| {
-        // The agent restarts between two polls of the task.
+        // Simulate a second agent restart while the CLI is polling for the result of `bargee stop`.
         let is_replaying = now < 50_000 || (50_001..100_000).contains(&now);
         let progress = is_replaying.then_some(ReplayProgress { done: 3, total: 12 });
         server.fake.set(|state| state.status.recovering = progress);

@@ -1,4 +1,4 @@
-//! `bargee run`.
+//! Tests of the `bargee run` command.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use crate::cli::terminal::{ClosedPipe, CommandOutput, Terminal};
 use crate::support::fake_backend::{FakeBackend, JOB, TestServer, modified, serve, view};
 
-/// Returns a one-off workload that has exited.
+/// Returns the status of a workload that was created by `bargee run` and has exited.
 fn job(exit_code: i32, exit_error: &str) -> WorkloadStatus {
     let state = if exit_code == 0 { State::SucceededOk } else { State::FailedExecFailed };
     let (exit_code, exit_error) = (Some(exit_code), exit_error.to_owned());
@@ -37,7 +37,8 @@ fn frame(stream: u8, text: &str) -> Vec<u8> {
     [&header(stream, text.len()), text.as_bytes()].concat()
 }
 
-/// Serves `job`. Each request for its log returns the next item of `outputs`.
+/// Starts a fake agent with the workload `job`. Each request for its log returns the next item of
+/// `outputs`.
 fn agent(job: WorkloadStatus, outputs: &[Vec<u8>]) -> TestServer {
     let server = serve(FakeBackend::new().with([job]));
     let label = |text| DnsLabel::parse(text).unwrap();
@@ -132,7 +133,8 @@ fn closed_stdout_removes_the_workload_even_if_the_agent_is_busy() {
     let server = agent(job(0, ""), &[frame(OUT, "a\n")]);
     let busy = BackendError::Rejected(Rejection::Busy("too many tasks".to_owned()));
     server.fake.set(|state| state.action_error = Some(busy));
-    // The agent stays busy for longer than the CLI would wait for an unreachable one.
+    // The agent rejects the removal as busy for longer than the CLI would wait for an unreachable
+    // agent.
     let terminal = Terminal::of(&server).on_sleep(|now| {
         server.fake.set(|state| state.action_error.take_if(|_| now > 90_000));
     });
@@ -214,7 +216,7 @@ fn sigint_removes_a_workload_whose_creation_was_not_acknowledged() {
     let mut note = String::new();
     BufReader::new(child.stderr.take().unwrap()).read_line(&mut note).unwrap();
     assert!(note.contains("retrying"), "{note}");
-    // The agent created the workload even though the request failed.
+    // Simulate that the agent created the workload even though the CLI's request returned an error.
     let uid = server.fake.set(|state| {
         let uid = Uid::from_random(state.runs[0].2.unwrap().to_be_bytes());
         state.views = vec![Arc::new(view("default", "late", uid.as_str()))];

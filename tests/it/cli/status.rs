@@ -1,4 +1,4 @@
-//! `bargee status`, `bargee version` and `bargee node resources`.
+//! Tests of `bargee status`, `bargee version` and `bargee node resources`.
 
 use std::sync::Arc;
 

@@ -25,7 +25,7 @@ impl CommandOutput {
     }
 }
 
-/// A clock that advances only when the command sleeps.
+/// A fake clock that advances only when the CLI command under test sleeps.
 pub struct FakeClock<'a> {
     now_ms: Cell<u64>,
     on_sleep: RefCell<Box<dyn FnMut(u64) + 'a>>,
@@ -46,7 +46,8 @@ impl Clock for FakeClock<'_> {
     }
 }
 
-/// The environment of a command.
+/// The simulated environment in which a test runs a CLI command: stdin, terminal properties,
+/// environment variables, clock and configuration.
 pub struct Terminal<'a> {
     pub stdin: &'a str,
     pub stdin_is_terminal: bool,
@@ -66,7 +67,7 @@ impl<'a> Terminal<'a> {
         Self::at(Path::new("/nonexistent/bargee.sock"))
     }
 
-    /// Returns a terminal whose config file names `socket`.
+    /// Returns a CLI test environment whose configuration sets the agent's API socket to `socket`.
     pub fn at(socket: &Path) -> Self {
         Self {
             stdin: "",
@@ -86,7 +87,7 @@ impl<'a> Terminal<'a> {
         self
     }
 
-    /// Runs a command line, which is split at whitespace.
+    /// Runs a `bargee` command line, split at whitespace, and returns its output and exit code.
     pub fn run(&self, command: &str) -> CommandOutput {
         let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
         let outcome = self.run_into(command, &mut stdout, &mut stderr);
@@ -95,7 +96,7 @@ impl<'a> Terminal<'a> {
         CommandOutput { exit: exit.code(), out: text(stdout), err: text(stderr) }
     }
 
-    /// Runs the commands and formats their output and exit codes for a snapshot.
+    /// Runs `bargee` commands and formats their output and exit codes for an `insta` snapshot test.
     pub fn transcript(&self, commands: &[&str]) -> String {
         let entry = |command: &&str| {
             let CommandOutput { exit, out, err } = self.run(command);

@@ -1,4 +1,4 @@
-//! Help, usage errors, shell completion and global options.
+//! Tests of the CLI's help, usage errors, shell completion and global options.
 
 use std::os::unix::net::UnixListener;
 use std::path::Path;
@@ -12,7 +12,8 @@ use crate::cli::terminal::{ClosedPipe, Terminal};
 /// Appends the help of `command` and of all subcommands that it lists.
 fn collect_help(command: &str, all: &mut Vec<String>) {
     let help = Terminal::without_agent().transcript(&[format!("{command} --help").trim()]);
-    // The global options are the same for every command.
+    // Keep the global options only in the top-level help, because they are the same for every
+    // subcommand.
     let global_options = help.split("\n\n").find(|block| block.starts_with("Global options:"));
     all.push(match global_options {
         Some(block) if !command.is_empty() => {

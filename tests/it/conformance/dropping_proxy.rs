@@ -46,7 +46,8 @@ fn serve(client: UnixStream, engine: UnixStream, trigger: Vec<u8>) {
     let mut sent = Vec::new();
     let on_request = move |bytes: &[u8]| {
         sent.extend_from_slice(bytes);
-        // Set the flag before forwarding the request, so that its response cannot slip through.
+        // Start dropping responses before the triggering request is forwarded, so that its response
+        // cannot reach the client.
         triggered
             .fetch_or(sent.windows(trigger.len()).any(|part| part == trigger), Ordering::SeqCst);
         true

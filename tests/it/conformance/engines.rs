@@ -33,7 +33,7 @@ pub struct EngineUnderTest {
 pub struct PullableImage {
     /// The reference with which the image can be pulled.
     pub image: String,
-    /// A reference to a tag that does not exist in the same repository.
+    /// An image reference in the test image's repository, with a tag that does not exist.
     pub missing_tag: String,
     registry: Option<Registry>,
 }
@@ -90,12 +90,12 @@ pub fn faulty(inject_fault: impl Fn(&ScriptedEngine)) -> EngineUnderTest {
 
 impl EngineUnderTest {
     fn new(kind: EngineKind, socket: PathBuf, timeout: Duration) -> Self {
-        // Docker and Podman do not use the data directory.
+        // The Docker and Podman clients do not use bargee's data directory, so any path will do.
         let client = Engine::new(kind, &socket, Path::new("/"), Timeouts::default()).unwrap();
         Self { client, socket, timeout, memory: None, recreate_on_restart: false, dir: None }
     }
 
-    /// Returns the temporary data directory of this case's client.
+    /// Returns the temporary data directory of this conformance case's engine client.
     pub fn data_dir(&self) -> &Path {
         self.dir.as_ref().unwrap().path()
     }
@@ -115,7 +115,8 @@ impl EngineUnderTest {
         self.memory.as_ref().unwrap()
     }
 
-    /// Publishes an image of at least [`LAYER_BYTES`] that is not on the device yet.
+    /// Publishes an image of at least [`LAYER_BYTES`] bytes in a test registry. The engine has not
+    /// pulled it yet.
     pub fn pullable_image(&self) -> PullableImage {
         const {
             assert!(

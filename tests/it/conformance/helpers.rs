@@ -139,7 +139,8 @@ impl<'a> EventWatcher<'a> {
         let (sender, events) = channel();
         let forward = move || {
             while let Ok(event) = stream.next() {
-                // Ignore errors: the watcher may have been dropped.
+                // Ignore send errors, because the `EventWatcher` that receives the events may have
+                // been dropped.
                 let _ = sender.send(event);
             }
         };
@@ -184,7 +185,7 @@ pub fn spawn_blocking<T: Send + 'static>(
 pub struct PendingResult<T>(Receiver<T>);
 
 impl<T> PendingResult<T> {
-    /// Waits for the function's result, and panics on timeout.
+    /// Waits for the result of the function that runs on a separate thread, and panics on timeout.
     pub fn join(self) -> T {
         self.0.recv_timeout(DEADLINE).unwrap()
     }

@@ -5,10 +5,11 @@ use bargee::domain::ids::EngineKind;
 use bargee::domain::spec::engine_support::TABLE;
 use bargee::domain::spec::{FieldSupport, Support};
 
-/// Defines a test for each case and a list of their names. Tests on a real engine are ignored by
-/// `cargo test`.
+/// Defines a test for each conformance case on one engine, and a list of the case names. Tests on a
+/// real engine are marked `#[ignore]`.
 macro_rules! on {
-    // `cfg(test)` is always true here; it only fills the place of the `ignore` attribute.
+    // Tests on the in-memory engine get `cfg(test)`, which is always true, as a placeholder for the
+    // `ignore` attribute.
     (memory: $($cases:tt)*) => { on! { #[cfg(test)] memory: $($cases)* } };
     ($engine:ident: $($cases:tt)*) => {
         on! { #[ignore = "test.sh conformance"] $engine: $($cases)* }
@@ -532,8 +533,8 @@ fn every_case_runs_on_every_engine_or_has_an_exclusion() {
     assert_eq!(cases.len(), docker::CASES.len(), "{cases:?}");
     for case in cases {
         assert!(docker::CASES.contains(&case), "{case} does not run on Docker");
-        // The manifest field cases need a real kernel, so none of them runs on the in-memory
-        // engine.
+        // The conformance cases for manifest fields need a real kernel, so none of them runs on the
+        // in-memory engine.
         let needs_kernel = CASE_SOURCES[0].contains(&format!("\npub fn {case}("));
         let is_excluded = needs_kernel
             || NOT_IN_MEMORY.iter().any(|(name, reason)| *name == case && !reason.is_empty());

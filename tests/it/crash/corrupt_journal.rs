@@ -62,7 +62,8 @@ fn journal_ls_line(device: &Device, seq: u64) -> String {
     line.unwrap_or_else(|| panic!("entry {seq} is not listed: {}", listed.out)).to_owned()
 }
 
-/// Waits until the journal has exactly `failing` entries and all of them are failing.
+/// Waits until the journal has exactly `failing` entries, and the agent reports all of them as
+/// failing to replay.
 fn until_failing_entries(device: &Device, failing: usize) {
     until(format_args!("{failing} entries to be left"), || {
         let counts = device.status().journal;
@@ -90,8 +91,8 @@ fn unreadable_entries_are_kept_and_counted_until_dropped() {
     insert(&database, &[unknown, broken, bad_direction, foreign, damaged.clone()]);
     corrupt(&database, &damaged);
     device.start();
-    // The only valid entry was written by another process. The agent resolves it because its
-    // container does not exist.
+    // The only valid journal entry was written by another agent process. The agent resolves it,
+    // because the container that it asks to remove does not exist.
     until("the valid entry to be resolved", || {
         (seqs(&device.journal()) == [SEQ, SEQ + 1, SEQ + 2, SEQ + 4]).then_some(())
     });

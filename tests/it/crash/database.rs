@@ -29,8 +29,8 @@ impl JournalRow {
     }
 }
 
-/// The process token stored in inserted journal rows. No agent in the tests uses it, so the rows
-/// appear to come from another process.
+/// The ID of the owning agent process in journal rows that tests insert. No agent in the tests has
+/// this ID, so the rows appear to come from another process.
 const TOKEN: &str = "anotherprocess";
 const AT_MS: i64 = 1_767_225_600_000;
 
@@ -90,7 +90,8 @@ fn query_copy(database: &Path, sql: &str) -> Vec<(String, String)> {
     let copy = temp_dir.path().join("bargee.db");
     for suffix in ["", "-wal"] {
         let name = |path: &Path| format!("{}{suffix}", path.display());
-        // Ignore copy errors, because the write-ahead log may not exist.
+        // Ignore errors from copying the database files, because SQLite's write-ahead log may not
+        // exist.
         let _ = fs::copy(name(database), name(&copy));
     }
     let connection = Connection::open(&copy).unwrap();

@@ -7,8 +7,9 @@ use crate::support::scripted_engine::Route;
 use crate::support::timing::SHORT;
 use bargee::domain::timing::Timing;
 
-/// Short delays, so that a restarted agent empties its journal quickly. Use them only if no create
-/// request of the killed agent can still complete: the new agent soon stops checking for that.
+/// Short agent delays, so that a restarted agent empties its journal quickly. Use them only if no
+/// container create request of the killed agent can still complete: the new agent soon stops
+/// checking for that.
 pub const QUICK_RECOVERY: Timing = Timing { stable: SHORT, late_create: SHORT, ..TIMING };
 
 /// Kills and restarts the agent, and asserts that the new agent changes nothing.

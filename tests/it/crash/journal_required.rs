@@ -1,9 +1,11 @@
-//! Shows that the journal is necessary: without its entries, a container is left on the engine. The
-//! tests delete an entry while the agent is stopped, at a point where the entry is the only record
-//! of the container. At all other points the workload's record holds the same information.
+//! Shows that the journal of unfinished operations is necessary: without its entries, a container
+//! is left on the engine. The tests delete an entry while the agent is stopped, at a point where
+//! the entry is the only record of the container. At all other points the workload's record holds
+//! the same information.
 //!
 //! No such point exists for `replace-workload` entries. The workload's record lists the old
-//! container as retired from the commit that writes the entry until the commit that resolves it.
+//! container as awaiting removal from the commit that writes the entry until the commit that
+//! resolves it.
 
 use crate::crash::database::delete_entries;
 use crate::crash::late_create::{
@@ -49,8 +51,8 @@ fn assert_cleanup_needs_entry(
     );
 }
 
-/// The agent is killed during a create. The next agent removes the workload and is killed too. Only
-/// then does the engine finish creating the container.
+/// The agent is killed while the engine is creating a container. The next agent removes the
+/// workload and is killed too. Only then does the engine finish creating the container.
 #[test]
 fn late_create_is_cleaned_up_only_with_its_journal_entry() {
     run_in_parallel(&CASES, |keep_entry| {

@@ -39,20 +39,23 @@ pub fn container_exists(device: &Device, name: &str) -> bool {
     device.engine.containers().iter().any(|container| container.name == name)
 }
 
-/// A test step that runs before the late create completes, and returns the expected final
-/// workloads.
+/// A test step that runs while the engine is still creating a container for a killed agent. Returns
+/// the expected final workloads.
 type BeforeLateCreate = fn(&Device) -> Vec<ExpectedWorkload>;
 
-/// Keeps the workload `web` while its late create is pending.
+/// Keeps the workload `web`, and deploys another, while the killed agent's request to create its
+/// container is still pending.
 fn keep_workload(device: &Device) -> Vec<ExpectedWorkload> {
-    // A create that may still complete must not block any workload.
+    // A container create request of the killed agent that may still complete must not block any
+    // workload.
     device.deploy(&service("more"));
     device.until_running(&["other", "more", "web"]);
     let keys = ["default/other", "default/more", "default/web"];
     keys.map(|key| ExpectedWorkload::exactly(key, ExpectedState::Running(1))).into()
 }
 
-/// Removes the workload `web` before its late create completes.
+/// Removes the workload `web` while the killed agent's request to create its container is still
+/// pending.
 fn remove_workload(device: &Device) -> Vec<ExpectedWorkload> {
     let removed = device.cli(&["rm", "web"]);
     assert_eq!(removed.code, 0, "{}", removed.err);

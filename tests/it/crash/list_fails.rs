@@ -29,8 +29,8 @@ fn crashed_device() -> Device {
     device
 }
 
-/// Injects each kind of list failure in turn and calls `check` for it. The engine is never healthy
-/// between two failures.
+/// Makes the engine's container list fail in each of several ways, and calls `check` for each. The
+/// engine is never healthy between two failures.
 fn for_each_list_failure(device: &Device, check: impl Fn(&str)) {
     let failures: [(&str, &[(Route, InjectedFault)]); 3] = [
         ("list returns 500", &[(Route::List, InjectedFault::Status(500))]),
@@ -57,10 +57,11 @@ const EXPECTED: [(&str, ExpectedState); 3] = [
     ("default/old", ExpectedState::Gone),
 ];
 
-/// A test case that injects list failures into a device and returns the final state.
+/// A test case that makes the engine's container list fail, and returns the final state of the
+/// agent and the engine.
 type Case = fn(&mut Device) -> SystemState;
 
-/// Makes the container list fail from the moment the agent starts.
+/// Makes the engine's container list requests fail from the moment the agent starts.
 fn list_fails_at_startup(device: &mut Device) -> SystemState {
     let fingerprint = device.fingerprint();
     device.engine.inject(Route::List, InjectedFault::Status(500));
@@ -81,7 +82,7 @@ fn list_fails_at_startup(device: &mut Device) -> SystemState {
     until_converged(&EXPECTED.map(ExpectedWorkload::from), || device.system_state())
 }
 
-/// Makes the container list fail after the agent has converged.
+/// Makes the engine's container list requests fail after the agent has reached the desired state.
 fn list_fails_while_running(device: &mut Device) -> SystemState {
     device.launch();
     let expected = EXPECTED.map(ExpectedWorkload::from);

@@ -13,16 +13,17 @@ use crate::support::scripted_engine::{Route, Side};
 use crate::support::strace::{SYNCS, Strace, kill_at_sync};
 use crate::support::{run_in_parallel, until};
 
-/// The point at which the agent is killed. Requests and syncs are counted from 0, starting with the
-/// scenario's action.
+/// The point at which a crash test kills the agent. Engine requests and disk syncs are counted from
+/// 0, starting with the operation under test.
 #[derive(Clone, Copy, Debug)]
 enum CrashPoint {
-    /// Just before or just after the engine handles the request with this index.
+    /// Kill the agent just before or just after the engine handles the request with this index.
     Request(usize, Side),
-    /// When the store makes the sync call with this index. The sync is not executed.
+    /// Kill the agent when its store makes the disk sync call with this index. The sync is not
+    /// executed.
     Sync(usize),
-    /// When the store makes the sync call with this index; all unsynced data is then discarded as
-    /// well.
+    /// Kill the agent when its store makes the disk sync call with this index, and then discard all
+    /// unsynced data.
     PowerCut(usize),
 }
 
@@ -32,8 +33,9 @@ fn trace_syncs(device: &Device, strace_args: &[&str]) -> Strace {
     Strace::attach(device.pid(), &strace_args, &device.path("strace"))
 }
 
-/// Runs the scenario and kills the agent at `point`, or after convergence if the point is never
-/// reached. Returns whether the request was acknowledged and whether the point was reached.
+/// Runs a crash scenario and kills the agent at `point`, or after convergence if the point is never
+/// reached. Returns whether the agent acknowledged the scenario's API request, and whether the
+/// point was reached.
 fn run_until_crash(device: &mut Device, scenario: &Scenario, point: CrashPoint) -> (bool, bool) {
     let watch = match point {
         CrashPoint::Request(number, side) => {
@@ -103,12 +105,13 @@ fn crash_and_recover(scenario: &Scenario, point: CrashPoint) -> bool {
     let before = device.system_state().unwrap();
     let (acknowledged, reached_point) = run_until_crash(&mut device, scenario, point);
     let expected = scenario.expected_workloads(acknowledged);
-    // A request may have been persisted even though the client got no response.
+    // The agent may have persisted a restart or rebuild request even though the client got no
+    // response.
     let expects_new_run = scenario.expects_new_run
         && (acknowledged || database::has_pending_restart_or_rebuild(&device.data("bargee.db")));
     device.launch();
-    // The old run can look converged for a moment before the agent resumes the restart or rebuild,
-    // so also wait for a new run.
+    // While the container from before the crash still runs, the system can look converged until the
+    // agent resumes the restart or rebuild, so also wait for a new container start.
     let is_new = |state: &SystemState| {
         !expects_new_run || containers_of("web", state) != containers_of("web", &before)
     };
@@ -118,13 +121,15 @@ fn crash_and_recover(scenario: &Scenario, point: CrashPoint) -> bool {
     reached_point
 }
 
-/// Returns the crash point with this index, among the points of one kind.
+/// A function that returns the point at which to kill the agent, given the index of an engine
+/// request or disk sync.
 type PointAt = fn(usize) -> CrashPoint;
 
-/// Crashes the agent at one point after another, until the scenario ends before the point.
+/// Repeats a scenario, killing the agent at each engine request and disk sync in turn, until the
+/// scenario ends before the crash point.
 ///
-/// The number of points varies, because the agent batches writes and inspects. The two minimums
-/// catch a scenario that is wrongly taken to have ended early.
+/// The number of crash points varies, because the agent batches writes and inspects. `min_requests`
+/// and `min_syncs` catch a scenario that is wrongly taken to have ended early.
 fn crash_at_every_point(scenario: &Scenario, min_requests: usize, min_syncs: usize) {
     let kinds: [(&str, (PointAt, usize)); 4] = [
         ("before a request", (|index| CrashPoint::Request(index, Side::Before), min_requests)),

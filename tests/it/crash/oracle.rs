@@ -1,4 +1,5 @@
-//! Tests the convergence check itself: it must report every system state that has not converged.
+//! Tests the convergence check that the crash tests rely on: it must report every way in which the
+//! agent and the engine differ from the expected state.
 
 use std::collections::BTreeMap;
 

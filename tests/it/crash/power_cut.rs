@@ -1,5 +1,6 @@
-//! Simulates a power cut at each sync of an apply: the agent is killed and all unsynced data is
-//! discarded. An acknowledged apply must survive, and no apply may be stored partially.
+//! Simulates a power cut at each disk sync while manifests are applied: the agent is killed and all
+//! unsynced data is discarded. An acknowledged apply must survive, and no apply may be stored
+//! partially.
 
 use std::thread;
 
@@ -28,8 +29,8 @@ fn converged_state(device: &Device) -> Option<SystemState> {
     device.system_state().filter(|state| state.problems(&expected_workloads(true)).is_empty())
 }
 
-/// Returns the number of syncs that an apply causes, and asserts that each transaction has its own
-/// sync.
+/// Returns the number of disk syncs that applying manifests causes, and asserts that each SQLite
+/// transaction has its own sync.
 fn count_syncs() -> usize {
     let device = Device::running(&["before"]);
     let (mut disk, strace) = Disk::watch(&device, &[]);
@@ -49,7 +50,8 @@ fn count_syncs() -> usize {
     syncs
 }
 
-/// Cuts the power at the sync with index `number` during an apply, and checks the recovery.
+/// Simulates a power cut at the disk sync with index `number` while manifests are applied, and
+/// checks that the agent recovers.
 fn cut_power_at_sync(number: usize) {
     let mut device = Device::running_with(QUICK_RECOVERY, &["before"]);
     let (mut disk, strace) = Disk::watch(&device, &["-e", &kill_at_sync(number)]);
@@ -67,8 +69,8 @@ fn cut_power_at_sync(number: usize) {
     disk.replay(&strace.wait());
     disk.cut_power();
     assert_all_containers_recorded(&device);
-    // Check the database directly, because the agent would restore lost workloads from the
-    // `workloads.json` snapshot and hide the loss.
+    // Check the database directly, because the agent would restore lost workloads from the backup
+    // file `workloads.json` and hide the loss.
     let written = database::workloads(&device.data("bargee.db")).len();
     assert!(
         response.is_none() || written == 1 + NAMES.len(),

@@ -30,7 +30,8 @@ pub struct Disk {
     durable_names: BTreeMap<String, usize>,
     /// The current write offset of each file descriptor.
     positions: BTreeMap<u32, usize>,
-    /// The file name of each completed sync, in order. An empty name stands for the directory.
+    /// The name of the file for each completed `fsync`, in order. An empty name stands for the
+    /// directory.
     pub syncs: Vec<String>,
     /// For each transaction written to SQLite's write-ahead log, the number of syncs of that log
     /// that preceded it.
@@ -47,8 +48,8 @@ struct Content {
 struct Syscall<'a> {
     name: &'a str,
     arguments: &'a str,
-    /// The return value. It is negative if the call failed, and `None` if the process died during
-    /// the call.
+    /// The system call's return value. Negative if the call failed, and `None` if the process died
+    /// during the call.
     result: Option<i64>,
 }
 
@@ -65,7 +66,7 @@ impl Disk {
             commits: Vec::new(),
         };
         let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-        // Skip everything but regular files, such as the API socket.
+        // Copy only regular files into the disk model, which leaves out the API socket.
         for path in paths.filter(|path| path.is_file()) {
             File::open(&path).unwrap().sync_all().unwrap();
             let bytes = fs::read(&path).unwrap();
@@ -78,8 +79,8 @@ impl Disk {
         disk
     }
 
-    /// Syncs the device's data directory and attaches strace to its agent. Returns the disk model
-    /// and the tracer.
+    /// Syncs the agent's data directory and attaches strace to the agent. Returns a model of which
+    /// data would survive a power cut, and the tracer.
     pub fn watch(device: &Device, strace_args: &[&str]) -> (Self, Strace) {
         let directory = device.path("data");
         let calls = format!("trace={TRACED_SYSCALLS}");
@@ -88,12 +89,13 @@ impl Disk {
             let disk = Self::snapshot(&directory);
             let strace = Strace::attach(device.pid(), &strace_args, &device.path("strace"));
             // The agent writes observed state with a delay of up to 5 s. Retry if such a write
-            // happened between the snapshot and attaching strace.
+            // happened between reading the data directory and attaching strace.
             disk.matches_files_on_disk().then_some((disk, strace))
         })
     }
 
-    /// Returns true if the files on disk still match the model.
+    /// Returns true if the real files still have the contents that the power cut model has
+    /// recorded.
     fn matches_files_on_disk(&self) -> bool {
         self.names.iter().filter(|(name, _)| is_persistent(name)).all(|(name, file)| {
             let found = fs::read(self.directory.join(name));
@@ -101,7 +103,8 @@ impl Disk {
         })
     }
 
-    /// Applies the system calls in an strace log to the model.
+    /// Applies the system calls in an strace log to the model of the disk, tracking which writes
+    /// would survive a power cut.
     pub fn replay(&mut self, log: &str) {
         let mut unfinished: BTreeMap<&str, &str> = BTreeMap::new();
         for line in log.lines() {
@@ -190,8 +193,8 @@ impl Disk {
         );
     }
 
-    /// Applies a write call to a modeled file at offset `at`, and returns the number of bytes
-    /// written.
+    /// Applies a traced write call to a file of the disk model at offset `at`, and returns the
+    /// number of bytes written.
     fn write(&mut self, file: usize, at: usize, call: &Syscall<'_>) -> usize {
         let bytes = unescape(call.arguments);
         assert_eq!(
@@ -221,8 +224,8 @@ impl Disk {
         self.syncs.push(self.name_of(path).unwrap());
     }
 
-    /// Returns the descriptor and file index that a system call refers to, or `None` if the file is
-    /// outside the modeled directory.
+    /// Returns the file descriptor that a traced system call uses and its file's index in the disk
+    /// model, or `None` if the file is outside the modeled directory.
     fn descriptor(&self, arguments: &str) -> Option<(u32, usize)> {
         let (descriptor, path) = parse_descriptor(arguments)?;
         let name = self.name_of(path)?;
@@ -230,7 +233,8 @@ impl Disk {
         Some((descriptor, *file.unwrap_or_else(|| panic!("{name} was never created"))))
     }
 
-    /// Returns the file name of `path` if it is directly inside the modeled directory.
+    /// Returns the file name of `path` if it is directly inside the directory that the power cut
+    /// model tracks.
     fn name_of(&self, path: &str) -> Option<String> {
         let path = Path::new(path);
         (path.parent() == Some(&self.directory))

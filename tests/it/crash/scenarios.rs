@@ -1,4 +1,4 @@
-//! The operations during which the crash matrix kills the agent.
+//! The workload operations during which the crash tests kill the agent.
 
 use crate::crash::helpers::QUICK_RECOVERY;
 use crate::support::converged::{ExpectedState, ExpectedWorkload};
@@ -8,20 +8,24 @@ use crate::support::until;
 
 /// An operation to crash the agent in, with its setup and expected results.
 pub struct Scenario {
-    /// Sets up the initial state on a device where the workload `other` is already running.
+    /// Sets up the crash scenario's initial state on a test device where the unrelated workload
+    /// `other` is already running.
     pub prepare: fn(&Device),
-    /// Triggers the operation. Returns true if the agent acknowledged the request.
+    /// Triggers the operation during which the agent will be killed. Returns true if the agent
+    /// acknowledged the request.
     pub trigger: fn(&Device) -> bool,
-    /// The state of `web` before the operation. It is also a valid final state if the request was
-    /// not acknowledged.
+    /// The state of workload `web` before the operation under test. Also a valid final state if the
+    /// agent died before acknowledging the request.
     pub before: ExpectedState,
-    /// The required final state of `web` if the request was acknowledged.
+    /// The required final state of workload `web` if the agent acknowledged the request before it
+    /// was killed.
     pub after: ExpectedState,
-    /// True if an acknowledged request must restart or replace the container.
+    /// True if the scenario's request, once the agent has acknowledged it, must restart or replace
+    /// the container.
     pub expects_new_run: bool,
 }
 
-/// A new workload is deployed.
+/// Crash scenario: the agent is killed while a new workload is deployed.
 pub const CREATE: Scenario = Scenario {
     prepare: |_| {},
     trigger: |device| accepted(device.request("POST", APPLY, &service("web"))),
@@ -30,7 +34,7 @@ pub const CREATE: Scenario = Scenario {
     expects_new_run: false,
 };
 
-/// A running workload is stopped.
+/// Crash scenario: the agent is killed while a running workload is stopped.
 pub const STOP: Scenario = Scenario {
     prepare: run_web,
     trigger: |device| accepted(device.request("POST", "/v1/ms/web/stop", "")),
@@ -39,7 +43,7 @@ pub const STOP: Scenario = Scenario {
     expects_new_run: false,
 };
 
-/// A stopped workload is started.
+/// Crash scenario: the agent is killed while a stopped workload is started.
 pub const START: Scenario = Scenario {
     prepare: stop_web,
     trigger: |device| accepted(device.request("POST", "/v1/ms/web/start", "")),
@@ -48,7 +52,7 @@ pub const START: Scenario = Scenario {
     expects_new_run: false,
 };
 
-/// A running workload is restarted.
+/// Crash scenario: the agent is killed while a running workload is restarted.
 pub const RESTART: Scenario = Scenario {
     prepare: run_web,
     trigger: |device| accepted(device.request("POST", "/v1/ms/web/restart", "")),
@@ -57,7 +61,8 @@ pub const RESTART: Scenario = Scenario {
     expects_new_run: true,
 };
 
-/// A running workload gets a new container from the same manifest.
+/// Crash scenario: the agent is killed while a running workload gets a new container from the same
+/// manifest.
 pub const REBUILD: Scenario = Scenario {
     prepare: run_web,
     trigger: |device| accepted(device.request("POST", "/v1/ms/web/rebuild", "")),
@@ -66,7 +71,7 @@ pub const REBUILD: Scenario = Scenario {
     expects_new_run: true,
 };
 
-/// A running workload gets a new generation.
+/// Crash scenario: the agent is killed while a running workload is updated to a changed manifest.
 pub const UPDATE: Scenario = Scenario {
     prepare: run_web,
     trigger: |device| accepted(device.request("POST", APPLY, &updated_manifest())),
@@ -75,7 +80,8 @@ pub const UPDATE: Scenario = Scenario {
     expects_new_run: false,
 };
 
-/// The removal of an update's old container failed and is replayed.
+/// Crash scenario: the agent is killed while it retries the failed removal of an updated workload's
+/// old container.
 pub const REPLACE: Scenario = Scenario {
     prepare: update_web_with_failing_removal,
     trigger: |device| {
@@ -87,7 +93,7 @@ pub const REPLACE: Scenario = Scenario {
     expects_new_run: false,
 };
 
-/// A container was removed outside the agent.
+/// Crash scenario: the agent is killed while it recreates a container that was removed externally.
 pub const RECREATE: Scenario = Scenario {
     prepare: run_web,
     trigger: |device| {
@@ -99,7 +105,7 @@ pub const RECREATE: Scenario = Scenario {
     expects_new_run: false,
 };
 
-/// A running workload is removed.
+/// Crash scenario: the agent is killed while a running workload is removed.
 pub const REMOVE: Scenario = Scenario {
     prepare: run_web,
     trigger: |device| accepted(device.request("DELETE", "/v1/ms/web", "")),
@@ -108,7 +114,7 @@ pub const REMOVE: Scenario = Scenario {
     expects_new_run: false,
 };
 
-/// A stopped workload is removed.
+/// Crash scenario: the agent is killed while a stopped workload is removed.
 pub const REMOVE_STOPPED: Scenario = Scenario {
     prepare: stop_web,
     trigger: |device| accepted(device.request("DELETE", "/v1/ms/web", "")),
@@ -117,7 +123,7 @@ pub const REMOVE_STOPPED: Scenario = Scenario {
     expects_new_run: false,
 };
 
-/// The key of a second workload, which no scenario may affect.
+/// The `application/name` of an unrelated workload, which no crash scenario may affect.
 const OTHER: &str = "beside/other";
 const APPLY: &str = "/v1/deploy/microservices:apply";
 
@@ -132,11 +138,11 @@ impl Scenario {
     }
 }
 
-/// Returns a device in the scenario's initial state.
+/// Returns a test device (an agent and a fake engine) in the crash scenario's initial state.
 pub fn prepare_device(scenario: &Scenario) -> Device {
     let device = Device::with_timing(QUICK_RECOVERY);
-    // Put `other` in a different application, so that the scenarios also create and remove the
-    // network of `web`.
+    // Put the unrelated workload `other` in a different application, so that creating and removing
+    // `web` also creates and removes its application's network.
     let other = service("other").replace("{name: other}", "{name: other, application: beside}");
     device.deploy(&other);
     device.until_running(&["other"]);

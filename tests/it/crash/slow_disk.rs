@@ -1,4 +1,5 @@
-//! A disk whose sync hangs: the agent keeps restarting containers and answering reads.
+//! Tests that the agent keeps restarting containers and answering API reads while a disk sync
+//! hangs.
 
 use std::thread;
 
@@ -14,7 +15,8 @@ const READS: [&str; 5] =
 #[ignore = "test.sh crash"]
 fn keeps_restarting_containers_while_a_commit_hangs() {
     let device = Device::running(&["a", "b"]);
-    // In microseconds: longer than any test, so the sync ends only when strace detaches.
+    // strace delays each disk sync by this many microseconds, longer than any test, so the sync
+    // ends only when strace detaches.
     let strace_args = ["-e", &format!("inject={SYNCS}:delay_enter=1000000000")];
     thread::scope(|scope| {
         let strace = Strace::attach(device.pid(), &strace_args, &device.path("strace"));
@@ -38,7 +40,8 @@ fn keeps_restarting_containers_while_a_commit_hangs() {
         assert_eq!(strace.count(SYNCS), 1, "the first sync should still hang");
         drop(strace);
         let (status, body) = deploy.join().unwrap();
-        // The request may have timed out meanwhile; the workload is stored in either case.
+        // The deploy request may have timed out while the disk sync hung; the workload is stored in
+        // either case.
         assert!(matches!(status, 200 | 504), "{status}: {body}");
     });
     let expected = ["default/a", "default/b", "default/c"];

@@ -12,8 +12,8 @@ use crate::support::docker_api::Container;
 use crate::support::permits::{Permit, Permits};
 use crate::support::proxy::{Proxy, is_change};
 
-/// The pause between two snapshots. Each snapshot makes about a dozen calls to the engine, which
-/// other tests share.
+/// The pause between two reads of the agent's and the engine's state. Each read makes about a dozen
+/// calls to the engine, which other tests share.
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 /// Limits how many agent crash scenarios do work at the same time, across all tests.
@@ -61,8 +61,8 @@ pub fn assert_converged(
     agent.kill9();
     proxy.take_requests();
     agent.start();
-    // The replay request returns only after the agent has finished all the work triggered by its
-    // startup.
+    // The journal replay request returns only after the agent has finished all the work triggered
+    // by its startup.
     assert_eq!(agent.post("/v1/journal/replay").0, 200);
     let again = until_converged(expected, || read_system_state(agent));
     assert_eq!(durable_state(again.clone()), durable_state(state));
@@ -84,8 +84,9 @@ fn is_create_retry(state: &SystemState, line: &str) -> bool {
     })
 }
 
-/// Returns the parts of a snapshot that must survive an agent crash. Restart counts are excluded:
-/// they are persisted only every 5 s, so a killed agent may lose the latest ones.
+/// Returns the parts of the agent's and the engine's state that must survive an agent crash.
+/// Restart counts are excluded: they are persisted only every 5 s, so a killed agent may lose the
+/// latest ones.
 fn durable_state(mut state: SystemState) -> StableState {
     state.workloads.iter_mut().for_each(|workload| workload.restart_count = 0);
     state.stable_state()

@@ -277,8 +277,8 @@ fn b107_rebuild_uses_manifest_and_not_previous_container_settings() {
     let first = agent.until_state("web", "Running(Ok)");
     let before = settings(&agent, "web");
     assert_eq!(before[1]["Memory"], json!(48 << 20));
-    // Only Docker is tested with a manual change, because changes made through Podman's own update
-    // API do not appear in its inspect output.
+    // Change the container's limits outside bargee only on Docker, because changes made through
+    // Podman's own update API do not appear in its inspect output.
     if Kind::from_env() == Kind::Docker {
         let manual_update = json!({"Memory": 64 << 20, "MemorySwap": 128 << 20, "CpuShares": 512});
         agent.docker().post(&format!("/containers/{}/update", first.container_id), &manual_update);

@@ -53,7 +53,7 @@ fn start_order(agent: &Agent) -> Vec<String> {
     names_sorted_by(agent, |container| &container.started_at)
 }
 
-/// Asserts that `first` comes before `then` in the list.
+/// Asserts that the workload name `first` comes before `then` in `all`.
 #[track_caller]
 fn assert_order(all: &[String], first: &str, then: &str) {
     let position = |name: &str| all.iter().position(|other| other == name).unwrap();
@@ -66,8 +66,8 @@ fn all_transitions(agent: &Agent) -> Vec<Transition> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Returns the workload starts and stops after the transition numbered `seq`, in order, as strings
-/// like `db stops` and `db runs`.
+/// Returns the workload starts and stops that the agent recorded after event number `seq`, in
+/// order, as strings like `db stops` and `db runs`.
 fn starts_and_stops_since(agent: &Agent, seq: u64) -> Vec<String> {
     let describe = |transition: &Transition| {
         let word = match transition.to.as_str() {
@@ -148,7 +148,8 @@ fn dependencies_are_stopped_and_removed_after_their_dependents() {
     );
     assert_eq!(agent.workload("db").full_state(), "Stopping(WaitingToStop)");
     assert_eq!(container_runs(&agent), before);
-    // Deploying `db` again cancels its pending removal. Then request the removal again.
+    // Deploying the workload `db` again cancels its pending removal, so the removal has to be
+    // requested again.
     agent.deploy(&[Manifest::service("db")]);
     agent.until_running(&["db"]);
     assert_eq!(agent.run(&["rm", "db"]).code, 5);
@@ -240,8 +241,8 @@ fn update_stops_dependents_first_and_restarts_them_afterward() {
     // Update `api` and `db` in one deploy. Each must be replaced only once.
     update_and_check_order(&[with_version(api.clone(), "3"), with_version(db.clone(), "3")]);
 
-    // Deploy a revision of `db` that exits immediately. `db` rolls back to its last stable
-    // revision, and its dependents run again.
+    // Update the workload `db` to a version that exits immediately. `db` rolls back to its last
+    // stable version, and its dependents run again.
     agent.deploy(&[Manifest::shell("db", "exit 1")]);
     agent.until("db", "rolled back", |workload| {
         workload.failed_update.is_some() && workload.state == wire::State::Running
@@ -250,8 +251,8 @@ fn update_stops_dependents_first_and_restarts_them_afterward() {
     let db = agent.workload("db");
     assert_eq!(db.observed_generation, 1);
     assert!(recreate_on_restart || db.container_id == before[2]);
-    // The dependents may have started while the failing `db` revision was briefly running, so only
-    // their relative order is checked.
+    // The dependents of `db` may have started while its failing version was briefly running, so
+    // only their order relative to each other is checked.
     assert_order(&start_order(&agent), "api", "web");
 
     for workload in agent.workloads() {
@@ -339,8 +340,8 @@ fn dependency_cycle_is_rejected_from_cli_and_manifests_directory() {
     }
     assert_eq!((workload_states(), container_runs(&agent)), before);
 
-    // A cycle is also rejected when one half was deployed with the CLI and the other half comes
-    // from the manifests directory.
+    // A dependency cycle is also rejected when one half was deployed with the CLI and the other
+    // half comes from the manifests directory.
     write_manifest("f.yaml", &[service_after("f", &["x"]), service_after("g", &[])]);
     let message = until("the manifest to be rejected", || agent.condition("ManifestsRejected"));
     assert!(

@@ -75,7 +75,8 @@ fn second_signal_aborts_drain_and_leaves_remaining_workloads_running() {
     wait_for_signal_trap(&agent, "deaf");
     let before = agent.container("deaf");
     agent.send_sigterm();
-    // `web` comes last in the start order, so the drain stops it first.
+    // `web` comes last in the start order, so the agent stops it first when it stops all workloads
+    // at shutdown.
     until("web to be stopped", || (!agent.container("web").is_running()).then_some(()));
     agent.send_sigterm();
     agent.until_exited();

@@ -103,13 +103,13 @@ fn b31_services_recover_after_engine_crash_without_counting_restarts() {
     let lines = agent.flushed_log();
     assert_eq!(lines.matches("container engine is unreachable").count(), 1, "{lines}");
 
-    // Now kill the engine together with all its containers, and kill the agent too.
+    // Kill the container engine together with all its containers, and kill the agent too.
     let before = snapshot(&agent);
     engine.kill();
     agent.kill9();
     if engine.kind().has_live_restore() {
-        // This engine's containers normally survive it, so losing all of them implies a reboot.
-        // Change the boot ID to match.
+        // With live restore, containers survive the engine's death, so losing all of them implies a
+        // reboot. Change the boot ID to match.
         agent.set_boot_id("next");
     }
     agent.launch();

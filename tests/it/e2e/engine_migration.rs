@@ -224,8 +224,8 @@ fn containers_on_unreachable_old_engine_are_reported_then_removed() {
 fn migration_completes_despite_agent_crashes() {
     let (docker, podman) = (shared_of(Kind::Docker), shared_of(Kind::Podman));
     let mut agent = start_agent_with_engines(&[docker, podman]);
-    // This workload takes two seconds to stop, which leaves time to kill the agent during the
-    // drain.
+    // The workload `slow` takes two seconds to stop, which leaves time to kill the agent while it
+    // stops the containers on the old engine.
     let slow = Manifest::shell("slow", "trap 'sleep 2; exit 0' TERM; sleep 100000 & wait");
     agent.deploy(&[slow, Manifest::service("web")]);
     agent.until_running(&["slow", "web"]);

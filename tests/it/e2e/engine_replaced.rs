@@ -73,8 +73,8 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     agent.deploy(&[Manifest::service("new").bridged()]);
     agent.until_running(&["new"]);
     agent.kill9_and_start();
-    // Podman is slow to report its engine identity, so the condition's message may take a moment to
-    // match again.
+    // Podman is slow to report its engine identity, so after the agent's restart the
+    // `EngineReplaced` condition may take a moment to show the same message as before.
     until("the same condition", || (wait_for_replaced_condition(&agent) == message).then_some(()));
     agent.until_running(&["new"]);
     let containers = agent.containers();

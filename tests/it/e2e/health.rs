@@ -163,8 +163,8 @@ fn b41_unhealthy_restart_happens_exactly_once_despite_agent_crashes() {
     let first =
         agent.until("web", "being stopped", |workload| workload.state == wire::State::Stopping);
     agent.kill9_and_start();
-    // The restarted agent finishes the stop that was in progress, and then applies the usual
-    // restart backoff for a short run.
+    // The restarted agent finishes stopping the unhealthy container, and then applies the usual
+    // restart backoff for a container that ran only briefly.
     let waiting = agent.until_state("web", "Pending(Starting)");
     assert_eq!((waiting.restart_count, &waiting.container_id), (0, &first.container_id));
     assert!(

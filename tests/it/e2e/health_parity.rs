@@ -15,8 +15,8 @@ use bargee::api::wire;
 /// after two failures.
 fn with_health_check(name: &str, test: impl Into<Value>) -> Manifest {
     let check = json!({"test": test.into(), "interval": "1s", "timeout": "20s", "retries": 2});
-    // The service deletes `/bad` at startup, so that a container restarted in place is healthy
-    // again, just like a recreated one.
+    // The health check fails if `/bad` exists. The service deletes that file at startup, so that a
+    // container restarted in place is healthy again, just like a recreated one.
     Manifest::shell(name, "rm -f /bad; trap 'exit 0' TERM; sleep 100000 & wait")
         .fast_restart()
         .with("healthCheck", check)
@@ -107,8 +107,8 @@ fn two_hundred_probes_leak_no_processes() {
             assert_eq!(progress.next(), Some(n), "probes of {name}");
         }
         assert_eq!(progress.next(), None);
-        // The container may have four processes at most: its shell, the shell's `sleep`, this
-        // counting command, and one probe.
+        // The container may have four processes at most: its shell, the shell's `sleep`, the
+        // command that counts them, and one health probe.
         let count: u32 = exec(&agent, name, "set -- /proc/[0-9]*; echo $#").parse().unwrap();
         assert!(count <= 4, "{count} processes in {name}");
         assert_eq!(agent.workload(name).restart_count, 0);
@@ -171,8 +171,8 @@ fn restarted_agent_kills_probe_left_by_crashed_agent() {
     let check = json!({"test": test, "interval": "100ms", "timeout": "10m"});
     agent.deploy(&[Manifest::service("web").with("healthCheck", check)]);
     agent.until_running(&["web"]);
-    // Waits until the given number of probes has started and only one is still running. A running
-    // probe has two processes: a shell and its `sleep`.
+    // Waits until the given number of health probes has started and only one is still running. A
+    // running probe has two processes: a shell and its `sleep`.
     let wait_for_single_probe = |agent: &Agent, started: &str| {
         until("exactly one running probe", || {
             let count =

@@ -156,7 +156,8 @@ fn cancels_pull_that_is_no_longer_needed() {
         cancel(&agent);
         let aborted = |pulls| (registry.aborted_downloads() == pulls).then_some(());
         until("the engine to abort the download", || aborted(2 * round + 1));
-        // The canceled pull frees its concurrency slot immediately, so the queued pull starts.
+        // A canceled image pull immediately stops counting against the limit on concurrent pulls,
+        // so the queued pull starts.
         wait_for_progress("next");
         agent.ok(&["rm", "next"]);
         until("the engine to abort the download", || aborted(2 * round + 2));
@@ -192,7 +193,8 @@ fn pulled_image_is_synced_before_old_container_is_stopped() {
         workload.full_state() == "Running(Ok)" && workload.observed_generation == 2
     });
     assert_eq!(strace.count("syncfs,sync"), 1, "{}", strace.log());
-    // The agent must sync the directory where the engine really stores its data.
+    // After an image pull, the agent must sync the file system on which the engine really stores
+    // its data.
     let root = shared().directory().display().to_string();
     assert!(strace.log().contains(&root), "{root}: {}", strace.log());
 

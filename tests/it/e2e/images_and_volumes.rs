@@ -43,7 +43,7 @@ fn prune_removes_only_unneeded_images_that_bargee_pulled() {
     agent.deploy(&[web("web", &image("1")), web("idle", &image("3"))]);
     agent.until_running(&["web", "idle"]);
     agent.ok(&["stop", "idle"]);
-    // For 30 s after an update, the previous revision's image is still needed for a possible
+    // For 30 s after an update, the workload's previous image is still needed for a possible
     // rollback.
     agent.deploy_with(&["--wait-for=running"], &[web("web", &image("2"))]).expect(0, &["deploy"]);
     assert_eq!(prunable_tags(&agent), [""; 0]);

@@ -105,8 +105,8 @@ fn follow_continues_across_log_rotation() {
     let log = agent.follow(&["logs", "-f", "web"]);
     assert_eq!(log.next().as_deref(), Some("up"));
     let mut round = 0;
-    // On containerd, the agent rotates logs during its full compare of containers with the desired
-    // state. `bargee resume` triggers one immediately.
+    // On containerd, the agent rotates logs when it periodically compares all containers with the
+    // desired state. `bargee resume` triggers that comparison immediately.
     while round < 3 || agent.ok(&["logs", "web"]).starts_with("up") {
         round += 1;
         agent.ok(&["kill", "-s", "USR1", "web"]);
@@ -130,7 +130,7 @@ fn disconnected_followers_leak_no_threads_or_descriptors() {
         let readers: Vec<_> = (0..10).map(|_| agent.follow(&["logs", "-f", "web"])).collect();
         assert!(readers.iter().all(|log| log.next().as_deref() == Some("up")));
         // The container logs nothing more, so the agent cannot rely on a failed write to notice
-        // that these clients have disconnected.
+        // that the `bargee logs -f` clients have disconnected.
         drop(readers);
         until("the log streaming threads to exit", || {
             (thread_count(agent.pid(), "api-stream") == 0).then_some(())

@@ -56,8 +56,8 @@ fn b131_recreates_container_reported_running_after_process_died() {
         workload.full_state() == "Running(Ok)" && workload.container_id != before.id
     });
     assert_eq!(agent.workload("web").restart_count, 1);
-    // The old container can be removed only after its supervisor is resumed, because the engine
-    // waits for the supervisor.
+    // The old container can be removed only after its frozen supervisor (shim or conmon) is
+    // resumed, because the engine waits for the supervisor.
     drop(frozen);
     until("the old container to be removed", || agent.find(&before.id).is_none().then_some(()));
     // On containerd, the old container's pod sandbox may take a little longer to be removed.

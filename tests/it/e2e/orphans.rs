@@ -72,8 +72,8 @@ fn removes_only_own_orphans_and_only_after_two_minutes() {
         &labels("bargee-gone-0000000b", None),
     );
 
-    // The orphan must survive the agent's first two periodic container lists, because it is less
-    // than two minutes old until then.
+    // The orphaned container must survive the agent's first two periodic container lists, because
+    // it is less than two minutes old until then.
     for count in 1..=2 {
         if Kind::from_env() == Kind::Containerd {
             // The test proxy cannot decode containerd's gRPC requests, so wait a fixed time instead

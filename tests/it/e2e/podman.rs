@@ -74,8 +74,8 @@ fn container_without_conmon_keeps_running_and_can_be_stopped() {
     agent.until_running(&["web", "other"]);
     let (web, process) = (agent.container("web"), pid(&agent, "web"));
     kill9(conmon_pid(&agent, "web"));
-    // With conmon dead, the agent cannot run a command by bypassing Podman, but `exec` must still
-    // work.
+    // With conmon dead, the agent cannot use its shortcut of running a command without Podman, but
+    // `bargee exec` must still work.
     assert_eq!(agent.ok(&["exec", "web", "--", "echo", "heard"]), "heard\n");
     agent.ok(&["stop", "web"]);
     agent.until_state("web", "Stopped(Ok)");

@@ -1,6 +1,6 @@
-//! Tests of resource limits, CPU pinning and one-off runs, including agent crashes in the middle of
-//! such requests. After recovery, the kernel's cgroups, the store, the reported usage and the
-//! journal must agree.
+//! Tests of resource limits, CPU pinning and `bargee run` jobs, including agent crashes in the
+//! middle of such requests. After recovery, the kernel's cgroups, the store, the reported usage and
+//! the journal must agree.
 
 use std::fs;
 use std::time::Duration;
@@ -58,8 +58,8 @@ impl Fixture {
         Self { agent, memory_mib: 32, is_bound: false, jobs_started: 0, cpus }
     }
 
-    /// Sends the request for an action and waits only for its acknowledgment, not for it to take
-    /// effect.
+    /// Sends the API request for `action` and waits only for the agent's acknowledgment, not for
+    /// the action to take effect.
     fn request(&mut self, action: Action) {
         let agent = &self.agent;
         match action {
@@ -118,8 +118,8 @@ impl Fixture {
         assert_eq!(agent.workload("web").restart_count, 0);
     }
 
-    /// Restarts the killed agent and waits for it to converge. A request to fix drifted limits is
-    /// not persisted, so it is sent again if it was among the actions.
+    /// Restarts the killed agent and waits for it to converge. A request to restore externally
+    /// changed resource limits is not persisted, so it is sent again if it was among `actions`.
     fn recover(&mut self, actions: &[Action], context: &str) {
         self.agent.start();
         self.agent.ok(&["resume"]);
@@ -212,8 +212,8 @@ fn resizes_memory_and_swap_up_and_down_and_while_paused() {
     agent.start();
     agent.deploy(&[Manifest::service("web")]);
     let web = agent.until_state("web", "Running(Ok)");
-    // cgroup v2 limits swap separately, while cgroup v1 limits memory and swap together. This
-    // returns the combined limit for both.
+    // Returns the container's combined memory and swap limit in MiB. cgroup v2 limits swap
+    // separately, while cgroup v1 limits memory and swap together.
     let swap = |mib: u64| {
         let bytes =
             cgroup_file(web.pid, "memory.swap.max", "memory", "memory.memsw.limit_in_bytes");
@@ -236,7 +236,8 @@ fn resizes_memory_and_swap_up_and_down_and_while_paused() {
     let output = agent.run(&["node", "resources", "--fix"]);
     assert!(output.err.contains("memory and swap limit is"), "{output:?}");
     until("the swap limit to be restored", || (swap(128) == 128).then_some(()));
-    // Skip this part on containerd, because the CRI cannot pause a container.
+    // Skip changing the limits of a paused container on containerd, because the CRI cannot pause a
+    // container.
     if Kind::from_env() != Kind::Containerd {
         let post_action = |action| {
             agent.docker().post(&format!("/containers/{}/{action}", web.container_id), &Value::Null)

@@ -1,5 +1,5 @@
-//! Tests of updates that fail during their verification period. They check that the old revision is
-//! restored and measure how long the service is down.
+//! Tests of updates whose new container fails before it has run long enough to count as stable.
+//! They check that the old version is restored and measure how long the service is down.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -71,8 +71,8 @@ fn web(port: u16, line: &str) -> Manifest {
 
 const RUN_FOREVER: &str = "sleep 100000 & wait";
 
-/// Deploys the first revision of the service and returns its container, which is running but not
-/// yet considered stable.
+/// Deploys the first version of the HTTP service and returns its container, which is running but
+/// has not yet run long enough to count as stable.
 fn deploy_first(agent: &Agent, port: u16) -> Container {
     agent.deploy(&[web(port, RUN_FOREVER)]);
     agent.until_running(&["web"]);
@@ -145,10 +145,11 @@ fn assert_update_completes(agent: &Agent) {
     agent.assert_engine_clean();
 }
 
-/// The restart delay configured for the failing revision. A rollback must take less time than this.
+/// The restart delay configured for the failing new version of a workload. A rollback must take
+/// less time than this.
 const RESTART_DELAY: Duration = Duration::from_secs(60);
 
-/// Updates a service to a revision that runs the shell command `line` and exits with code 3, and
+/// Updates a service to a version that runs the shell command `line` and exits with code 3, and
 /// asserts that it is rolled back promptly. The `deploy` callback performs the update.
 fn assert_rolls_back_from(line: &str, deploy: impl FnOnce(&Agent, Manifest)) {
     let agent = Agent::on(shared());
@@ -169,7 +170,8 @@ fn assert_rolls_back_from(line: &str, deploy: impl FnOnce(&Agent, Manifest)) {
     agent.assert_engine_clean();
 }
 
-/// The new revision crashes long after `deploy --wait` has first seen it running.
+/// An update is rolled back even if the new container crashes long after `deploy --wait` has first
+/// seen it running.
 #[test]
 #[ignore = "test.sh smoke"]
 fn b106_rolls_back_when_new_container_exits() {
@@ -181,9 +183,9 @@ fn b106_rolls_back_when_new_container_exits() {
     });
 }
 
-/// The new revision crashes 5 s before it would count as stable and the old container would be
-/// removed. The margin is needed because, on a busy machine, starting the command and reporting its
-/// exit can each take seconds.
+/// An update's new container crashes 5 s before it would count as stable and the old container
+/// would be removed. The margin is needed because, on a busy machine, starting the command and
+/// reporting its exit can each take seconds.
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
 fn b106_rolls_back_when_new_container_exits_just_before_stable() {
@@ -232,8 +234,8 @@ fn b109_update_with_stalled_pull_causes_no_downtime() {
     assert_update_completes(&agent);
 }
 
-/// The new revision publishes an additional host port that another process is already using. The
-/// update must fail without stopping the old container.
+/// The updated manifest publishes an additional host port that another process is already using.
+/// The update must fail without stopping the old container.
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
 fn update_with_host_port_in_use_causes_no_downtime() {
@@ -266,8 +268,8 @@ fn update_with_host_port_in_use_causes_no_downtime() {
     assert_update_completes(&agent);
 }
 
-/// A crash of the agent or of the engine during an update's verification period must not count as a
-/// failure of the new revision.
+/// A crash of the agent or of the engine while an update's new container is not yet stable must not
+/// count as a failure of the update.
 // Not on containerd: there, an exit while the engine is down counts as a crash.
 #[test]
 #[ignore = "test.sh --full docker podman"]

@@ -41,7 +41,7 @@ fn run_forwards_output_and_exit_code() {
     assert_eq!(run(&agent, &["--rm"], "exit 0").code, 0);
     wait_until_all_removed(&agent);
 
-    // Without `--rm`, the workload remains as a finished job.
+    // Without `--rm`, the workload that `bargee run` created remains as a finished job.
     assert_eq!(run(&agent, &["--name", "job"], "echo hi; exit 3").code, 3);
     let job = agent.workload("job");
     assert_eq!((job.full_state().as_str(), job.exit_code), ("Failed(ExecFailed)", Some(3)));
@@ -56,8 +56,8 @@ fn run_forwards_output_and_exit_code() {
 fn run_prints_each_line_once_across_log_rotation() {
     let agent = Agent::on(shared());
     // Each output line takes 75 bytes of log on Docker and 55 on Podman, so the log rotates on
-    // both. The first sleep is for Podman, which keeps no rotated file. The second is for
-    // containerd before 1.6.22, which may drop output written just before an exit.
+    // both. The command sleeps before its output because Podman keeps no rotated file, and after it
+    // because containerd before 1.6.22 may drop output written just before an exit.
     let output = run(&agent, &["--rm"], "sleep 2; seq 250000; sleep 3");
     let wrong = output.out.lines().zip(1..).find(|(line, n)| *line != n.to_string());
     assert_eq!(
@@ -84,8 +84,8 @@ fn run_counts_as_deploying_until_it_exits() {
     assert_eq!(client.wait_for_exit_code(), 0);
     assert_eq!(agent.run(&["run", IMAGE, "--", "nosuch"]).code, 127);
     assert_eq!(agent.status().deploying, [].into());
-    // Finished runs must not count as deploying for a restarted agent that has not reached the
-    // engine yet, either.
+    // Finished `bargee run` workloads must not be reported as deploying, even by a restarted agent
+    // that has not reached the engine yet.
     agent.sigterm();
     agent.set_env("BARGEE_ENGINE_URL", "unix:///no/such.sock");
     agent.launch();
@@ -167,8 +167,8 @@ fn interrupted_or_killed_client_leaves_nothing_behind() {
     let killed = spawn_run(&agent, &["--rm"], "echo up; sleep 2");
     assert_eq!(killed.next().as_deref(), Some("up"));
     drop(killed);
-    // After its client is killed, the container runs to completion. The agent would remove it only
-    // after a delay, so the test removes it.
+    // After `bargee run` is killed, its container runs to completion. The agent would remove the
+    // workload only after a delay, so the test removes it.
     until("the container to exit", || (agent.workloads()[0].exit_code == Some(0)).then_some(()));
     let name = agent.workloads()[0].name.clone();
     agent.ok(&["rm", &name]);

@@ -55,7 +55,8 @@ fn empty_data_dir_neither_removes_nor_duplicates_containers() {
     agent.until_state("db", "Pending(WaitingToStart)");
     assert_eq!(container_runs(&agent), before);
 
-    // Restore the original store. All containers must still be untouched.
+    // Put back the data directory that the test moved aside. All containers must still be
+    // untouched.
     agent.sigterm();
     fs::remove_dir_all(agent.data_dir()).unwrap();
     fs::rename(backup, agent.data_dir()).unwrap();
@@ -92,8 +93,8 @@ fn assert_recovers(stop_agent: fn(&mut Agent), damage: fn(&Path)) {
     assert_eq!(container_runs(&agent), before);
     assert_eq!((agent.workload("web").uid, agent.status().store_id), (uid, store));
 
-    // The recovered store works normally, and the notice about the damage is gone after the next
-    // restart.
+    // The store that was recovered from a corrupt database works normally, and the notice about the
+    // damage is gone after the next agent restart.
     agent.ok(&["rm", "web"]);
     agent.restart();
     agent.until_running(&["db"]);

@@ -71,8 +71,8 @@ fn adopts_containers_on_request_after_store_is_lost() {
         agent.condition("ForeignContainers").is_none().then_some(())
     });
 
-    // The adopted containers now belong to the new store: they survive an agent restart and are
-    // removed with their workloads.
+    // The adopted containers now belong to the agent's new store: they survive an agent restart and
+    // are removed with their workloads.
     let after = container_runs(&agent);
     agent.kill9_and_start();
     agent.until_running(&NAMES);
@@ -107,7 +107,8 @@ fn adopt_all_adopts_containers_of_deployed_workloads() {
     let expected = ["shop/db", "shop/web"].map(|key| ExpectedWorkload::exactly(key, Running(1)));
     until_converged(&expected, || {
         let mut state = read_system_state(&agent)?;
-        // Ignore the network created by the lost store, which no agent tracks anymore.
+        // Ignore the network that the agent created before its data directory was deleted. No agent
+        // tracks it anymore.
         let store_prefix = state.store.get(..8).unwrap().to_owned();
         state.networks.retain(|name| name.contains(&store_prefix));
         Some(state)

@@ -14,7 +14,7 @@ use bargee::api::wire;
 use bargee::domain::timing::Timing;
 
 /// Deploys an update that must fail. Asserts that the failure is reported with `cause` and that the
-/// old revision is running afterward.
+/// previous generation is running afterward.
 fn assert_update_fails(agent: &Agent, generation: u64, manifest: Manifest, cause: &str) {
     let before = agent.container("web");
     let output = agent.deploy_with(&["--wait"], &[manifest]);

@@ -1,4 +1,5 @@
-//! Checks that the committed data directory opens without repairs and yields the expected values.
+//! Checks that the fixture data directory, written by an older agent, opens without repairs and
+//! yields the expected values.
 
 use std::fs;
 
@@ -12,7 +13,8 @@ use bargee::store::OpenedStore;
 
 use super::{DataDir, fixture_path, record};
 
-/// Key, generation and desired state of every workload, in the order in which they were applied.
+/// Key, generation and desired state of every workload in the fixture data directory, in the order
+/// in which they were applied.
 const WORKLOADS: [(&str, u64, Desired); 28] = [
     ("shop/from-file", 1, Desired::Running),
     ("shop/db", 1, Desired::Running),
@@ -44,7 +46,8 @@ const WORKLOADS: [(&str, u64, Desired); 28] = [
     ("shop/creating", 1, Desired::Running),
 ];
 
-/// The `bargee.store` label of the containers that the fixture's agent created.
+/// The store ID of the fixture data directory, as found in the `bargee.store` label of its
+/// containers.
 const STORE_ID: &str = "a98f91155a06446734485c530181556d";
 
 #[test]
@@ -182,7 +185,8 @@ fn update_and_resize_state_is_loaded() {
     assert_eq!(resizing.unconfirmed.unwrap().memory_bytes, Some(48 << 20));
 }
 
-/// Returns the parts of each record that `workloads.json` holds, sorted by uid.
+/// Returns the parts of each workload record that the backup file `workloads.json` holds, sorted by
+/// uid.
 fn desired_parts(opened: &OpenedStore) -> Vec<WorkloadRecord> {
     let desired_part = |full: &WorkloadRecord| WorkloadRecord {
         generation: full.generation,

@@ -21,7 +21,7 @@ fn fixture_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name)
 }
 
-/// A temporary data directory.
+/// A temporary data directory for the agent's store.
 struct DataDir(TempDir);
 
 impl DataDir {
@@ -29,7 +29,7 @@ impl DataDir {
         Self(tempfile::tempdir().unwrap())
     }
 
-    /// Copies the committed data directory.
+    /// Returns a temporary copy of the fixture data directory that is committed to the repository.
     fn from_fixture() -> Self {
         let copy = Self::empty();
         for entry in fs::read_dir(fixture_path("data-dir-v10")).unwrap().map(Result::unwrap) {
@@ -55,7 +55,7 @@ impl DataDir {
         store::open(settings).unwrap()
     }
 
-    /// Connects to the database directly, bypassing the store.
+    /// Connects to the SQLite database directly, bypassing the agent's store code.
     fn database(&self) -> Connection {
         Connection::open(self.file("bargee.db")).unwrap()
     }

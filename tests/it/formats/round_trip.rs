@@ -1,7 +1,7 @@
 //! Checks that loading stored data and writing it again yields the same text.
 //!
 //! Loading alone would miss a renamed JSON key, because most keys have a serde default. Keys and
-//! enum values that the fixture lacks are added to a copy of it as literal rows.
+//! enum values that the fixture database lacks are added to a copy of it as literal rows.
 
 use std::fs;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use sha2::{Digest, Sha256};
 
 use super::DataDir;
 
-/// Selects all stored data, except `meta` values that differ between any two stores.
+/// SQL queries that select all data in the agent's database, except `meta` table values that differ
+/// between any two stores.
 const DATA_QUERIES: [&str; 5] = [
     "SELECT uid, generation, body, sum FROM workloads ORDER BY id",
     "SELECT key, type, token, at_ms, tries, error, body, sum FROM journal ORDER BY key",
@@ -33,7 +34,8 @@ fn query(directory: &DataDir, sql: &str) -> Vec<Vec<Value>> {
     rows.unwrap().map(Result::unwrap).collect()
 }
 
-/// Writes everything that was loaded from `source` to the empty directory `target`.
+/// Writes everything that was loaded from the store `source` to a new store in the empty data
+/// directory `target`.
 fn copy_store(mut source: OpenedStore, target: &DataDir) {
     let mut writes = vec![
         Write::Quiesce(source.quiesce),
@@ -56,7 +58,8 @@ fn copy_store(mut source: OpenedStore, target: &DataDir) {
     }
 }
 
-/// Asserts that loading `source` and writing it to a new store reproduces every row.
+/// Asserts that loading the data directory `source` and writing it to a new store reproduces every
+/// database row.
 fn assert_round_trip(source: &DataDir) {
     let expected = DATA_QUERIES.map(|sql| query(source, sql));
     let opened = source.open();
@@ -72,7 +75,7 @@ fn assert_round_trip(source: &DataDir) {
     }
 }
 
-/// Computes a row checksum independently of the store's code.
+/// Computes the checksum of a database row independently of the store's code.
 fn checksum(parts: &[&[u8]]) -> String {
     let mut hasher = Sha256::new();
     for part in parts {
@@ -108,7 +111,8 @@ fn new_database_has_the_schema_of_an_upgraded_one() {
 fn workloads_json_is_rewritten_identically() {
     let directory = DataDir::from_fixture();
     let file = directory.file("workloads.json");
-    // A rewrite reserves more journal numbers, which changes `lastSeq` and so the checksum.
+    // Rewriting `workloads.json` reserves more journal sequence numbers, which changes its
+    // `lastSeq` and checksum, so both are masked.
     let read_masked = || {
         let text = fs::read_to_string(&file).unwrap();
         let json: serde_json::Value = serde_json::from_str(&text).unwrap();
@@ -128,7 +132,8 @@ const MANIFEST: &str = r#"{"apiVersion":"bargee/v1","kind":"Workload",
     "restart":{"policy":"always","delay":"10s","maxDelay":"300s","stuck":"retry"},"rerun":"never",
     "stop":{"grace":"10s"},"schedule":100,"log":{"driver":"","maxSize":"10Mi","maxFiles":3}}}"#;
 
-/// A workload row with every key that no row of the fixture has in that position.
+/// A stored workload record with the JSON keys that no row of the fixture database has at the same
+/// path.
 const WORKLOAD_ROW: &str = r#"{"manifest":MANIFEST,"source":"local","desired":"running",
     "current":{"name":"bargee-literal-00000001","generation":1,"specHash":"2-0",
         "run":{"startedAtNs":1,"since":{"boot":"b","tickMs":2},"pid":3,"imageId":"sha256:1",
@@ -146,7 +151,8 @@ fn workload_keys_missing_from_the_fixture_round_trip() {
     let sum = checksum(&[b"literal", &2_u64.to_be_bytes(), body.as_bytes()]);
     let sql = "INSERT INTO workloads (uid, generation, body, sum) VALUES ('literal', 2, ?1, ?2)";
     directory.database().execute(sql, [body, sum]).unwrap();
-    // Mark the database as newer than `workloads.json`, which does not list the added row.
+    // Mark the database as newer than its backup `workloads.json`, which lacks the workload that
+    // this test inserted.
     set_meta(&directory, "revision", "14");
     assert_round_trip(&directory);
 }

@@ -20,19 +20,23 @@ use crate::support::{run_each_in_parallel, until};
 const KEY: &str = "crash/web";
 const BYSTANDER: &str = "default/bystander";
 
-/// One journaled operation on the workload `crash/web`, during which the agent is killed.
+/// A crash scenario: one journaled operation on the workload `crash/web`, during which the agent is
+/// killed.
 struct Scenario {
-    /// Puts the workload into the scenario's initial state and waits until it is there.
+    /// Puts the workload under test into the crash scenario's initial state and waits until it is
+    /// there.
     prepare: fn(&Agent),
-    /// Triggers the operation under test. Returns whether all of its requests were acknowledged.
+    /// Triggers the operation under test, such as a deploy. Returns whether all of its requests
+    /// were acknowledged.
     trigger: fn(&Agent) -> bool,
-    /// The acceptable final states of the workload if the triggering request was not acknowledged
-    /// before the agent died.
+    /// The acceptable final states of the workload if the agent died before it acknowledged the
+    /// request that triggers the operation under test.
     if_unacknowledged: &'static [ExpectedState],
-    /// The required final state of the workload if the triggering request was acknowledged.
+    /// The required final state of the workload if the request that triggers the operation under
+    /// test was acknowledged.
     if_acknowledged: ExpectedState,
-    /// The mutating engine requests that the operation makes when nothing fails, in order, each as
-    /// a substring of the request line.
+    /// The mutating engine requests that the operation under test makes when nothing fails, in
+    /// order, each as a substring of the HTTP request line.
     requests: &'static [&'static str],
 }
 
@@ -46,8 +50,8 @@ impl Scenario {
         [web, ExpectedWorkload::exactly(BYSTANDER, Running(1))]
     }
 
-    /// Starts an agent in the scenario's initial state, with an extra `bystander` workload that
-    /// must stay unaffected.
+    /// Starts an agent in the crash scenario's initial state, with an extra `bystander` workload
+    /// that must stay unaffected.
     fn start_agent(&self, proxy: &Proxy) -> Agent {
         let mut agent = Agent::new(shared(), &proxy.url());
         agent.start();
@@ -58,8 +62,8 @@ impl Scenario {
         agent
     }
 
-    /// Runs the scenario without a crash, and checks that the agent sends exactly the expected
-    /// mutating requests to the engine.
+    /// Runs the crash scenario without killing the agent, and checks that the agent sends exactly
+    /// the expected mutating requests to the engine.
     fn run_without_crash(&self) {
         let mut permit = CRASH_TEST_PERMITS.acquire();
         let proxy = Proxy::start(&shared().socket());
@@ -80,8 +84,8 @@ impl Scenario {
         assert_converged(&mut agent, &proxy, &self.expected_states(true), &mut permit);
     }
 
-    /// Runs the scenario and kills the agent at the given `moment` of the mutating engine request
-    /// with index `number`.
+    /// Runs the crash scenario and kills the agent at the given `moment` of the mutating engine
+    /// request with index `number`.
     fn run_with_crash(&self, number: usize, moment: KillMoment) {
         let mut permit = CRASH_TEST_PERMITS.acquire();
         let proxy = Proxy::start(&shared().socket());
@@ -100,8 +104,8 @@ impl Scenario {
         assert_eq!(agent.container("bystander").started_at, bystander.started_at);
     }
 
-    /// Runs the scenario once without a crash, and once for each combination of engine request and
-    /// crash moment.
+    /// Runs the crash scenario once without a crash, and once for each combination of engine
+    /// request and crash moment.
     fn assert_survives_every_crash(&self) {
         let moments = [KillMoment::Before, KillMoment::Late, KillMoment::After];
         let numbers = 0..self.requests.len();
@@ -114,8 +118,9 @@ impl Scenario {
     }
 }
 
-/// Waits until the proxy has killed the agent, and returns the engine request that triggered the
-/// kill. That request may not be sent until an update's verification period ends.
+/// Waits until the test's engine proxy has killed the agent, and returns the engine request that
+/// triggered the kill. That request may only be sent once an updated container has run long enough
+/// to count as stable.
 fn wait_until_agent_killed(proxy: &Proxy, agent: &Agent, permit: &mut Permit<'_>) -> String {
     let line = until("the proxy to kill the agent", || {
         if let Some(state) = SystemState::read(|path| agent.get(path)) {
@@ -280,8 +285,8 @@ fn removes_container_created_after_its_workload_was_removed() {
     let proxy = Proxy::start(&shared().socket());
     let mut agent = Agent::new(shared(), &proxy.url());
     agent.start();
-    // Skip the first mutating request, which creates the network, and delay the container creation
-    // until after the agent has died.
+    // Let the agent's first mutating engine request through, which creates the network, and delay
+    // the container creation until after the agent has died.
     proxy.set_breakpoint(agent.pid(), 1, KillMoment::Late);
     agent.deploy(&[web("one")]);
     assert!(proxy.wait_killed().contains("/containers/create"));
@@ -290,8 +295,8 @@ fn removes_container_created_after_its_workload_was_removed() {
     assert!(agent.workloads().is_empty());
     proxy.forward_late_request();
     until("the delayed container to be created", || (agent.containers().len() == 1).then_some(()));
-    // The agent must remove the container from the delayed create long before the regular orphan
-    // cleanup would.
+    // The container that the delayed create request produced has no workload. The agent must remove
+    // it long before the regular orphan cleanup would.
     assert_converged(&mut agent, &proxy, &[], &mut permit);
     assert_eq!(agent.containers(), []);
 }

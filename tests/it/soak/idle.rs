@@ -31,8 +31,8 @@ fn is_list(line: &str) -> bool {
     line.starts_with("GET ") && line.contains("/containers/json?")
 }
 
-/// Returns how many container list requests the proxy has recorded since it was last reset. The
-/// agent sends one for each periodic full compare.
+/// Returns how many container list requests the engine proxy has recorded since it was last reset.
+/// The agent sends one each time it compares all containers with the desired state.
 fn list_request_count(proxy: &Proxy) -> usize {
     proxy.requests().iter().filter(|line| is_list(line)).count()
 }
@@ -54,7 +54,7 @@ fn idle_agent_only_lists_containers_and_repairs_external_changes() {
     agent.deploy(&names.iter().map(manifest_for).collect::<Vec<_>>());
     agent.until_running(&names.iter().map(String::as_str).collect::<Vec<_>>());
     // Wait for the one delayed store write that marks each container as stable, so that it does not
-    // fall into the idle phase.
+    // happen while the test checks that an idle agent writes nothing.
     pause(Duration::from_millis(MIN_STABLE_MS + ROW_WRITE_INTERVAL_MS + 2_000));
     assert_idle(&agent, &proxy);
     assert_repairs_external_changes(&agent, &proxy);
@@ -129,16 +129,16 @@ fn assert_repairs_external_changes(agent: &Agent, proxy: &Proxy) {
     assert!(compares <= 1, "the repairs must take at most one full compare, but took {compares}");
 
     if idle_minutes() > 0 {
-        // After the repairs, the agent's next periodic comparison of containers with the desired
-        // state must find nothing to change.
+        // After undoing the container changes made outside bargee, the agent's next periodic
+        // comparison of containers with the desired state must find nothing to change.
         proxy.take_requests();
         until_listed(proxy, 1);
         pause(Duration::from_secs(1));
         let requests = proxy.take_requests();
         assert!(requests.iter().all(|line| is_list(line)), "{requests:#?}");
     }
-    // No other container was restarted or replaced, and the renamed container still belongs to its
-    // workload.
+    // Only the removed, stopped and killed containers were restarted or replaced, and the renamed
+    // container still belongs to its workload.
     let now = container_runs(agent);
     assert_eq!(now.len(), WORKLOADS, "{now:#?}");
     let changed: Vec<&str> =

@@ -12,7 +12,8 @@ use crate::support::until;
 #[test]
 #[ignore = "test.sh --full schemathesis"]
 fn every_response_is_documented_and_none_is_5xx() {
-    // Use a private engine, because the generated requests delete any object that they can name.
+    // Use a private engine, because the API requests that schemathesis generates delete any object
+    // that they can name.
     let engine = TestEngine::start();
     let mut agent = Agent::new(&engine, &engine.url());
     agent.set_env("BARGEE_API_LISTEN", "127.0.0.1:0");

@@ -22,18 +22,19 @@ use model::{APPLICATIONS, Command, CommandResult, Model};
 
 mod model;
 
-/// The total number of crash rounds, unless `BARGEE_STORM_ROUNDS` is set.
+/// The total number of rounds in the random crash test, unless `BARGEE_STORM_ROUNDS` is set.
 const ROUNDS: u64 = 30;
-/// The number of agents that run in parallel, each taking a share of the rounds. Rounds mostly
-/// wait: after an interrupted create the journal takes 20 s to empty, and an update takes 30 s to
-/// become stable.
+/// The number of agents that run in parallel, each taking a share of the crash test rounds. Rounds
+/// mostly wait: after an interrupted create the journal takes 20 s to empty, and an update takes 30
+/// s to become stable.
 const PARALLEL_AGENTS: u64 = 10;
-/// The number of commands that each client sends in one round.
+/// The number of CLI commands that each test client sends in one crash test round.
 const COMMANDS_PER_ROUND: usize = 8;
-/// The maximum time between a round's first command and killing the agent, in milliseconds.
+/// The maximum time between the first command of a crash test round and killing the agent, in
+/// milliseconds.
 const MAX_KILL_DELAY_MS: u64 = 1_500;
 /// The maximum time between restarting the agent and killing it a second time, which happens in
-/// some rounds, in milliseconds.
+/// some crash test rounds, in milliseconds.
 const MAX_SECOND_KILL_DELAY_MS: u64 = 300;
 
 fn env_number(name: &str) -> Option<u64> {
@@ -45,9 +46,10 @@ fn env_number(name: &str) -> Option<u64> {
 /// not depend on the outcome of earlier rounds.
 struct Round {
     commands: [Vec<Command>; 2],
-    /// The time from the start of the round until the agent is killed.
+    /// The time from the start of the crash test round until the agent is killed.
     kill_after: Duration,
-    /// The time until the restarted agent is killed too, if this round has a second kill.
+    /// The time until the restarted agent is killed too, if this crash test round has a second
+    /// kill.
     kill_again: Option<Duration>,
 }
 
@@ -66,7 +68,8 @@ impl Round {
     }
 }
 
-/// Sends `commands` until the agent stops responding, and records each result in `model`.
+/// Sends `commands` to the agent until it stops responding, and records each result in the crash
+/// test's `model` of the expected workloads.
 fn send(agent: &Agent, commands: &[Command], dead: &AtomicBool, model: &mut Model) {
     for command in commands {
         let output = command.run(agent);
@@ -100,8 +103,8 @@ impl CrashTest {
         Self { proxy, agent, models: APPLICATIONS.map(Model::new) }
     }
 
-    /// Runs both clients' commands concurrently, kills the agent in the middle of them, and starts
-    /// it again.
+    /// Runs the commands of both test clients concurrently, kills the agent in the middle of them,
+    /// and starts it again.
     fn send_commands_and_crash(&mut self, round: &Round) {
         let dead = AtomicBool::new(false);
         let Self { agent, models, .. } = self;

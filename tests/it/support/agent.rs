@@ -50,7 +50,7 @@ pub struct Agent {
     variables: Vec<(&'static str, &'static str)>,
     /// A file with the boot ID that the agent sees, or `None` to use the host's boot ID.
     boot_id_file: Option<PathBuf>,
-    /// The periods that the agent runs with.
+    /// The intervals and timeouts that the agent runs with.
     timing: Timing,
     process: Option<Child>,
 }
@@ -59,9 +59,9 @@ pub struct Agent {
 #[derive(Debug)]
 pub struct Output {
     pub code: i32,
-    /// Standard output.
+    /// The finished command's standard output.
     pub out: String,
-    /// Standard error.
+    /// The finished command's standard error.
     pub err: String,
 }
 
@@ -71,7 +71,8 @@ impl Agent {
         Self::with_timing(engine, Timing::DEFAULT)
     }
 
-    /// Returns an agent that runs with `timing` and has reached `engine`.
+    /// Starts an agent on `engine` with the intervals and timeouts in `timing`, and waits until it
+    /// is ready.
     pub fn with_timing(engine: &TestEngine, timing: Timing) -> Self {
         let mut agent = Self::new(engine, &engine.url());
         agent.set_timing(timing);
@@ -110,8 +111,6 @@ impl Agent {
             temp_dir,
         }
     }
-
-    // --- the process ---------------------------------------------------------------------------
 
     /// Starts the agent and waits until it is ready, which means that it has listed the engine's
     /// containers.
@@ -160,8 +159,8 @@ impl Agent {
         kill(Pid::from_raw(process.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
         let status = until("the agent to exit", || process.try_wait().unwrap());
         let took = Duration::from_millis(clock::boot_ms() - started_ms);
-        // Allow more time under an emulator. The limit is still short enough to detect a shutdown
-        // that waits for a timeout.
+        // Allow the agent more time to exit under an emulator. The limit is still short enough to
+        // detect a shutdown that waits for a timeout.
         let limit =
             Duration::from_secs(if env::var_os("BARGEE_RUNNER").is_some() { 30 } else { 5 });
         timing::assert_within("SIGTERM", took, limit);
@@ -217,7 +216,7 @@ impl Agent {
         self.variables.push((variable, value));
     }
 
-    /// Sets the agent's periods, from its next start on.
+    /// Sets the agent's intervals and timeouts, from its next start on.
     pub fn set_timing(&mut self, timing: Timing) {
         self.timing = timing::effective(timing);
     }
@@ -286,8 +285,6 @@ impl Agent {
         command
     }
 
-    // --- commands ------------------------------------------------------------------------------
-
     /// Runs a CLI command and waits for it to exit.
     pub fn run(&self, args: &[&str]) -> Output {
         self.run_with_stdin(args, "")
@@ -298,7 +295,8 @@ impl Agent {
         let mut command = self.program();
         command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        // Ignore write errors: the command may exit without reading all of its input.
+        // Ignore errors writing to standard input: the CLI command may exit without reading all of
+        // it.
         let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
         let output = child.wait_with_output().unwrap();
         Output {
@@ -342,8 +340,6 @@ impl Agent {
     pub fn events(&self) -> Lines {
         self.follow(&["events", "-f", "-o", "json"])
     }
-
-    // --- the API -------------------------------------------------------------------------------
 
     /// Sends a GET request directly to the agent's API. Returns the status and body, or `None` if
     /// there was no response.
@@ -411,8 +407,6 @@ impl Agent {
     pub fn until_running(&self, names: &[&str]) -> Vec<Workload> {
         names.iter().map(|name| self.until_state(name, "Running(Ok)")).collect()
     }
-
-    // --- the engine ----------------------------------------------------------------------------
 
     /// Returns a direct client of the engine's Docker API. Panics on containerd.
     pub fn docker(&self) -> &DockerApi {
@@ -522,8 +516,8 @@ impl Drop for Agent {
             self.kill9();
         }
         if let Some(containerd) = &self.containerd {
-            // If the engine is unreachable, skip the cleanup: its containers are deleted together
-            // with the engine.
+            // If containerd is unreachable, skip removing the test's containers: they are deleted
+            // together with the engine.
             let all = containerd.list().unwrap_or_default();
             for item in all.iter().filter(|item| item.labels.node == self.node) {
                 let _ = containerd.remove(item.id.as_str());
@@ -561,7 +555,8 @@ impl Lines {
         let (sender, lines) = channel();
         let read = move || {
             for line in out.lines().map_while(Result::ok) {
-                // Ignore send errors: the test may have dropped the receiver.
+                // Ignore errors when forwarding an output line: the test may have dropped the
+                // channel's receiver.
                 let _ = sender.send(line);
             }
         };
@@ -569,7 +564,7 @@ impl Lines {
         Self { process, lines }
     }
 
-    /// Returns the next output line, or `None` if the command has exited.
+    /// Returns the next output line of the long-running CLI command, or `None` if it has exited.
     pub fn next(&self) -> Option<String> {
         match self.lines.recv_timeout(DEADLINE) {
             Ok(line) => Some(line),
@@ -578,8 +573,8 @@ impl Lines {
         }
     }
 
-    /// Reads transitions until the workload `key` reaches `state`, and returns all of its
-    /// transitions that were read.
+    /// Reads the output of `bargee events` until the workload `key` reaches `state`, and returns
+    /// all of its state transitions that were read.
     pub fn until(&self, key: &str, state: &str) -> Vec<Transition> {
         let mut transitions = Vec::new();
         loop {
@@ -595,13 +590,13 @@ impl Lines {
         }
     }
 
-    /// Sends the signal `name` to the command.
+    /// Sends the signal `name` to the long-running CLI command.
     pub fn signal(&self, name: &str) {
         let process = Pid::from_raw(i32::try_from(self.process.id()).unwrap());
         kill(process, name.parse::<Signal>().unwrap()).unwrap();
     }
 
-    /// Waits for the command to exit and returns its exit code.
+    /// Waits for the long-running CLI command to exit and returns its exit code.
     pub fn wait_for_exit_code(&mut self) -> i32 {
         self.process.wait().unwrap().code().unwrap()
     }

@@ -40,9 +40,9 @@ pub struct EngineContainer {
     /// The container name, without Docker's leading slash.
     pub name: String,
     pub labels: BTreeMap<String, String>,
-    /// The state that the engine reports, such as `running`.
+    /// The container state that the engine reports, such as `running`.
     pub status: String,
-    /// The time of the last start, in the engine's format. It changes with every start.
+    /// The time of the container's last start, in the engine's format. It changes with every start.
     pub started: String,
     /// The network that the container was created with.
     pub network: String,
@@ -52,41 +52,42 @@ pub struct EngineContainer {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExpectedWorkload {
     key: String,
-    /// The workload must fully match one of these states. There are several if the last request got
-    /// no response, so it may or may not have been applied.
+    /// The acceptable states of the workload, one of which must fully match. There are several if
+    /// the last request got no response, so it may or may not have been applied.
     any_of: Vec<ExpectedState>,
 }
 
 /// A state in which a workload can be found after convergence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExpectedState {
-    /// The workload is running this generation.
+    /// The workload is running the given generation.
     Running(u64),
     /// The workload is running an older generation, because the update to the desired one failed.
     RolledBack {
-        /// The generation that is running.
+        /// The older workload generation that is running after the rollback.
         running: u64,
-        /// The generation that was applied last.
+        /// The workload generation that was applied last, and whose update failed.
         desired: u64,
     },
-    /// The workload should run this generation, but its container cannot be created and there is no
-    /// older one.
+    /// The workload should run the given generation, but its container cannot be created and there
+    /// is no older one.
     Waiting(u64),
-    /// The workload is stopped at this generation. If it has a container, that container is not
-    /// running.
+    /// The workload is stopped at the given generation. If it has a container, that container is
+    /// not running.
     Stopped(u64),
     /// The workload does not exist.
     Gone,
 }
 
 impl ExpectedWorkload {
-    /// Expects exactly one state. Use this when the agent acknowledged the last request.
+    /// Expects the workload `key` to converge to exactly one state. Use this when the agent
+    /// acknowledged the last request.
     pub fn exactly(key: &str, outcome: ExpectedState) -> Self {
         Self::any_of(key, &[outcome])
     }
 
-    /// Expects any of several states. Use this when it is unknown whether the agent accepted the
-    /// last request.
+    /// Expects the workload `key` to converge to any of several states. Use this when it is unknown
+    /// whether the agent accepted the last request.
     pub fn any_of(key: &str, outcomes: &[ExpectedState]) -> Self {
         Self { key: key.to_owned(), any_of: outcomes.to_vec() }
     }
@@ -121,9 +122,9 @@ impl EngineContainer {
 }
 
 impl SystemState {
-    /// Reads the agent's part of the state through `get`. Returns `None` if the agent does not
-    /// respond or is still replaying its journal. The caller has to add containers, networks and
-    /// the log.
+    /// Reads the agent's status, workloads and journal through the API function `get`. Returns
+    /// `None` if the agent does not respond or is still replaying its journal. The caller has to
+    /// add containers, networks and the log.
     pub fn read(get: impl Fn(&str) -> Option<(u16, String)>) -> Option<Self> {
         let body = |path| get(path).filter(|(status, _)| *status == 200).map(|(_, body)| body);
         let status: Status = serde_json::from_str(&body("/v1/system/status")?).unwrap();
@@ -251,8 +252,8 @@ impl SystemState {
         let expected = generation.to_string();
         let mut observed = workload.observed_generation.to_string();
         if generation < workload.generation {
-            // Skip the check of the observed generation: the older generation may have started only
-            // after the newer one was applied.
+            // After a rollback, do not check the workload's observed generation: the older
+            // generation may have started only after the newer one was applied.
             observed.clone_from(&expected);
         }
         let mismatch = [
@@ -304,7 +305,8 @@ impl SystemState {
             || without_container.map(suffix).any(|suffix| network.ends_with(&suffix))
     }
 
-    /// Returns the parts of the state that must not change while no requests are made.
+    /// Returns the containers, networks and workload counters, which must not change while no
+    /// requests are made.
     pub fn stable_state(&self) -> StableState {
         let mut containers = self.containers.clone();
         containers.sort();
@@ -350,7 +352,7 @@ pub fn until_converged(
     })
 }
 
-/// Formats the problems found by the last poll, for the timeout message.
+/// Formats the reasons why the system had not converged at the last poll, for the timeout message.
 struct LastProblems<'a>(&'a RefCell<Vec<String>>);
 
 impl fmt::Display for LastProblems<'_> {

@@ -23,7 +23,8 @@ use super::converged::{EngineContainer, SystemState};
 use super::scripted_engine::{Container, IMAGE, ScriptedEngine};
 use super::{DEADLINE, timing, until};
 
-/// The default periods of a [`Device`]: the real ones, except that the agent retries quickly.
+/// The default intervals and timeouts of a test [`Device`]: the production values, except that the
+/// agent retries quickly.
 pub const TIMING: Timing = Timing { retry: timing::SHORT, ..Timing::DEFAULT };
 
 /// The user and group ID of the standard unprivileged account.
@@ -40,7 +41,7 @@ pub struct Device {
     has_fake_proc: bool,
     /// Extra environment variables for the agent.
     settings: Vec<(String, String)>,
-    /// The periods that the agent runs with.
+    /// The intervals and timeouts that the agent runs with.
     timing: Timing,
     agent: Option<Child>,
 }
@@ -58,7 +59,7 @@ pub struct Output {
 pub type Fingerprint = Vec<(String, String, u64)>;
 
 impl Device {
-    /// Returns a device whose agent is not started yet.
+    /// Returns a test device whose agent is not started yet.
     pub fn new() -> Self {
         let temp_dir = tempfile::Builder::new().prefix("bargee-scripted-").tempdir().unwrap();
         fs::create_dir(temp_dir.path().join("engine")).unwrap();
@@ -74,7 +75,8 @@ impl Device {
         }
     }
 
-    /// Returns a device whose agent runs with `timing` and is ready.
+    /// Returns a test device whose agent is ready and runs with the intervals and timeouts in
+    /// `timing`.
     pub fn with_timing(timing: Timing) -> Self {
         let mut device = Self::new();
         device.set_timing(timing);
@@ -87,12 +89,13 @@ impl Device {
         Self::with_timing(TIMING)
     }
 
-    /// Returns a device on which the workloads `names` are deployed and running.
+    /// Returns a test device on which the workloads `names` are deployed and running.
     pub fn running(names: &[&str]) -> Self {
         Self::running_with(TIMING, names)
     }
 
-    /// Returns a device whose agent runs with `timing`, once these workloads are running.
+    /// Returns a test device whose agent uses the intervals and timeouts in `timing`, once the
+    /// workloads `names` are running.
     pub fn running_with(timing: Timing, names: &[&str]) -> Self {
         let device = Self::with_timing(timing);
         device.deploy(&services(names));
@@ -100,14 +103,16 @@ impl Device {
         device
     }
 
-    /// Returns a device whose agent will run as an unprivileged user. The tests must run as root.
+    /// Returns a test device whose agent will run as an unprivileged user. The tests must run as
+    /// root.
     pub fn unprivileged() -> Self {
         assert!(geteuid().is_root(), "switching to an unprivileged user requires root");
         let mut device = Self::new();
         let temp_dir = device.temp_dir.path();
         let readable = fs::Permissions::from_mode(0o755);
         fs::set_permissions(temp_dir, readable.clone()).unwrap();
-        // Copy the binary, because the build directory may not be readable by other users.
+        // Copy the bargee binary, because the unprivileged user may not be able to read the build
+        // directory.
         fs::copy(env!("CARGO_BIN_EXE_bargee"), temp_dir.join("bargee")).unwrap();
         for subdirectory in ["data", "run"] {
             fs::create_dir(temp_dir.join(subdirectory)).unwrap();
@@ -128,28 +133,29 @@ impl Device {
         self.settings.push((variable.to_owned(), value.into()));
     }
 
-    /// Sets the agent's periods, from its next start on.
+    /// Sets the agent's intervals and timeouts, from its next start on.
     pub fn set_timing(&mut self, timing: Timing) {
         self.timing = timing::effective(timing);
     }
 
-    /// Returns the agent's periods. In real-time mode they may be longer than the test asked for.
+    /// Returns the agent's intervals and timeouts. When tests run with production timing, they may
+    /// be longer than the test asked for.
     pub fn timing(&self) -> Timing {
         self.timing
     }
 
-    /// Gives the agent time for `count` retries, before a check that they changed nothing.
+    /// Sleeps long enough for the agent to retry a failed operation `count` times, so that a test
+    /// can then check that the retries changed nothing.
     pub fn allow_retries(&self, count: u32) {
         let interval = Duration::from(self.timing.retry);
         super::pause(interval * count + interval / 2);
     }
 
-    /// Gives the agent time to write the observed state and the transitions that it has batched.
+    /// Sleeps long enough for the agent to write its batched observed state and workload state
+    /// transitions to the store.
     pub fn allow_batched_writes(&self) {
         super::pause(Duration::from(self.timing.transition_write()) + Duration::from_secs(3));
     }
-
-    // --- paths ---
 
     /// Returns the path of `name` in the device's temporary directory.
     pub fn path(&self, name: &str) -> PathBuf {
@@ -175,8 +181,6 @@ impl Device {
     fn log_file(&self) -> PathBuf {
         self.path("log")
     }
-
-    // --- the agent -----------------------------------------------------------------------------
 
     /// Returns a command that runs the bargee binary with this device's settings and no arguments.
     pub fn command(&self) -> Command {
@@ -221,7 +225,7 @@ impl Device {
             let group = format!("0::/docker/{}\n", container.id);
             File::create(process.join("cgroup")).unwrap().write_all(group.as_bytes()).unwrap();
         }
-        // Copy the other files that the agent reads from `/proc`.
+        // Copy the boot ID and mount table into the fake `/proc`, because the agent reads them too.
         for file in ["sys/kernel/random/boot_id", "self/mountinfo"] {
             let copy = self.path("proc").join(file);
             fs::create_dir_all(copy.parent().unwrap()).unwrap();
@@ -362,13 +366,12 @@ impl Device {
         let mut child = command.spawn().unwrap();
         let mut stdin = child.stdin.take().unwrap();
         thread::scope(|scope| {
-            // Ignore write errors: the command may exit without reading all of its input.
+            // Ignore errors writing to standard input: the CLI command may exit without reading all
+            // of it.
             scope.spawn(move || drop(stdin.write_all(input)));
             Output::of(child.wait_with_output().unwrap())
         })
     }
-
-    // --- the API -------------------------------------------------------------------------------
 
     /// Sends a GET request to the agent. Returns the status and body, or `None` if there was no
     /// response.
@@ -456,8 +459,6 @@ impl Device {
             self.until_state(name, "Running(Ok)");
         }
     }
-
-    // --- the engine ----------------------------------------------------------------------------
 
     /// Returns the container of the workload `name`, and asserts that there is exactly one.
     pub fn container(&self, name: &str) -> Container {
@@ -547,7 +548,7 @@ pub fn request(socket: &Path, method: &str, path: &str, body: &[u8]) -> Option<(
         name.eq_ignore_ascii_case("content-length").then(|| value.parse::<usize>().unwrap())
     });
     if length.is_some_and(|length| body.len() < length) {
-        // The body is truncated, so the server died while sending it.
+        // The HTTP response body is truncated, so the server died while sending it.
         return None;
     }
     Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))

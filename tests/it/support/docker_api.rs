@@ -23,13 +23,13 @@ pub struct Container {
     pub id: String,
     /// The name of the container's workload, taken from its label.
     pub workload: String,
-    /// The start time in the engine's format. It identifies one run of the container.
+    /// The container's start time in the engine's format. It identifies one run of the container.
     pub started_at: String,
-    /// The exit time in the engine's format.
+    /// The container's exit time in the engine's format.
     pub finished_at: String,
-    /// The state that the engine reports, such as `running` or `exited`.
+    /// The container state that the engine reports, such as `running` or `exited`.
     pub status: String,
-    /// The full inspect response.
+    /// The engine's full inspect response for the container.
     pub inspect: Value,
 }
 
@@ -184,8 +184,8 @@ impl EventRecorder<'_> {
             let selected = events.iter().filter(|event| predicate(event));
             selected.filter(|event| seen.insert(event.to_string())).cloned().collect::<Vec<_>>()
         };
-        // Events arrive in order, so once the event of a new marker container has arrived, all
-        // earlier events have too.
+        // Engine events arrive in order, so create a marker container: once its event has arrived,
+        // all earlier events have too.
         self.docker.with_temporary_container(|marker| {
             let marker_arrived = || !select(&|event| event["id"] == marker).is_empty();
             until("the event of the marker container", || marker_arrived().then_some(()));
@@ -193,7 +193,7 @@ impl EventRecorder<'_> {
         select(&predicate)
     }
 
-    /// Returns how many times a container was started since recording began.
+    /// Returns how many times a container was started since the test began recording engine events.
     pub fn start_count(&self, id: &str) -> usize {
         self.for_container(id).iter().filter(|event| event["Action"] == "start").count()
     }

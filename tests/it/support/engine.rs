@@ -119,8 +119,8 @@ impl TestEngine {
             .arg(&directory)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            // Use a separate process group so that pressing Ctrl-C does not also kill the cleanup
-            // process.
+            // Use a separate process group so that pressing Ctrl-C does not also kill the process
+            // that removes the test engine.
             .process_group(0)
             .spawn()
             .unwrap();

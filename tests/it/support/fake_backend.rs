@@ -51,81 +51,93 @@ pub struct FakeBackend {
 pub struct FakeState {
     pub views: Vec<Arc<WorkloadStatus>>,
     pub status: NodeStatus,
-    /// Results for successive `apply` calls. The last one is repeated.
+    /// The results that the fake backend returns for successive manifest `apply` calls. The last
+    /// one is repeated.
     pub apply_results: VecDeque<Result<Vec<Applied>, BackendError>>,
-    /// The files and options of every `apply` call.
+    /// The manifest files and options of every `apply` call that the fake backend received.
     pub applied: Vec<(Vec<ManifestFile>, ApplyOptions)>,
-    /// The arguments of every one-off run request. These requests take their results from
-    /// `apply_results`.
+    /// The arguments of every request to run a one-off job (`bargee run`). The fake backend answers
+    /// these requests from `apply_results`.
     pub runs: Vec<(Vec<ManifestFile>, OneOffRun, Option<u128>)>,
     pub streams: FakeStreams,
-    /// If set, every workload action fails with this error.
+    /// If set, the fake backend fails every workload action, such as stop or restart, with this
+    /// error.
     pub action_error: Option<BackendError>,
-    /// The accepted workload actions, each with the workload's UID.
+    /// The workload actions that the fake backend accepted, each with the workload's UID.
     pub actions: Vec<(String, WorkloadAction)>,
-    /// The accepted workload actions that also applied to dependent workloads.
+    /// The workload actions that the fake backend accepted with a request to apply them to
+    /// dependent workloads too.
     pub cascades: Vec<WorkloadAction>,
-    /// The states that each task reports on successive polls. The last one is repeated.
+    /// The states that the fake backend reports for each task on successive polls. The last one is
+    /// repeated.
     pub tasks: BTreeMap<u64, VecDeque<TaskState>>,
-    /// The message that every task reports.
+    /// The message that the fake backend reports for every workload action task.
     pub task_message: Message,
     /// When the engine last returned its container list.
     pub last_list: Option<BootInstant>,
     pub transitions: Vec<Arc<Transition>>,
     pub journal: Vec<Arc<Entry>>,
-    /// If set, every `submit` call (journal, adopt, ...) fails with this error.
+    /// If set, the fake backend fails every `submit` call (journal replay, adopt and so on) with
+    /// this error.
     pub request_error: Option<BackendError>,
-    /// The requests accepted by `submit`.
+    /// The requests that the fake backend accepted through `submit`, such as adopting containers.
     pub requests: Vec<Request>,
     pub inventory: FakeInventory,
-    /// Number of `transitions` calls that return nothing at once, as if their wait had timed out.
+    /// The number of polls for workload state transitions that the fake backend answers at once
+    /// with nothing, as if their wait had timed out.
     pub empty_polls: usize,
     pub stopping: bool,
-    /// Whether listing the workloads panics.
+    /// Whether the fake backend panics when asked to list the workloads.
     pub panics: bool,
 }
 
-/// Responses and recorded requests for images and volumes.
+/// The fake backend's responses and recorded requests for images and volumes.
 #[derive(Default)]
 pub struct FakeInventory {
     pub images: Vec<WithUsers<StoredImage>>,
     pub volumes: Vec<WithUsers<StoredVolume>>,
-    /// If set, every removal of an image or volume fails with this error.
+    /// If set, the fake backend fails every removal of an image or volume with this error.
     pub removal_error: Option<BackendError>,
-    /// Images and volumes that were removed.
+    /// The images and volumes that were removed through the fake backend.
     pub removed: Vec<String>,
-    /// The result of every image prune.
+    /// The result that the fake backend returns for every image prune.
     pub pruned: PruneResult,
     /// The `dry_run` flag of each image prune request.
     pub prunes: Vec<bool>,
-    /// The image pull task as reported on successive polls. The last one is repeated.
+    /// The statuses that the fake backend reports for the image pull task on successive polls. The
+    /// last one is repeated.
     pub pull_polls: VecDeque<Task>,
     /// The images for which a pull was requested.
     pub pulled: Vec<String>,
-    /// Size in bytes of each loaded image archive. An empty archive is rejected and not recorded.
+    /// The size in bytes of each image archive loaded into the fake backend. An empty archive is
+    /// rejected and not recorded.
     pub loaded: Vec<usize>,
 }
 
-/// Responses and recorded requests for logs and exec.
+/// The fake backend's responses and recorded requests for logs and exec.
 #[derive(Default)]
 pub struct FakeStreams {
-    /// The framed container output returned by successive `framed_logs` calls.
+    /// The container output, in Docker's multiplexed stream format, that the fake backend returns
+    /// for successive `framed_logs` calls.
     pub outputs: VecDeque<Vec<u8>>,
-    /// Number of `framed_logs` calls that fail before one succeeds.
+    /// The number of container log requests (`framed_logs`) that the fake backend fails before one
+    /// succeeds.
     pub output_failures: u32,
     /// A channel that supplies container log data until its sender is dropped. An empty message
     /// simulates a broken log stream.
     pub log: Option<Receiver<Vec<u8>>>,
-    /// The timestamps and log lines of each existing container, used when `log` is not set.
+    /// The timestamps and log lines of each container in the fake backend, used when the `log`
+    /// channel is not set.
     pub stored_logs: BTreeMap<String, Vec<(u64, String)>>,
-    /// Whether following a stored log fails after its last line.
+    /// Whether the fake backend fails a followed container log after its last line.
     pub logs_break: bool,
-    /// The arguments of every `logs` call.
+    /// The container ID, follow flag and tail length of every `logs` call that the fake backend
+    /// received.
     pub logs: Vec<(String, bool, Option<u64>)>,
     /// A channel that supplies the output of the next exec command. `None` simulates a container
     /// that has exited.
     pub command: Option<Receiver<Result<Output, EngineError>>>,
-    /// The arguments of every `exec` call.
+    /// The container ID and command of every `exec` call that the fake backend received.
     pub commands: Vec<(String, Vec<String>)>,
 }
 
@@ -166,8 +178,8 @@ impl FakeBackend {
         Arc::new(Self { identity, state, changed: Condvar::new() })
     }
 
-    /// Runs `change` on the fake backend's state, then wakes any call that is waiting for
-    /// transitions.
+    /// Runs `change` on the fake backend's state, then wakes any call that is waiting for workload
+    /// state transitions.
     pub fn set<T>(&self, change: impl FnOnce(&mut FakeState) -> T) -> T {
         let changed = change(&mut self.state.lock());
         self.changed.notify_all();
@@ -202,7 +214,7 @@ impl StatusReader for FakeBackend {
     }
 
     fn usage(&self, uid: &Uid) -> Option<Usage> {
-        // Only the workload with the `WEB` UID has a usage sample.
+        // The fake backend reports CPU and memory usage only for the test workload `WEB`.
         let sampled = uid.as_str().starts_with("11111111");
         sampled.then_some(Usage {
             cpu_percent: Some(12.345_678),
@@ -376,7 +388,8 @@ impl Inventory for FakeBackend {
         if &first == b"junk" {
             return Err(reject("it is no archive".into()).into());
         }
-        // An archive parser may read zero bytes, which must not be treated as the end of the body.
+        // A parser of image archives may read zero bytes, which must not be treated as the end of
+        // the request body.
         assert_eq!(archive.read(&mut []).unwrap(), 0);
         let rest = io::copy(archive, &mut io::sink()).map_err(|error| reject(error.to_string()))?;
         let mut state = self.state.lock();
@@ -452,7 +465,8 @@ impl Streams for FakeBackend {
             EngineError::new(EngineErrorKind::Conflict, "run a command in", "c-web", "it has ended")
         };
         let output = state.streams.command.clone().ok_or_else(not_running)?;
-        // A receive timeout means that the command produced no output in that time.
+        // A timeout on the channel means that the fake exec command produced no output in that
+        // time.
         let output = Box::new(move |wait| output.recv_timeout(wait).ok().transpose());
         Ok(Exec { output, input: None })
     }
@@ -489,17 +503,17 @@ pub struct TestServer {
     pub address: SocketAddr,
     pub access: Arc<AccessControl>,
     server: Option<Server>,
-    /// The directory that holds the server's sockets, deleted on drop.
+    /// The directory that holds the test API server's sockets, deleted on drop.
     _directory: tempfile::TempDir,
 }
 
-/// Serves the API for `fake` on a temporary Unix socket and an ephemeral TCP port.
+/// Serves the API for the fake backend `fake` on a temporary Unix socket and an ephemeral TCP port.
 pub fn serve(fake: Arc<FakeBackend>) -> TestServer {
     serve_with(fake, Vec::new())
 }
 
-/// Serves the API for `fake`, with the route groups in `public` accessible over TCP without a
-/// token.
+/// Serves the API for the fake backend `fake`, with the route groups in `public` accessible over
+/// TCP without a token.
 pub fn serve_with(fake: Arc<FakeBackend>, public: Vec<&'static str>) -> TestServer {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("bargee.sock");
@@ -522,7 +536,7 @@ pub fn serve_with(fake: Arc<FakeBackend>, public: Vec<&'static str>) -> TestServ
 }
 
 impl TestServer {
-    /// Stops the server in the same order as the agent does, ending streams first.
+    /// Stops the API server in the same order as the agent does, ending streaming responses first.
     pub fn stop(&mut self) {
         self.fake.set(|state| state.stopping = true);
         if let Some(server) = self.server.take() {
@@ -537,9 +551,9 @@ impl Drop for TestServer {
     }
 }
 
-/// The bearer token with the admin role.
+/// The API bearer token with the admin role, for tests.
 pub const ADMIN_TOKEN: &str = "may-do-all";
-/// The bearer token with the read-only role.
+/// The API bearer token with the read-only role, for tests.
 pub const READ_ONLY_TOKEN: &str = "may-only-read";
 /// The task ID that the fake backend returns for every image pull.
 pub const PULL: TaskId = TaskId(1_000);
@@ -549,5 +563,5 @@ pub const TOKEN: &str = "70c3";
 pub const WEB: &str = "11111111-0000-4000-8000-000000000001";
 /// UID of a second test workload.
 pub const DB: &str = "22222222-0000-4000-8000-000000000002";
-/// UID of a third test workload, which shares its first four digits with `DB`.
+/// UID of a third test workload, which shares its first four digits with the UID `DB`.
 pub const JOB: &str = "2222aaaa-0000-4000-8000-000000000003";

@@ -34,7 +34,7 @@ impl Manifest {
         Self::shell(name, "exit 0").restart("on-failure")
     }
 
-    /// Sets a spec field, given as a dotted path such as `restart.delay`.
+    /// Sets a field of the workload's spec, given as a dotted path such as `restart.delay`.
     pub fn with(mut self, field: &str, value: impl Into<Value>) -> Self {
         let path = format!("/spec/{}", field.replace('.', "/"));
         let (outer, name) = path.rsplit_once('/').unwrap();
@@ -46,12 +46,12 @@ impl Manifest {
         self
     }
 
-    /// Sets the restart policy.
+    /// Sets the workload's restart policy.
     pub fn restart(self, policy: &str) -> Self {
         self.with("restart.policy", policy)
     }
 
-    /// Sets the restart delay to one second.
+    /// Sets the workload's restart delay to one second.
     pub fn fast_restart(self) -> Self {
         self.with("restart.delay", "1s")
     }
@@ -61,13 +61,13 @@ impl Manifest {
         self.with("network", "bridge")
     }
 
-    /// Sets the application.
+    /// Sets the application that the workload belongs to.
     pub fn application(mut self, application: &str) -> Self {
         self.0["metadata"]["application"] = application.into();
         self
     }
 
-    /// Sets a label.
+    /// Sets a label on the workload manifest.
     pub fn label(mut self, name: &str, value: &str) -> Self {
         self.0["metadata"]["labels"][name] = value.into();
         self

@@ -53,7 +53,8 @@ pub fn until<T>(description: impl Display, mut poll: impl FnMut() -> Option<T>) 
             "timed out after {} s waiting for {description}",
             waited.as_secs()
         );
-        // The condition depends on another process, so there is no notification to block on.
+        // Poll, because the awaited condition depends on another process and there is no
+        // notification to block on.
         thread::park_timeout(Duration::from_millis(20));
     }
 }
@@ -128,7 +129,8 @@ pub fn parse_response<T: DeserializeOwned>(path: &str, response: Option<(u16, St
     }
 }
 
-/// Waits until earlier exits are too old to count as part of a shutdown that follows.
+/// Sleeps until earlier container exits are too old for the agent to attribute them to a shutdown
+/// that follows.
 pub fn wait_past_shutdown_exit_window() {
     pause(Duration::from_millis(bargee::limits::SHUTDOWN_EXIT_MS + 1_000));
 }
@@ -142,8 +144,8 @@ pub fn pause(time: Duration) {
     }
 }
 
-/// Runs each case on its own thread, and panics with the names of those that failed. Intended for
-/// cases that mostly wait.
+/// Runs each test case on its own thread, and panics with the names of those that failed. Intended
+/// for cases that mostly wait.
 pub fn run_in_parallel<T: Sync>(cases: &[(&str, T)], run: impl Fn(&T) + Sync) {
     let failed: Vec<&str> = thread::scope(|scope| {
         let run = &run;
@@ -160,7 +162,8 @@ pub fn run_in_parallel<T: Sync>(cases: &[(&str, T)], run: impl Fn(&T) + Sync) {
     assert!(failed.is_empty(), "failed: {failed:?}");
 }
 
-/// Runs each case on its own thread like [`run_in_parallel`], using its `Debug` output as its name.
+/// Runs each test case on its own thread like [`run_in_parallel`], using its `Debug` output as its
+/// name.
 pub fn run_each_in_parallel<T: Debug + Sync>(cases: &[T], run: impl Fn(&T) + Sync) {
     let named: Vec<_> = cases.iter().map(|case| (format!("{case:?}"), case)).collect();
     let cases: Vec<_> = named.iter().map(|(name, case)| (name.as_str(), *case)).collect();

@@ -10,11 +10,12 @@ use parking_lot::{Condvar, Mutex};
 use super::converged::{ExpectedWorkload, SystemState, until_converged};
 use super::pause;
 
-/// Poll interval of test cases that are only waiting. It is long because many of them wait at the
-/// same time.
+/// How often a crash test case polls the agent while the agent is only waiting for a timer. The
+/// interval is long because many cases wait at the same time.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A semaphore for active test cases. A case releases its permit while it is only waiting.
+/// A semaphore that limits how many crash test cases do work at once. A case releases its permit
+/// while it is only waiting.
 #[derive(Debug)]
 pub struct Permits {
     state: Mutex<State>,
@@ -24,8 +25,8 @@ pub struct Permits {
 #[derive(Debug)]
 struct State {
     free: usize,
-    /// The number of cases that are waiting to get their permit back. They take priority over new
-    /// cases, so that few are left half finished.
+    /// The number of test cases that are waiting to get their concurrency permit back. They take
+    /// priority over new cases, so that few are left half finished.
     reacquiring: usize,
 }
 
@@ -36,7 +37,7 @@ impl Permits {
         Self { state: Mutex::new(state), changed: Condvar::new() }
     }
 
-    /// Blocks until a permit is free, and takes it.
+    /// Blocks until a permit to run a crash test case is free, and takes it.
     pub fn acquire(&self) -> Permit<'_> {
         let mut state = self.state.lock();
         self.changed.wait_while(&mut state, |state| state.free == 0 || state.reacquiring > 0);
@@ -45,7 +46,7 @@ impl Permits {
     }
 }
 
-/// A test case's permit to be active. Dropping it releases it.
+/// A semaphore permit that lets one crash test case do work. Dropping it releases it.
 #[derive(Debug)]
 pub struct Permit<'a> {
     permits: &'a Permits,
@@ -53,7 +54,7 @@ pub struct Permit<'a> {
 }
 
 impl Permit<'_> {
-    /// Releases the permit temporarily.
+    /// Releases the test case's concurrency permit until it is reacquired.
     fn release(&mut self) {
         if self.is_held {
             self.is_held = false;
@@ -62,9 +63,9 @@ impl Permit<'_> {
         }
     }
 
-    /// Releases the permit if the agent is only waiting: 30 s for an update to become stable, or 20
-    /// s before it checks again for a create that may complete late. Sleeps for one poll interval
-    /// if the permit is not held.
+    /// Releases the test case's concurrency permit if the agent is only waiting: 30 s for an update
+    /// to become stable, or 20 s before it checks again for a container creation that may complete
+    /// late. Sleeps for one poll interval if the permit is not held.
     pub fn release_if_waiting(&mut self, state: &SystemState) {
         let is_verifying_rollout =
             |workload: &Workload| workload.reason == wire::Reason::VerifyingRollout;
@@ -77,7 +78,7 @@ impl Permit<'_> {
         }
     }
 
-    /// Blocks until the permit is held again.
+    /// Blocks until the test case holds its concurrency permit again.
     pub fn reacquire(&mut self) {
         if !self.is_held {
             let mut state = self.permits.state.lock();
@@ -90,8 +91,8 @@ impl Permit<'_> {
         }
     }
 
-    /// Polls until the system has converged, like [`until_converged`], and releases the permit
-    /// while the agent is only waiting.
+    /// Polls until the system has converged, like [`until_converged`], and releases the test case's
+    /// concurrency permit while the agent is only waiting for a timer.
     pub fn until_converged(
         &mut self,
         expected: &[ExpectedWorkload],
@@ -103,7 +104,8 @@ impl Permit<'_> {
             Some(state)
         });
         self.reacquire();
-        // Check again, because the state may have changed while this case waited for its permit.
+        // Check for convergence again, because the system may have changed while this test case
+        // waited for its concurrency permit.
         until_converged(expected, capture)
     }
 }

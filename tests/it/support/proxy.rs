@@ -32,47 +32,50 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     requests: Vec<String>,
-    /// Requests whose request line contains this text are held back.
+    /// The proxy holds back engine requests whose HTTP request line contains this text.
     hold_pattern: Option<String>,
-    /// The number of requests that are currently held back.
+    /// The number of engine requests that the proxy is currently holding back.
     held: usize,
-    /// If true, held requests are dropped with their connection instead of being forwarded.
+    /// If true, the proxy drops held-back engine requests with their connection instead of
+    /// forwarding them.
     drop_held: bool,
     breakpoint: Option<Breakpoint>,
-    /// The request line at which the agent was killed.
+    /// The HTTP request line of the engine request at which the proxy killed the agent.
     killed_at: Option<String>,
-    /// True once the request that was delayed by [`KillMoment::Late`] may be forwarded.
+    /// True once the proxy may forward the engine request that it delayed when it killed the agent
+    /// ([`KillMoment::Late`]).
     late_request_released: bool,
 }
 
 /// When the agent is killed, relative to a request that changes the engine's state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KillMoment {
-    /// The agent is killed and the request never reaches the engine.
+    /// The agent is killed, and its pending request never reaches the engine.
     Before,
-    /// The agent is killed, and the request reaches the engine only when
+    /// The agent is killed, and its pending request reaches the engine only when
     /// [`Proxy::forward_late_request`] is called.
     Late,
-    /// The engine executes the request, and the agent is killed before it receives the response.
+    /// The engine executes the agent's request, and the agent is killed before it receives the
+    /// response.
     After,
 }
 
-/// An instruction to kill a process at a certain request.
+/// An instruction for the proxy to kill the agent at a certain engine request.
 #[derive(Clone, Copy, Debug)]
 struct Breakpoint {
     pid: u32,
-    /// The number of mutating requests to forward first.
+    /// The number of mutating engine requests that the proxy forwards before it kills the agent.
     skip: usize,
     moment: KillMoment,
 }
 
-/// How the proxy handles a request.
+/// How the test proxy handles a request from the agent to the engine.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Handling {
     Forwarded,
     Dropped,
-    /// The engine executes the request even if the client is gone, and the response is discarded.
-    /// Then the process with this PID, if any, is killed.
+    /// The proxy forwards the request to the engine even if the client is gone, and discards the
+    /// response. Then it kills the process with this PID, if any.
     ResponseDiscarded(Option<u32>),
 }
 
@@ -120,19 +123,19 @@ impl Proxy {
         self.shared.state.lock().unwrap().requests.clone()
     }
 
-    /// Returns the recorded request lines and clears the recording.
+    /// Returns the HTTP request lines that the engine proxy has recorded, and clears the recording.
     pub fn take_requests(&self) -> Vec<String> {
         std::mem::take(&mut self.shared.state.lock().unwrap().requests)
     }
 
-    /// Starts holding back requests whose request line contains `substring`.
+    /// Makes the proxy hold back engine requests whose HTTP request line contains `substring`.
     pub fn hold(&self, substring: &str) {
         let mut state = self.shared.state.lock().unwrap();
         state.hold_pattern = Some(substring.to_owned());
         state.drop_held = false;
     }
 
-    /// Waits until a request is held back.
+    /// Waits until the proxy is holding back an engine request.
     pub fn wait_held(&self) {
         let state = self.shared.state.lock().unwrap();
         let wait = self.shared.changed.wait_timeout_while(state, DEADLINE, |s| s.held == 0);
@@ -145,19 +148,20 @@ impl Proxy {
         );
     }
 
-    /// Forwards the held requests and stops holding new ones.
+    /// Forwards the engine requests that the proxy is holding back, and stops holding new ones.
     pub fn release(&self) {
         self.stop_holding(false);
     }
 
-    /// Drops the held requests as if they had never been sent, and stops holding new ones.
+    /// Drops the engine requests that the proxy is holding back, as if they had never been sent,
+    /// and stops holding new ones.
     pub fn drop_held(&self) {
         self.stop_holding(true);
     }
 
-    /// Arranges for process `pid` to be killed at the mutating request that follows `skip` others.
-    /// SIGKILL requests are not counted, because whether the agent sends them depends on the
-    /// machine's speed.
+    /// Makes the proxy kill process `pid` at the mutating engine request that follows `skip`
+    /// others. Requests that send SIGKILL to a container are not counted, because whether the agent
+    /// sends them depends on the machine's speed.
     pub fn set_breakpoint(&self, pid: u32, skip: usize, moment: KillMoment) {
         let mut state = self.shared.state.lock().unwrap();
         state.breakpoint = Some(Breakpoint { pid, skip, moment });
@@ -165,13 +169,14 @@ impl Proxy {
         state.late_request_released = false;
     }
 
-    /// Returns the request line at which the process was killed, or `None` if it has not been
-    /// killed yet.
+    /// Returns the HTTP request line at which the proxy killed the agent, or `None` if it has not
+    /// killed it yet.
     pub fn killed_at(&self) -> Option<String> {
         self.shared.state.lock().unwrap().killed_at.clone()
     }
 
-    /// Waits until the process has been killed at the breakpoint, and returns that request's line.
+    /// Waits until the proxy has killed the agent at the chosen engine request, and returns its
+    /// HTTP request line.
     pub fn wait_killed(&self) -> String {
         let state = self.shared.state.lock().unwrap();
         let not_killed_yet = |state: &mut State| state.killed_at.is_none();
@@ -186,7 +191,8 @@ impl Proxy {
         state.killed_at.clone().unwrap()
     }
 
-    /// Forwards the request that was delayed by [`KillMoment::Late`].
+    /// Forwards the engine request that the proxy delayed when it killed the agent
+    /// ([`KillMoment::Late`]).
     pub fn forward_late_request(&self) {
         self.shared.state.lock().unwrap().late_request_released = true;
         self.shared.changed.notify_all();
@@ -203,7 +209,8 @@ impl Proxy {
 }
 
 impl Shared {
-    /// Records a request, blocks while it is held back, and returns how to handle it.
+    /// Records an engine request in the proxy, blocks while it is held back, and returns how to
+    /// handle it.
     fn admit(&self, line: &str) -> Handling {
         let mut state = self.state.lock().unwrap();
         state.requests.push(line.to_owned());
@@ -253,7 +260,7 @@ impl Shared {
     }
 }
 
-/// Forwards traffic in both directions until one side closes its connection.
+/// Forwards traffic between a client and the engine until one side closes its connection.
 fn serve(client: UnixStream, shared: &Arc<Shared>) {
     // If the engine is unreachable, close the client's connection, which has the same effect as
     // refusing it.
@@ -273,8 +280,8 @@ fn serve(client: UnixStream, shared: &Arc<Shared>) {
     thread::Builder::new().spawn(request_loop).unwrap();
 }
 
-/// Intercepts the response to the last request of a connection, so that the client never receives
-/// it.
+/// Intercepts the engine's response to the last request of a proxied connection, so that the client
+/// never receives it.
 #[derive(Debug, Default)]
 struct ResponseInterceptor {
     state: Mutex<InterceptState>,
@@ -286,7 +293,8 @@ enum InterceptState {
     #[default]
     Inactive,
     Armed,
-    /// The first bytes of the response have arrived, or the engine has closed the connection.
+    /// The first bytes of the response that the proxy withholds have arrived, or the engine has
+    /// closed the connection.
     Done,
 }
 
@@ -302,8 +310,8 @@ impl ResponseInterceptor {
         assert!(!wait.1.timed_out(), "timed out waiting for the engine to respond");
     }
 
-    /// Returns true if the data just received from the engine must be withheld from the client, and
-    /// then wakes the waiting thread.
+    /// Returns true if the proxy must withhold the data just received from the engine from the
+    /// client. In that case, also wakes the thread that waits for the engine's response.
     fn intercept(&self) -> bool {
         let mut state = self.state.lock().unwrap();
         if *state == InterceptState::Inactive {
@@ -315,7 +323,8 @@ impl ResponseInterceptor {
     }
 }
 
-/// Forwards responses until one side closes its connection or a response is intercepted.
+/// Forwards the engine's responses to the proxy's client until one side closes its connection or a
+/// response must be withheld.
 fn forward_responses(
     mut engine: UnixStream,
     mut client: UnixStream,
@@ -331,8 +340,8 @@ fn forward_responses(
     let _ = client.shutdown(Shutdown::Both);
 }
 
-/// Forwards requests until the client closes its connection. An error means that one side has
-/// disconnected.
+/// Forwards the client's requests to the engine until the client closes its connection. An error
+/// means that one side has disconnected.
 fn forward_requests(
     client: &mut BufReader<UnixStream>,
     engine: &mut UnixStream,
@@ -347,8 +356,8 @@ fn forward_requests(
             return io::copy(client, engine).map(drop);
         }
         let line = line.trim_end_matches(" HTTP/1.1");
-        // Read the body before holding the request, so that it is complete even if the client dies
-        // in the meantime.
+        // Read the request body before the proxy holds the request back, so that it is complete
+        // even if the client dies in the meantime.
         let body = read_body(client, &head)?;
         let handling = shared.admit(line);
         match handling {
@@ -368,7 +377,7 @@ fn forward_requests(
     }
 }
 
-/// Reads the request body whose length is given in `head`.
+/// Reads an HTTP request body whose length is given by the `Content-Length` header in `head`.
 fn read_body(client: &mut BufReader<UnixStream>, head: &str) -> io::Result<Vec<u8>> {
     let lower = head.to_ascii_lowercase();
     assert!(

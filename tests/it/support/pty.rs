@@ -71,12 +71,12 @@ impl Pty {
         tcgetattr(&self.terminal).unwrap().local_flags.contains(LocalFlags::ECHO)
     }
 
-    /// Returns the process ID of the command.
+    /// Returns the process ID of the command that runs in the pseudo-terminal.
     pub fn pid(&self) -> u32 {
         self.process.id()
     }
 
-    /// Waits for the command to exit and returns its exit code.
+    /// Waits for the command in the pseudo-terminal to exit, and returns its exit code.
     pub fn wait_for_exit_code(&mut self) -> i32 {
         until("the command to exit", || self.process.try_wait().unwrap()).code().unwrap()
     }

@@ -10,17 +10,18 @@ use super::scripted_engine::InjectedFault;
 /// A recorded engine response: a status with either a body or the lines of a stream.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RecordedResponse {
-    /// The method and path of the request.
+    /// The method and path of the engine request that produced the recorded response.
     pub request: String,
     pub status: u16,
-    /// The response body. A body that is not JSON is stored as a string, and an empty one as null.
+    /// The recorded engine response's body. A body that is not JSON is stored as a string, and an
+    /// empty one as null.
     pub body: Value,
-    /// The JSON lines of a streamed response.
+    /// The JSON lines of a recorded engine response that was streamed.
     pub lines: Vec<Value>,
 }
 
 impl RecordedResponse {
-    /// Loads the recorded response with this name.
+    /// Loads the recorded engine response from the fixture file `name.json`.
     pub fn read(name: &str) -> Self {
         let text = fs::read_to_string(recordings_dir().join(format!("{name}.json"))).unwrap();
         let mut all: Value = serde_json::from_str(&text).unwrap();
@@ -30,7 +31,7 @@ impl RecordedResponse {
         Self { request, status, body: all["body"].take(), lines }
     }
 
-    /// Returns the response in the format of the recording files.
+    /// Returns the recorded engine response in the JSON format of the fixture files.
     pub fn to_json(&self) -> Value {
         let Self { request, status, body, lines } = self;
         let mut all = json!({"request": request, "status": status});
@@ -57,7 +58,7 @@ impl RecordedResponse {
     }
 }
 
-/// Returns the directory that holds the recorded responses.
+/// Returns the fixture directory that holds the responses recorded from a real Docker engine.
 pub fn recordings_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/docker-20.10")
 }

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 
 use super::engine::script;
 
-/// Minimum size of the image's only layer.
+/// Minimum size of the only layer of the test registry's image.
 pub const LAYER_BYTES: usize = 3 << 20;
 
 /// How often the registry checks whether the client is still connected while a layer download is
@@ -48,7 +48,7 @@ struct Shared {
 struct State {
     content: Content,
     mode: Mode,
-    /// The required credentials as `user:password`, if any.
+    /// The credentials that the test registry requires, as `user:password`, if any.
     credentials: Option<String>,
     requests: usize,
     aborted_downloads: usize,
@@ -57,16 +57,17 @@ struct State {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Mode {
     Normal,
-    /// Sends half of a layer and then stalls.
+    /// The test registry sends half of an image layer and then stalls.
     Stall,
-    /// Sends half of a layer and then a few bytes per second. An engine whose pull was canceled
-    /// disconnects when the next byte arrives.
+    /// The test registry sends half of an image layer and then a few bytes per second. An engine
+    /// whose pull was canceled disconnects when the next byte arrives.
     Trickle,
-    /// Takes 80 s to send the second half of a layer, like a poor mobile connection.
+    /// The test registry takes 80 s to send the second half of an image layer, like a poor mobile
+    /// connection.
     Throttle,
-    /// Closes the connection after sending 5 MB of a layer.
+    /// The test registry closes the connection after sending 5 MB of an image layer.
     DropConnections,
-    /// Closes connections without responding.
+    /// The test registry closes connections without responding.
     Refuse,
 }
 
@@ -118,24 +119,25 @@ impl Registry {
         )
     }
 
-    /// Publishes a new image under `tag`.
+    /// Publishes a new image in the test registry under `tag`.
     pub fn publish(&self, tag: &str) {
         self.publish_large(tag, LAYER_BYTES);
     }
 
-    /// Publishes a new image under `tag`, with a layer of at least `bytes` bytes.
+    /// Publishes a new image in the test registry under `tag`, with a layer of at least `bytes`
+    /// bytes.
     pub fn publish_large(&self, tag: &str, bytes: usize) {
         let marker = format!("{tag}, later, of {}", self.address);
         self.shared.state.lock().unwrap().content.extend(content(tag, bytes, &marker));
     }
 
-    /// Requires the credentials `user:password` from now on. Like most registries, this one refers
-    /// unauthenticated clients to a token endpoint.
+    /// Makes the test registry require the credentials `user:password`. Like most registries, it
+    /// refers unauthenticated clients to a token endpoint.
     pub fn require_login(&self, login: &str) {
         self.shared.state.lock().unwrap().credentials = Some(login.to_owned());
     }
 
-    /// Deletes the layers of all images but keeps their manifests.
+    /// Deletes the layers of all images in the test registry but keeps their manifests.
     pub fn delete_layers(&self) {
         let mut state = self.shared.state.lock().unwrap();
         state.content.retain(|_, (_, bytes)| bytes.len() < LAYER_BYTES);
@@ -151,32 +153,35 @@ impl Registry {
         self.shared.state.lock().unwrap().aborted_downloads
     }
 
-    /// Makes layer downloads stall halfway from now on.
+    /// Makes layer downloads from the test registry stall halfway.
     pub fn stall(&self) {
         self.set_mode(Mode::Stall);
     }
 
-    /// Sends only a few bytes per second after the first half of each layer, from now on.
+    /// Makes the test registry send only a few bytes per second after the first half of each image
+    /// layer.
     pub fn trickle(&self) {
         self.set_mode(Mode::Trickle);
     }
 
-    /// Makes the second half of each layer take [`THROTTLED_DURATION`] from now on.
+    /// Makes the test registry take [`THROTTLED_DURATION`] to send the second half of each image
+    /// layer.
     pub fn throttle(&self) {
         self.set_mode(Mode::Throttle);
     }
 
-    /// Closes each connection after [`BYTES_BEFORE_DISCONNECT`] bytes of a layer, from now on.
+    /// Makes the test registry close each connection after [`BYTES_BEFORE_DISCONNECT`] bytes of an
+    /// image layer.
     pub fn drop_connections(&self) {
         self.set_mode(Mode::DropConnections);
     }
 
-    /// Closes all connections without responding, from now on.
+    /// Makes the test registry close all connections without responding.
     pub fn refuse(&self) {
         self.set_mode(Mode::Refuse);
     }
 
-    /// Restores normal service and resumes stalled downloads.
+    /// Makes the test registry serve normally again, and resumes stalled downloads.
     pub fn resume(&self) {
         self.set_mode(Mode::Normal);
     }
@@ -188,8 +193,8 @@ impl Registry {
 }
 
 impl Shared {
-    /// Looks up the response to a request. Returns `None` if the connection should be closed
-    /// instead.
+    /// Looks up the test registry's response to a request. Returns `None` if the connection should
+    /// be closed instead.
     fn find(&self, request: &Request) -> Option<Lookup> {
         let mut state = self.state.lock().unwrap();
         state.requests += 1;
@@ -203,8 +208,8 @@ impl Shared {
                     request.authorization == Some(format!("Basic {}", STANDARD.encode(login)));
                 let response = format!(r#"{{"token":"{token}","access_token":"{token}"}}"#);
                 return Some(match request.method.as_str() {
-                    // Only some registries support requesting a token with POST, and this one does
-                    // not.
+                    // Only some registries support requesting a token with POST, and the test
+                    // registry does not.
                     "POST" => Lookup::NotFound,
                     _ if is_authorized => Lookup::Found("application/json", response.into_bytes()),
                     _ => Lookup::Unauthorized,
@@ -222,8 +227,8 @@ impl Shared {
         self.state.lock().unwrap().mode == Mode::DropConnections
     }
 
-    /// Blocks while the download is stalled, and returns how much of the layer to send next.
-    /// Returns `None` if the client has disconnected.
+    /// Blocks while the test registry stalls a layer download, and returns how much of the layer to
+    /// send next. Returns `None` if the client has disconnected.
     fn wait_while_stalled(&self, client: &TcpStream) -> Option<NextChunk> {
         let mut state = self.state.lock().unwrap();
         loop {
@@ -248,7 +253,7 @@ impl Shared {
 enum Lookup {
     Found(&'static str, Vec<u8>),
     NotFound,
-    /// The credentials are missing or wrong.
+    /// The registry client's credentials are missing or wrong.
     Unauthorized,
 }
 
@@ -256,18 +261,18 @@ enum Lookup {
 struct Request {
     method: String,
     path: String,
-    /// The value of the `Authorization` header.
+    /// The value of the registry request's `Authorization` header.
     authorization: Option<String>,
-    /// The first requested byte, if this is a range request.
+    /// The offset of the first requested byte, if the registry request has a `Range` header.
     range_start: Option<usize>,
 }
 
-/// How much of a layer to send after a pause in its download.
+/// How much of an image layer the test registry sends after a pause in its download.
 #[derive(PartialEq, Eq)]
 enum NextChunk {
     Remainder,
     OneByte,
-    /// A chunk of the size that makes half a layer take [`THROTTLED_DURATION`].
+    /// A chunk sized so that sending half an image layer takes [`THROTTLED_DURATION`].
     Throttled,
 }
 
@@ -297,7 +302,7 @@ pub fn archive_compressed(image: &str, compress: impl Fn(&[u8]) -> Vec<u8>) -> V
     let mut archive = Vec::new();
     for (name, content) in files {
         archive.extend(tar(name, &content));
-        // Strip each file's end-of-archive marker; a single one is appended at the end.
+        // Strip the tar end-of-archive marker after each file; a single one is appended at the end.
         archive.truncate(archive.len() - 1_024);
     }
     archive.extend([0; 1_024]);
@@ -383,7 +388,8 @@ fn serve(mut stream: TcpStream, shared: &Shared) {
                      scope=\"repository:shop/web:pull\"\r\n",
                     shared.address
                 );
-                // Omit the reason phrase, as registries that use HTTP/2 do.
+                // Omit the reason phrase from the HTTP status line, as registries that use HTTP/2
+                // do.
                 ("401 ", json, error("UNAUTHORIZED"), challenge)
             }
         };
@@ -408,8 +414,8 @@ fn serve(mut stream: TcpStream, shared: &Shared) {
     }
 }
 
-/// Sends a response body. Only layers are large enough to be stalled or interrupted, and a layer
-/// that is not sent in full counts as an aborted download.
+/// Sends a response body from the test registry. Only image layers are large enough to be stalled
+/// or interrupted, and a layer that is not sent in full counts as an aborted download.
 fn send(mut stream: &TcpStream, body: &[u8], shared: &Shared) -> io::Result<()> {
     if body.len() <= 1 << 20 {
         return stream.write_all(body);
@@ -452,7 +458,7 @@ fn is_closed(stream: &TcpStream) -> bool {
     recv(stream.as_raw_fd(), &mut [0], flags) != Err(Errno::EAGAIN)
 }
 
-/// Reads the next request. Returns `None` if the connection is closed.
+/// Reads the next HTTP request to the test registry. Returns `None` if the connection is closed.
 fn read_request(reader: &mut BufReader<TcpStream>) -> Option<Request> {
     let mut head = Vec::new();
     while head.last().is_none_or(|line| line != "\r\n") {

@@ -21,7 +21,7 @@ pub struct RegistryProxy {
 }
 
 impl RegistryProxy {
-    /// Starts a proxy that serves TLS with a new self-signed certificate.
+    /// Starts a proxy that serves the test registry over TLS with a new self-signed certificate.
     pub fn tls(registry: &Registry) -> Self {
         let temp_dir = tempfile::tempdir().unwrap();
         let address = outbound_address();
@@ -43,7 +43,7 @@ impl RegistryProxy {
         )
     }
 
-    /// Starts a proxy that serves plain HTTP.
+    /// Starts a proxy that serves the test registry over plain HTTP.
     pub fn plain(registry: &Registry) -> Self {
         Self::start(registry, outbound_address(), tempfile::tempdir().unwrap(), "TCP-LISTEN", "")
     }
@@ -56,8 +56,8 @@ impl RegistryProxy {
         options: &str,
     ) -> Self {
         let upstream = registry.host();
-        // Reuse the registry's port number: it is taken on the loopback address, so it is unlikely
-        // to be in use on this one.
+        // Reuse the test registry's port number for its proxy: the port is taken on the loopback
+        // address, so it is unlikely to be in use on the proxy's address.
         let (_, port) = upstream.rsplit_once(':').unwrap();
         let relay = Command::new("sh")
             .args(["-c", r#"socat "$0" "$1" & cat; kill $!"#])
@@ -85,7 +85,7 @@ impl RegistryProxy {
         format!("{}/shop/web:{tag}", self.host)
     }
 
-    /// Returns the path of the proxy's certificate.
+    /// Returns the path of the registry proxy's self-signed TLS certificate.
     pub fn certificate(&self) -> PathBuf {
         self.temp_dir.path().join("ca.pem")
     }
@@ -95,8 +95,8 @@ impl Drop for RegistryProxy {
     fn drop(&mut self) {
         drop(self.relay.stdin.take());
         let _ = self.relay.wait();
-        // The test engines read the host's certificate directories, and a killed agent leaves its
-        // files there, so remove them.
+        // Remove this registry's certificates from the host's `certs.d` directories: the test
+        // engines read them, and a killed agent leaves them behind.
         for certs_dir in ["/etc/docker/certs.d", "/etc/containers/certs.d"] {
             let _ = fs::remove_dir_all(Path::new(certs_dir).join(&self.host));
         }

@@ -58,9 +58,9 @@ pub const PULLED_IMAGE: &str = "scripted/pulled:1";
 /// Whether the socket file remains when the fake engine becomes unreachable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SocketFile {
-    /// The socket file is removed, as after a graceful stop.
+    /// The fake engine's socket file is removed, as after a graceful stop.
     Removed,
-    /// The socket file stays, as after the engine is killed.
+    /// The fake engine's socket file stays, as after an engine is killed.
     LeftBehind,
 }
 
@@ -72,17 +72,18 @@ pub struct ScriptedEngine {
     accept_thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// State shared by the test and all connection threads.
+/// The fake engine's state that is shared by the test and all connection threads.
 #[derive(Debug, Default)]
 struct Shared {
     state: Mutex<EngineState>,
     /// Notified when the engine's state changes, for example when a container exits.
     changed: Condvar,
     script: Mutex<Script>,
-    /// Notified when the test changes the injected faults or the breakpoint, or stops the listener.
+    /// Notified when the test changes the fake engine's injected faults or the request to pause at,
+    /// or stops its listener.
     script_changed: Condvar,
-    /// Incremented whenever the listener starts or stops, so that the old accept thread knows when
-    /// to exit.
+    /// Incremented whenever the fake engine starts or stops listening, so that the old thread that
+    /// accepts connections knows when to exit.
     listener_generation: AtomicU64,
     connections: Mutex<BTreeMap<u64, UnixStream>>,
     last_connection: AtomicU64,
@@ -90,12 +91,13 @@ struct Shared {
     stream_ends: AtomicU64,
 }
 
-/// The faults that the test has injected, and the record of received requests.
+/// The faults that the test has injected into the fake engine, and the record of the requests it
+/// has received.
 #[derive(Debug, Default)]
 struct Script {
     rules: Vec<Rule>,
-    /// Incremented whenever the test changes the injected faults or the breakpoint, or stops the
-    /// listener.
+    /// Incremented whenever the test changes the fake engine's injected faults or the request to
+    /// pause at, or stops its listener.
     revision: u64,
     event_stream_lifetime: Option<Duration>,
     counts: BTreeMap<Route, usize>,
@@ -107,7 +109,7 @@ struct Script {
     canceled_pulls: usize,
     requests: Vec<(Route, String)>,
     breakpoint: Breakpoint,
-    /// The request that hit the breakpoint.
+    /// The request at which the fake engine paused.
     paused_request: Option<(Route, String)>,
 }
 
@@ -134,14 +136,13 @@ impl ScriptedEngine {
         format!("unix://{}", self.socket.display())
     }
 
-    // --- the listener ---
-
     /// Makes the engine unreachable: stops listening and closes all connections. Containers are not
     /// affected.
     pub fn stop_listening(&self, socket_file: SocketFile) {
         let Some(accept_thread) = lock(&self.accept_thread).take() else { return };
         self.shared.listener_generation.fetch_add(1, Ordering::AcqRel);
-        // Connect once to wake the accept thread, which then exits.
+        // Connect once to wake the fake engine's thread that is blocked in `accept`, which then
+        // exits.
         let _ = UnixStream::connect(&self.socket);
         accept_thread.join().unwrap();
         if socket_file == SocketFile::Removed {
@@ -176,31 +177,30 @@ impl ScriptedEngine {
         self.shared.stream_ends.fetch_add(1, Ordering::AcqRel);
     }
 
-    // --- fault injection ---
-
-    /// Injects a fault into every request on `route`.
+    /// Injects a fault into every request to the fake engine's endpoint `route`.
     pub fn inject(&self, route: Route, fault: InjectedFault) {
         self.add_rule(Rule { route: Some(route), object: String::new(), fault, remaining: None });
     }
 
-    /// Injects a fault into every request.
+    /// Injects a fault into every request to the fake engine.
     pub fn inject_all(&self, fault: InjectedFault) {
         self.add_rule(Rule { route: None, object: String::new(), fault, remaining: None });
     }
 
-    /// Injects a fault into the requests on `route` for containers whose name contains `name`.
+    /// Injects a fault into the requests to the fake engine's endpoint `route` for containers whose
+    /// name contains `name`.
     pub fn inject_for(&self, route: Route, name: &str, fault: InjectedFault) {
         self.add_rule(Rule { route: Some(route), object: name.to_owned(), fault, remaining: None });
     }
 
-    /// Injects a fault into the next `count` requests on `route`.
+    /// Injects a fault into the next `count` requests to the fake engine's endpoint `route`.
     pub fn inject_next(&self, route: Route, count: usize, fault: InjectedFault) {
         let rule =
             Rule { route: Some(route), object: String::new(), fault, remaining: Some(count) };
         self.add_rule(rule);
     }
 
-    /// Atomically replaces all injected faults with these.
+    /// Atomically replaces all of the fake engine's injected faults with `faults`.
     pub fn replace_faults(&self, faults: &[(Route, InjectedFault)]) {
         let rules = faults.iter().map(|(route, fault)| Rule {
             route: Some(*route),
@@ -230,31 +230,32 @@ impl ScriptedEngine {
         self.close_connections();
     }
 
-    /// Drops all further events with this action from every event stream.
+    /// Makes the fake engine drop all further events with this action, such as `die`, from every
+    /// event stream.
     pub fn drop_events(&self, action: &str) {
         lock(&self.shared.state).dropped_actions.insert(action.to_owned());
     }
 
-    /// Gives the engine a deliberate defect from now on.
+    /// Gives the fake engine a deliberate defect from now on, for the conformance suite to detect.
     pub fn set_defect(&self, defect: Defect) {
         lock(&self.shared.state).defect = Some(defect);
     }
 
-    // --- the breakpoint ---
-
-    /// Pauses the engine at the request that follows `skip` more requests. No requests or events
-    /// get through until [`ScriptedEngine::release`]; the test should kill the agent before that.
+    /// Pauses the fake engine at the request that follows `skip` more requests. No requests or
+    /// events get through until [`ScriptedEngine::release`]; the test should kill the agent before
+    /// that.
     pub fn set_breakpoint(&self, skip: usize, side: Side) {
         self.shared.update_script(|script| script.breakpoint = Breakpoint::Set(skip, side));
     }
 
-    /// Returns the request at which the engine is paused, if the breakpoint has been hit.
+    /// Returns the request at which the fake engine is paused, if it has reached the one that the
+    /// test chose.
     pub fn paused_at(&self) -> Option<(Route, String)> {
         lock(&self.shared.script).paused_request.clone()
     }
 
-    /// Resumes the engine after a breakpoint. The paused connections are closed, so their requests
-    /// are lost.
+    /// Resumes the fake engine after it paused at a chosen request. The paused connections are
+    /// closed, so their requests are lost.
     pub fn release(&self) {
         self.close_connections();
         self.shared.update_script(|script| {
@@ -262,8 +263,6 @@ impl ScriptedEngine {
             script.paused_request = None;
         });
     }
-
-    // --- changes made outside the agent ---
 
     /// Makes the process of the only container whose name begins with `name` exit with `code`.
     pub fn exit(&self, name: &str, code: i64) {
@@ -311,8 +310,6 @@ impl ScriptedEngine {
         changed
     }
 
-    // --- engine state and received requests ---
-
     /// Returns all containers, sorted by ID.
     pub fn containers(&self) -> Vec<Container> {
         lock(&self.shared.state).filter_containers(None)
@@ -341,7 +338,8 @@ impl ScriptedEngine {
         lock(&self.shared.script).counts.get(&route).copied().unwrap_or(0)
     }
 
-    /// Returns the number of requests on `route` that are waiting for a response.
+    /// Returns the number of requests to the fake engine's endpoint `route` that are waiting for a
+    /// response.
     pub fn in_flight(&self, route: Route) -> usize {
         lock(&self.shared.script).in_flight.get(&route).copied().unwrap_or(0)
     }
@@ -370,25 +368,28 @@ impl ScriptedEngine {
         });
     }
 
-    /// Returns the number of create, start, kill and remove requests.
+    /// Returns the number of container create, start, kill and remove requests that the fake engine
+    /// has received.
     pub fn count_changes(&self) -> usize {
         let changes = [Route::Create, Route::Start, Route::Kill, Route::Remove];
         changes.into_iter().map(|route| self.count(route)).sum()
     }
 
-    /// Returns all recorded requests in order, each with the name or ID that it refers to.
+    /// Returns all requests that the fake engine has received, in order, each with the name or ID
+    /// of the object that it refers to.
     pub fn requests(&self) -> Vec<(Route, String)> {
         lock(&self.shared.script).requests.clone()
     }
 
-    /// Returns the request counts and the first 20 requests, for assertion messages.
+    /// Returns the fake engine's request counts by endpoint and its first 20 requests, for
+    /// assertion messages.
     pub fn request_summary(&self) -> String {
         let script = lock(&self.shared.script);
         let first: Vec<_> = script.requests.iter().take(20).collect();
         format!("{:?}, starting with {first:?}", script.counts)
     }
 
-    /// Clears the recorded requests and their counts.
+    /// Clears the requests that the fake engine has recorded, and their counts.
     pub fn clear_requests(&self) {
         let mut script = lock(&self.shared.script);
         script.counts.clear();
@@ -415,15 +416,16 @@ impl Shared {
         self.script_changed.notify_all();
     }
 
-    /// Registers a connection, and returns the number to pass to [`Shared::close_connection`].
+    /// Registers a client connection of the fake engine, and returns the number to pass to
+    /// [`Shared::close_connection`].
     fn register_connection(&self, stream: &UnixStream) -> u64 {
         let number = self.last_connection.fetch_add(1, Ordering::AcqRel);
         lock(&self.connections).insert(number, stream.try_clone().unwrap());
         number
     }
 
-    /// Shuts down and unregisters a connection. Otherwise the registered clone of its stream would
-    /// keep it open.
+    /// Shuts down and unregisters a client connection of the fake engine. Otherwise the registered
+    /// clone of its stream would keep it open.
     fn close_connection(&self, number: u64) {
         if let Some(stream) = lock(&self.connections).remove(&number) {
             let _ = stream.shutdown(Shutdown::Both);
@@ -442,13 +444,15 @@ impl Shared {
         let fault = rule.fault.clone();
         drop(script);
         if fault == InjectedFault::NameConflict {
-            // Ignore the error: the create can only fail if the name is already taken.
+            // Ignore the error: creating the conflicting container can only fail if its name is
+            // already taken.
             let _ = lock(&self.state).create(&name, &json!({"Image": IMAGE}));
         }
         Some(fault)
     }
 
-    /// Checks an incoming request against the breakpoint, and returns how to handle it.
+    /// Checks whether an incoming request is the one at which the test asked the fake engine to
+    /// pause, and returns how to handle it.
     fn check_breakpoint(&self, route: Route, object: &str) -> Disposition {
         let mut script = lock(&self.script);
         let disposition = script.breakpoint.on_request();
@@ -458,26 +462,26 @@ impl Shared {
         disposition
     }
 
-    /// Returns true if the engine is paused at a breakpoint.
+    /// Returns true if the fake engine is paused at a request that the test chose.
     fn is_paused(&self) -> bool {
         lock(&self.script).breakpoint == Breakpoint::Hit
     }
 
-    /// Blocks until the test resumes the engine after a breakpoint.
+    /// Blocks until the test resumes the fake engine after pausing it at a chosen request.
     fn wait_for_release(&self) {
         let mut script = lock(&self.script);
         self.script_changed.wait_while(&mut script, |script| script.breakpoint == Breakpoint::Hit);
     }
 
-    /// Blocks until the test changes the injected faults or stops the listener.
+    /// Blocks until the test changes the fake engine's injected faults or stops its listener.
     fn wait_for_script_change(&self) {
         let mut script = lock(&self.script);
         let revision = script.revision;
         self.script_changed.wait_while(&mut script, |script| script.revision == revision);
     }
 
-    /// Blocks until `time` has passed, or the test changes the injected faults or stops the
-    /// listener.
+    /// Blocks until `time` has passed, or the test changes the fake engine's injected faults or
+    /// stops its listener.
     fn wait_for_script_change_timeout(&self, time: Duration) {
         let mut script = lock(&self.script);
         let revision = script.revision;

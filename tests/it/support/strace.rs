@@ -50,13 +50,13 @@ impl Strace {
         strace
     }
 
-    /// Returns the trace written so far.
+    /// Returns the strace output written so far.
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap()).into_owned()
     }
 
-    /// Returns how many of the system calls in the comma-separated `names` have been entered so
-    /// far.
+    /// Returns how many of the system calls in the comma-separated `names` the traced process has
+    /// entered so far.
     pub fn count(&self, names: &str) -> usize {
         let is_call_entry = |line: &str| {
             let call = line.split_once(' ').map_or("", |(_, call)| call.trim_start());
@@ -65,7 +65,7 @@ impl Strace {
         self.log().lines().filter(|line| is_call_entry(line)).count()
     }
 
-    /// Detaches from the process and returns the complete trace.
+    /// Detaches strace from the process and returns the complete trace.
     pub fn detach(self) -> String {
         let log = self.log.clone();
         drop(self);

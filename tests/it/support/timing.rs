@@ -1,8 +1,9 @@
-//! Shortened periods for agents under test, and the real-time mode that turns them off.
+//! Shortened intervals and timeouts for agents under test, and the real-time mode that turns the
+//! shortening off.
 //!
 //! A test shortens only the periods that it has to wait for, and sets a period that it must act
-//! within to [`NEVER`]. `scripts/test.sh --full` sets `BARGEE_TEST_REAL_TIME`, which keeps the real
-//! periods and also checks the promised upper bounds on wall time.
+//! within to [`NEVER`]. `scripts/test.sh --full` sets `BARGEE_TEST_REAL_TIME`, which keeps the
+//! production values and also checks the promised upper bounds on wall time.
 
 use std::env;
 use std::time::Duration;
@@ -11,23 +12,23 @@ use bargee::domain::time::Millis;
 use bargee::domain::timing::Timing;
 use bargee::testkit::timing::without_shortened_periods;
 
-/// A period for which a test waits.
+/// A short value for an agent interval or timeout that a test has to wait for.
 pub const SHORT: Millis = Millis(500);
 
-/// A period that does not elapse during a test.
+/// A value for an agent interval or timeout that is too long to elapse during a test.
 pub const NEVER: Millis = Millis::seconds(3_600);
 
 fn is_real_time() -> bool {
     env::var_os("BARGEE_TEST_REAL_TIME").is_some()
 }
 
-/// Returns the periods that an agent runs with when its test asks for `requested`.
+/// Returns the intervals and timeouts that an agent runs with when its test asks for `requested`.
 pub fn effective(requested: Timing) -> Timing {
     if is_real_time() { without_shortened_periods(requested) } else { requested }
 }
 
-/// Asserts an upper bound on wall time, in real-time mode only: a loaded machine can exceed any
-/// bound, and the default tier must pass there too.
+/// Asserts an upper bound on wall time, but only if `BARGEE_TEST_REAL_TIME` is set: a loaded
+/// machine can exceed any bound, and the default test run must pass there too.
 #[track_caller]
 pub fn assert_within(what: &str, took: Duration, limit: Duration) {
     assert!(took < limit || !is_real_time(), "{what} took {took:?}; the limit is {limit:?}");

@@ -64,8 +64,9 @@ impl World {
         ))
     }
 
-    /// Returns true if the container is in no record, because the store was failing when it was
-    /// created, and a container list has omitted it. The agent may then have created a replacement.
+    /// Returns true if the container is in no stored workload record, because the store was failing
+    /// when it was created, and a container list has omitted it. The agent may then have created a
+    /// replacement.
     fn is_hidden_from_agent(&self, container: &FakeContainer) -> bool {
         let record = container.owner().and_then(|uid| self.store.durable.records.get(uid));
         let recorded = record.is_some_and(|record| {
@@ -126,10 +127,11 @@ impl World {
         (!kept && !is_current_manifest).then_some(violation)
     }
 
-    /// Records the containers whose history the agent cannot know: those that an earlier agent had
-    /// in flight, those created while the store was failing, and those that came back with a
-    /// swapped data root. If `trust_records` is false, because the agent was not waiting for that
-    /// data root, this applies to every container.
+    /// Records the containers whose history the agent cannot know: those that an earlier agent
+    /// process was still creating or removing, those created while the store was failing, and those
+    /// that reappeared when the engine's data root directory was swapped back. If `trust_records`
+    /// is false, because the agent was not waiting for that directory, this applies to every
+    /// container.
     pub fn mark_unknown_history(&mut self, trust_records: bool) {
         let entries = self.store.durable.entries.values();
         let in_flight = entries.filter_map(|entry| entry.intent.container_name());
@@ -182,9 +184,10 @@ impl World {
                 .model
                 .all()
                 .any(|m| is_duplicate(m) && ran_recently(m) && started_externally(m));
-        // Two cases are exempt. If a list omitted the container, the agent may have created a
-        // duplicate and kept that one. And a container that was in no record may be removed no
-        // matter how long it ran before the agent found it.
+        // Removing a working container is allowed in two more cases. If a container list omitted
+        // it, the agent may have created a duplicate and kept that one. And a container that was in
+        // no stored workload record may be removed no matter how long it ran before the agent found
+        // it.
         let has_unknown_history = self.checkers.unknown_history.contains(&container.name);
         let was_hidden =
             has_unknown_history || self.engine.omitted_from_list.contains(&container.id);
@@ -203,8 +206,8 @@ impl World {
         ))
     }
 
-    /// Records when the agent first publishes a container's run as running and healthy, and when it
-    /// requests the run's stop.
+    /// Records when the agent's workload status first shows a container as running and healthy, and
+    /// when the agent asks to stop it.
     pub fn track_run(&mut self, effect: &Effect) {
         match effect {
             Effect::Publish(_, Some(status)) if status.state == State::RunningOk => {
@@ -216,7 +219,7 @@ impl World {
                 if let Some(run) = run.filter(|run| run.exit.is_none()) {
                     if run.stop_requested_at.take().is_some() {
                         // The container keeps running although it was signaled to stop, so the
-                        // agent has to observe it for the full stability period again.
+                        // agent must again observe it long enough to count as stable.
                         run.published_at = None;
                     }
                     if has_health_check && status.health != Some(Health::Healthy) {
@@ -235,9 +238,9 @@ impl World {
         }
     }
 
-    /// Resets what the agent is expected to know when it dies. A run that was not yet written to a
-    /// record must be observed for the full stability period again, and a lost process whose exit
-    /// was not recorded must be detected again.
+    /// Resets what the agent is expected to know when it dies. A container run that was not yet
+    /// written to the store must again be observed long enough to count as stable, and a vanished
+    /// process whose exit was not recorded must be detected again.
     pub fn forget_unwritten_runs(&mut self) {
         let records = &self.store.durable.records;
         for (id, run) in &mut self.engine.runs {
@@ -262,9 +265,9 @@ impl World {
         }
     }
 
-    /// Returns true if the agent publishes a journal entry for the container `name`. Such an entry
-    /// was durable at some point, although an operator's drop with an unknown commit result may
-    /// have deleted it since.
+    /// Returns true if the agent reports a journal entry for the container `name`. Such an entry
+    /// was durable at some point, although it may have been deleted since, by an operator's request
+    /// to drop it whose store commit had an unknown result.
     fn publishes_entry_for(&self, name: &str) -> bool {
         let is_about = |entry: &Arc<Entry>| {
             entry.intent.container_name().is_some_and(|instance| instance.as_str() == name)
@@ -272,8 +275,9 @@ impl World {
         self.agent.as_ref().is_some_and(|agent| agent.journal_entries.values().any(is_about))
     }
 
-    /// Reports a violation if a create, remove or stop is sent before its intent is durable.
-    /// Creates are exempt while the store is failing.
+    /// Reports a violation if the agent sends a container create, remove or stop to the engine
+    /// before it has durably recorded its intent to do so. Creates are exempt while the store is
+    /// failing.
     pub fn check_intent_is_durable(&self, id: OperationId, op: &OperationKind) -> CheckResult {
         match op {
             OperationKind::Create(new) => {

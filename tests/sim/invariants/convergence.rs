@@ -103,9 +103,10 @@ impl World {
             (State::FailedLost, _) => policy == RestartPolicy::Never,
             _ => false,
         };
-        // Usually only the current container's last run is relevant. But on engines that cannot
-        // restart an exited container, a rolled-back workload has no container, and any of its runs
-        // may have been the last of that revision. A run that ended on another data root has no
+        // To explain why a workload is not running, usually only its current container's last run
+        // is relevant. But on engines that cannot restart an exited container, a rolled-back
+        // workload has no container, and any of its runs may have been the last of the restored
+        // version. A run that ended before the engine's data root directory was swapped has no
         // container either. In both cases, consider all runs of the workload.
         let runs = self.engine.runs.iter();
         let is_owned = |id: &ContainerId| self.engine.owners.get(id) == Some(&status.uid);
@@ -165,7 +166,7 @@ impl World {
         container: &FakeContainer,
     ) -> Option<String> {
         let (desired, actual) = (&status.manifest.spec.resources, &container.limits);
-        // While an update is waiting, the container keeps the limits of its old manifest.
+        // While an update is waiting, the container keeps the resource limits of its old manifest.
         let is_current = status.observed_generation == status.generation;
         if is_current && actual.memory_bytes != desired.memory_bytes {
             return Some(format!("has the limits {actual:?} instead of {desired:?}"));
@@ -203,7 +204,7 @@ impl World {
         (actual != expected).then(|| new_violation("directory", text()))
     }
 
-    /// Returns a violation for each container of this store that no workload needs.
+    /// Returns an invariant violation for each of the agent's containers that no workload needs.
     fn check_no_leftovers(&self, agent: &Agent) -> Vec<Violation> {
         let mut known: BTreeSet<_> =
             agent.statuses.values().filter_map(|v| v.container.id.as_ref()).collect();
@@ -212,8 +213,8 @@ impl World {
         let not_running = agent.statuses.values().filter(|status| status.state != State::RunningOk);
         let records = not_running.filter_map(|status| self.store.durable.records.get(&status.uid));
         known.extend(records.filter_map(|record| record.previous.as_ref()?.container.id.as_ref()));
-        // The container of the next revision may already exist while the update waits for
-        // dependencies.
+        // The container for the workload's new manifest may already exist while the update waits
+        // for dependencies.
         let waiting = agent.statuses.values().filter(|status| self.is_legitimately_blocked(status));
         let records = waiting.filter_map(|status| self.store.durable.records.get(&status.uid));
         known.extend(records.filter_map(|record| record.next.as_ref()?.id.as_ref()));

@@ -40,12 +40,12 @@ pub struct OrderChecker {
     /// Workloads whose forced removal may or may not have been stored, because the request failed
     /// or the agent died.
     maybe_forced: BTreeSet<Uid>,
-    /// Containers that the current reconciler step starts. `stops` holds the running containers
-    /// that it signals.
+    /// The containers that the current reconciler step starts. The `stops` field holds the running
+    /// containers that the step signals.
     starts: Vec<ContainerId>,
     stops: Vec<ContainerId>,
-    /// The last published generation of each workload. `generation_changed` says whether one
-    /// changed in the current reconciler step.
+    /// The generation that the agent last reported for each workload. The `generation_changed`
+    /// field says whether one changed in the current reconciler step.
     generations: BTreeMap<Uid, u64>,
     generation_changed: bool,
 }
@@ -60,7 +60,8 @@ impl OrderChecker {
     pub fn on_rejection(&mut self, request: &Request) {
         if let Request::Action(WorkloadAction::RemoveNow, uid) = request {
             self.forced.remove(uid);
-            // The forced removal may have been stored even though the request was rejected.
+            // The agent may have stored the workload's forced removal even though it rejected the
+            // request.
             self.maybe_forced.insert(uid.clone());
         }
     }
@@ -163,8 +164,8 @@ impl World {
         }
     }
 
-    /// Checks the starts and stops of a reconciler step against the dependencies, after all its
-    /// status changes have been published.
+    /// Checks the container starts and stops of a reconciler step against the workloads'
+    /// dependencies, after all of the step's status changes have been published.
     pub fn after_effects(&mut self) {
         if !self.checkers.order.enabled {
             return;
@@ -191,8 +192,6 @@ impl World {
             }
         }
     }
-
-    // --- starts --------------------------------------------------------------------------------
 
     /// Marks each waiting workload whose dependency conditions now hold as allowed to start.
     fn admit_ready_workloads(&mut self) {
@@ -247,7 +246,8 @@ impl World {
             && (failed_without_running || runs.any(|(_, run)| met_condition(run)))
     }
 
-    /// Returns the status of the workload with this key, ignoring one that is being removed.
+    /// Returns the status of the workload with this application and name, ignoring one that is
+    /// being removed.
     fn status_by_key(&self, key: &WorkloadKey) -> Option<&WorkloadStatus> {
         let mut statuses = self.agent.as_ref()?.statuses.values();
         let status = statuses.find(|v| v.manifest.key == *key && v.desired != Desired::Deleted);
@@ -282,7 +282,8 @@ impl World {
         let container = self.engine.model.find(id.as_str())?;
         let status = self.agent.as_ref()?.statuses.get(container.owner()?)?;
         let admitted = self.checkers.order.is_admitted(status, self.now);
-        // The previous revision may be started while the new one waits for its dependencies.
+        // The container of the workload's previous manifest may be started while the update waits
+        // for its dependencies.
         let is_old = container.labels.as_ref()?.spec_hash != spec_hash(&status.manifest);
         (status.desired == Desired::Running && !admitted && !is_old).then(|| {
             let dependencies = &status.manifest.spec.depends_on;
@@ -293,8 +294,6 @@ impl World {
             )
         })
     }
-
-    // --- stops ---------------------------------------------------------------------------------
 
     /// Records the stop of container `id` if its cause is the update of a dependency.
     fn track_stop_for_update(&mut self, id: &ContainerId) {
@@ -314,16 +313,16 @@ impl World {
         }
     }
 
-    /// Describes the violation if container `id` is stopped for a removal or drain while a
-    /// dependent is still running.
+    /// Describes the violation if container `id` is stopped, for its workload's removal or the
+    /// agent's shutdown, while a dependent is still running.
     fn find_premature_stop(&self, id: &ContainerId) -> Option<String> {
         let container = self.engine.model.find(id.as_str())?;
         let agent = self.agent.as_ref()?;
         let status = agent.statuses.get(container.owner()?)?;
         let key = &status.manifest.key;
         if status.container.id.as_ref() != Some(id) {
-            // This is an extra container, not the workload's current one, so no dependent relies on
-            // it.
+            // A container that is not the workload's current one may be stopped at any time,
+            // because no dependent relies on it.
             return None;
         }
         let may_stop =
@@ -336,15 +335,15 @@ impl World {
             dependency
                 .is_some_and(|dependency| agent.draining || dependency.condition.requires_running())
         });
-        // An apply that was in flight when the drain began may change the dependency order, so skip
-        // dependents with a pending update.
+        // An apply that was in flight when the agent began stopping all workloads for its shutdown
+        // may change the dependency order, so skip dependents with a pending update.
         let is_new = |other: &WorkloadStatus| agent.draining && has_pending_update(other);
         let other = others.find(|other| self.keeps_running(other) && !is_new(other))?;
         Some(format!("{} was stopped before its dependent {}", container.name, other.manifest.key))
     }
 
-    /// Returns true if the workload is running, is published as running, and has not been signaled
-    /// to stop.
+    /// Returns true if the workload is running, is reported as running by the agent, and has not
+    /// been signaled to stop.
     fn keeps_running(&self, status: &WorkloadStatus) -> bool {
         let run = status.container.id.as_ref().and_then(|id| self.engine.runs.get(id));
         let is_unsignaled =
@@ -352,13 +351,11 @@ impl World {
         status.state == State::RunningOk && is_unsignaled
     }
 
-    // --- cycles ---
-
     /// Describes a dependency cycle among the published workloads, if there is one.
     fn find_cycle(&self) -> Option<String> {
         let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
-        // Skip unacknowledged manifests: an apply that was reported as failed may take effect after
-        // a crash, regardless of what was applied since.
+        // Leave unacknowledged manifests out of the dependency cycle check: an apply that was
+        // reported as failed may take effect after a crash, regardless of what was applied since.
         let is_unconfirmed =
             |status: &WorkloadStatus| self.checkers.durability.is_unconfirmed(status);
         let statuses =

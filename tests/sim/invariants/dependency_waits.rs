@@ -22,9 +22,9 @@ impl World {
         }
     }
 
-    /// Returns true if dependencies explain why a workload is not running again after a drain or
-    /// reboot. Either one of its dependencies has not come back, or it was pending removal and its
-    /// dependents have not.
+    /// Returns true if dependencies explain why a workload is not running again after a reboot, or
+    /// after the agent stopped all workloads to shut down. Either one of its dependencies has not
+    /// come back, or it was pending removal and its dependents have not.
     pub fn is_blocked_after_restart(&self, uid: &Uid) -> bool {
         let status = self.agent.as_ref().and_then(|agent| agent.statuses.get(uid));
         self.checkers.order.enabled
@@ -52,7 +52,7 @@ impl World {
     }
 
     /// Returns true if the workload's removal has to wait: a running dependent needs it, the
-    /// removal is not forced, and no other workload has the same key.
+    /// removal is not forced, and no other workload has the same application and name.
     fn removal_is_blocked(&self, status: &WorkloadStatus) -> bool {
         let key = &status.manifest.key;
         let mut statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
@@ -72,8 +72,8 @@ impl World {
         self.update_is_blocked_within(status, 9)
     }
 
-    /// Implements [`World::update_is_blocked`] with a recursion limit of `depth`, which must exceed
-    /// the number of workload keys.
+    /// Returns true if the workload's update has to wait for other workloads, following
+    /// dependencies at most `depth` levels deep. `depth` must exceed the number of workloads.
     fn update_is_blocked_within(&self, status: &WorkloadStatus, depth: u32) -> bool {
         let dependencies = status.manifest.spec.depends_on.iter();
         let mut coupled =

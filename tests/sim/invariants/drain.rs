@@ -1,5 +1,6 @@
-//! Invariants for draining: the agent starts nothing once a drain has begun, and the next agent
-//! restarts the drained workloads without increasing their restart counts.
+//! Invariants for a drain, in which the agent stops all workloads before it exits: the agent starts
+//! nothing once a drain has begun, and the next agent restarts those workloads without increasing
+//! their restart counts.
 
 use bargee::domain::ids::Uid;
 use bargee::domain::protocol::{Effect, OperationKind};
@@ -8,8 +9,8 @@ use bargee::domain::status::State;
 use super::containers::is_ours;
 use crate::world::World;
 
-/// Reports a violation if an effect of a draining agent pulls an image, or creates or starts a
-/// container.
+/// Reports a violation if the agent pulls an image, or creates or starts a container, while it is
+/// stopping all workloads to shut down.
 pub fn check_starts_nothing(effect: &Effect) -> Option<(&'static str, String)> {
     let starts_something = match effect {
         Effect::Run(operation) => {
@@ -23,12 +24,12 @@ pub fn check_starts_nothing(effect: &Effect) -> Option<(&'static str, String)> {
     })
 }
 
-/// Long enough for the agent to start all workloads again.
+/// How long the simulator waits for a restarted agent to start all workloads again.
 const PAUSE_MS: u64 = 120_000;
 
 impl World {
-    /// Drains the agent without injected faults, starts a new one, and checks that the workloads
-    /// run again with the same restart counts.
+    /// Makes the agent stop all workloads and exit, without injected faults. Then starts a new
+    /// agent, and checks that the workloads run again with the same restart counts.
     pub fn check_drain(&mut self) {
         self.trace_line(|| "=== draining the agent".to_owned());
         let before = self.restart_counts();
@@ -42,8 +43,8 @@ impl World {
         self.start_agent();
         self.advance(PAUSE_MS);
         let after = self.restart_counts();
-        // A workload may still be waiting for its dependencies, and a job may have finished in the
-        // meantime.
+        // After the agent restarts, a workload need not be running again: it may still be waiting
+        // for its dependencies, or be a job that has finished in the meantime.
         let is_exempt = |uid: &Uid| self.is_blocked_after_restart(uid) || self.has_succeeded(uid);
         if before.iter().any(|item| !after.contains(item) && !is_exempt(&item.0)) {
             self.report_violation(
@@ -56,7 +57,7 @@ impl World {
         }
     }
 
-    /// Returns true if the workload is published as succeeded.
+    /// Returns true if the agent reports the workload as succeeded.
     fn has_succeeded(&self, uid: &Uid) -> bool {
         let status = self.agent.as_ref().and_then(|agent| agent.statuses.get(uid));
         status.is_some_and(|status| status.state == State::SucceededOk)

@@ -26,11 +26,13 @@ pub struct DurabilityChecker {
 struct Expectation {
     key: WorkloadKey,
     source: Source,
-    /// The generation and manifest that were acknowledged last.
+    /// The workload's generation and manifest that the agent acknowledged last.
     acknowledged: Option<(u64, Arc<WorkloadManifest>)>,
-    /// Manifests that were applied since the last acknowledged one, without a clear result.
+    /// The workload's manifests that were applied since the last acknowledged one, and that the
+    /// agent may or may not have stored.
     unconfirmed: Vec<Arc<WorkloadManifest>>,
-    /// The possible desired states. There is only one if the last request was acknowledged.
+    /// The workload's possible desired states. There is only one if the last request was
+    /// acknowledged.
     desired: Vec<Desired>,
 }
 
@@ -41,7 +43,7 @@ impl DurabilityChecker {
     /// Returns the workload's desired state, or `None` if it is uncertain.
     pub fn desired(&self, uid: &Uid) -> Option<Desired> {
         let expectation = self.by_uid.get(uid)?;
-        // A pending request may already have taken effect.
+        // A request that has no response yet may already have changed the workload's desired state.
         let is_about = |request: &Request| match request {
             Request::Action(action, target) => {
                 target == uid && desired_state_after(action).is_some()
@@ -56,14 +58,14 @@ impl DurabilityChecker {
         }
     }
 
-    /// Returns true if the workload's published manifest comes from an apply that was never
-    /// acknowledged.
+    /// Returns true if the manifest in the workload's status comes from an apply request that the
+    /// agent never acknowledged.
     pub fn is_unconfirmed(&self, status: &WorkloadStatus) -> bool {
         let expectation = self.by_uid.get(&status.uid);
         expectation.is_some_and(|expectation| expectation.unconfirmed.contains(&status.manifest))
     }
 
-    /// Returns the request with this ID if it has no response yet.
+    /// Returns the API request with this ID if it has no response yet.
     pub fn pending_request(&self, request_id: RequestId) -> Option<&Request> {
         self.pending.get(&request_id)
     }
@@ -75,8 +77,8 @@ impl DurabilityChecker {
             _ => false,
         };
         for status in statuses.values().filter(is_affected) {
-            // A workload from the manifests directory was never acknowledged to a client, so it has
-            // no expectation yet.
+            // A workload from the manifests directory was never acknowledged to a client, so the
+            // checker has no expected state for it yet.
             self.by_uid.entry(status.uid.clone()).or_insert_with(|| Expectation {
                 key: status.manifest.key.clone(),
                 source: status.source,
@@ -119,8 +121,8 @@ impl DurabilityChecker {
             {
                 return self.on_cascade_accepted(desired_state_after(&action)?, &uid, statuses);
             }
-            // If the target of a cascade is already gone, the status no longer shows which
-            // dependents were included, so treat the result as unknown.
+            // If the workload targeted by a cascading stop or removal is already gone, the status
+            // no longer shows which dependents were included, so treat the result as unknown.
             (request @ Request::Cascade(..), Response::Accepted(_))
             | (request, Response::Rejected(Rejection::Store(_))) => {
                 self.on_unknown_result(&request)
@@ -130,8 +132,8 @@ impl DurabilityChecker {
         None
     }
 
-    /// Handles an accepted cascading request: checks that running dependents were included, and
-    /// expects the new desired state for all that were.
+    /// Handles an accepted stop or removal that cascades to dependents: checks that running
+    /// dependents were included, and expects the new desired state for all that were.
     fn on_cascade_accepted(
         &mut self,
         desired: Desired,
@@ -154,7 +156,8 @@ impl DurabilityChecker {
                 if !dependency.is_some_and(|dependency| dependency.condition.requires_running()) {
                     continue;
                 }
-                // A cascade does not change dependents that have already stopped or failed.
+                // A stop or removal that cascades to dependents does not change those that have
+                // already stopped or failed.
                 let is_done = matches!(
                     other.runtime_state,
                     RuntimeState::Stopped | RuntimeState::Failed | RuntimeState::StuckInRestart
@@ -166,8 +169,9 @@ impl DurabilityChecker {
                     );
                     return Some(("responses", text));
                 }
-                // Also follow dependents that are being removed: a removal that waits for its own
-                // dependents also waits for those included in the cascade.
+                // Also follow the cascading request through dependents that are already being
+                // removed: such a removal waits for its own dependents, including those that the
+                // request affects.
                 if [desired, Desired::Deleted].contains(&other.desired) {
                     stack.push(other);
                 }
@@ -211,8 +215,8 @@ impl DurabilityChecker {
             let Some(expectation) = self.by_uid.get_mut(&item.uid) else { continue };
             expectation.acknowledged = acknowledged;
             if item.change == Change::Unchanged {
-                // An unchanged manifest causes no write, so earlier unconfirmed manifests remain
-                // possible.
+                // Applying an unchanged manifest causes no store write, so the manifest of an
+                // earlier, unacknowledged apply may still be the stored one.
                 continue;
             }
             expectation.unconfirmed.clear();
@@ -247,8 +251,8 @@ impl DurabilityChecker {
         ))
     }
 
-    /// Handles a request whose result is unknown, by accepting both the old and the new state from
-    /// now on.
+    /// Handles an API request whose result is unknown, by accepting both the old and the new state
+    /// of the affected workloads from now on.
     fn on_unknown_result(&mut self, request: &Request) {
         match request {
             Request::Apply(apply) => {
@@ -318,7 +322,8 @@ impl DurabilityChecker {
         }
     }
 
-    /// Returns the first acknowledged change that the published statuses contradict.
+    /// Returns the first change that the agent acknowledged to a client but that its workload
+    /// statuses contradict.
     pub fn find_violation(&self, statuses: &Statuses) -> CheckResult {
         self.by_uid.iter().find_map(|(uid, expectation)| {
             let text = expectation.find_violation(statuses.get(uid).map(|status| &**status))?;

@@ -1,5 +1,6 @@
 //! Invariants for health checks: an unhealthy container is restarted, and the restart counted, if
-//! its manifest says so. If the check only reports, the container keeps running.
+//! its manifest says so. If the manifest only asks to report the failure, the container keeps
+//! running.
 
 use bargee::domain::ids::{ContainerId, Uid};
 use bargee::domain::runtime::Health;
@@ -9,7 +10,8 @@ use bargee::domain::status::State;
 use super::dependency_order::is_up_to_date;
 use crate::world::World;
 
-/// Longer than the maximum restart backoff.
+/// How long the simulator waits for the agent to react to a health change. It exceeds the maximum
+/// restart backoff.
 const PAUSE_MS: u64 = 400_000;
 
 /// A running workload with a health check, captured before it is made unhealthy.

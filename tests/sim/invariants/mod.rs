@@ -23,10 +23,10 @@ mod requests;
 
 use super::world::World;
 
-/// A broken invariant.
+/// A violation of one of the simulator's invariants.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// The name of the check that failed.
+    /// The name of the invariant check that failed.
     pub checker: &'static str,
     pub text: String,
 }
@@ -45,18 +45,19 @@ pub struct Checkers {
     published: published_status::StatusChecker,
     pub quiesce: quiesce::QuiesceChecker,
     pub order: dependency_order::OrderChecker,
-    /// The number of commits since the idle check last reset the counters. The next two fields
-    /// count engine operations and container lists.
+    /// The number of store commits since the simulator began checking that the agent is idle. The
+    /// `operations` and `lists` fields count engine operations and container lists in the same way.
     pub commits: u64,
     pub operations: u64,
     pub lists: u64,
     /// True if a network could not be removed for a legitimate reason, so leftover networks are not
     /// a violation.
     pub network_leak_allowed: bool,
-    /// Names of containers that an agent had to rediscover, so it does not know how they behaved
-    /// before.
+    /// Names of the containers that an agent found on the engine without a reliable stored record,
+    /// so it does not know how they behaved before.
     unknown_history: BTreeSet<String>,
-    /// Names of containers whose journal entries an operator dropped.
+    /// Names of the containers whose entries an operator dropped from the agent's journal of
+    /// pending operations.
     pub dropped_entries: BTreeSet<String>,
 }
 
@@ -88,7 +89,7 @@ impl Checkers {
 }
 
 impl World {
-    /// Checks an effect of the reconciler before it is executed.
+    /// Checks an effect of the reconciler against the invariants before it is executed.
     pub fn check_effect(&mut self, effect: &Effect) {
         self.track_order(effect);
         self.track_run(effect);
@@ -149,7 +150,7 @@ impl World {
         self.checkers.durability.on_response(request_id, response, statuses)
     }
 
-    /// Checks an engine operation at the moment the agent sends it.
+    /// Checks an engine operation against the invariants at the moment the agent sends it.
     pub fn check_sent_operation(&mut self, id: OperationId, op: &OperationKind) {
         let violation =
             self.check_intent_is_durable(id, op).or_else(|| self.check_target_is_ours(op));

@@ -1,5 +1,6 @@
-//! Invariants on the published status: a generation never decreases, even across a power cut; a
-//! transition matches the state published before it; and a finished task stays finished.
+//! Invariants on the status that the agent reports: a workload's generation never decreases, even
+//! across a power cut; a state transition event matches the state reported before it; and a
+//! finished task stays finished.
 
 use std::collections::BTreeMap;
 
@@ -80,7 +81,8 @@ impl StatusChecker {
             .then(|| ("tasks", format!("{id:?} was dropped while in state {last:?}")))
     }
 
-    /// Returns the tasks that have not finished.
+    /// Returns the tasks, which track user requests such as a stop, that the agent has not reported
+    /// as finished.
     pub fn open_tasks(&self) -> Vec<TaskId> {
         self.tasks.iter().filter(|(_, state)| !is_finished(**state)).map(|(id, _)| *id).collect()
     }

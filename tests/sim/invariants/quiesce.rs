@@ -1,22 +1,22 @@
-//! Invariant: while an acknowledged quiesce is in effect, the agent sends only read-only calls to
-//! the engine. Operations that were already in flight may finish.
+//! Invariant: while an acknowledged pause of reconciliation (quiesce) is in effect, the agent sends
+//! only read-only calls to the engine. Operations that were already in flight may finish.
 
 use std::collections::BTreeMap;
 
 use bargee::domain::ids::RequestId;
 use bargee::domain::protocol::{Effect, OperationKind, Request, Response};
 
-/// Tracks the quiesce period that the agent has acknowledged to clients. Times are in simulated
-/// milliseconds.
+/// Tracks the pause of reconciliation (quiesce) that the agent has acknowledged to clients. Times
+/// are in simulated milliseconds.
 #[derive(Debug, Default)]
 pub struct QuiesceChecker {
     /// The time until which reconciliation is certainly paused.
     until: Option<u64>,
-    /// Quiesce and resume requests without a response yet, each with the end time that it would
-    /// set.
+    /// Requests to pause or resume reconciliation that have no response yet, each with the end time
+    /// of the pause that it would set.
     pending: BTreeMap<RequestId, Option<u64>>,
-    /// True if a rejected quiesce request may still have stored a different end time than the
-    /// acknowledged one.
+    /// True if a rejected request to pause reconciliation may still have stored a different end
+    /// time than the acknowledged one.
     unconfirmed: bool,
 }
 
@@ -35,15 +35,15 @@ impl QuiesceChecker {
         let Some(until) = self.pending.remove(&request_id) else { return };
         match response {
             Response::Done(_) => self.until = until,
-            // A resume request failed: the agent may resume anyway, and in any case is not paused
-            // for longer than before.
+            // A request to resume reconciliation failed: the agent may resume anyway, and in any
+            // case is not paused for longer than before.
             _ if until.is_none() => self.until = None,
             _ => self.unconfirmed = true,
         }
     }
 
-    /// Handles the agent's exit. The next agent uses the stored end time, which is unknown if a
-    /// request was pending or had failed.
+    /// Handles the agent's exit. The next agent pauses reconciliation until the stored end time,
+    /// which is unknown if a pause or resume request was pending or had failed.
     pub fn on_agent_exit(&mut self) {
         if self.unconfirmed || !self.pending.is_empty() {
             self.until = None;
@@ -52,7 +52,7 @@ impl QuiesceChecker {
         self.pending.clear();
     }
 
-    /// Ends the quiesce, which does not survive a reboot.
+    /// Ends the expected pause of reconciliation, because a pause does not survive a reboot.
     pub fn on_reboot(&mut self) {
         self.until = None;
     }
@@ -65,7 +65,7 @@ impl QuiesceChecker {
             Effect::Pull(..) => true,
             _ => false,
         };
-        // A pending request may already have taken effect.
+        // A pause or resume request that has no response yet may already have taken effect.
         let pending_until = self.pending.values().map(|until| until.unwrap_or(0)).min();
         let until = self.until.map(|until| until.min(pending_until.unwrap_or(until)));
         let is_quiesced = until.is_some_and(|until| now < until);

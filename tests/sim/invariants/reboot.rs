@@ -7,11 +7,11 @@ use bargee::domain::status::State;
 
 use crate::world::World;
 
-/// Longer than the crash-loop detection window, so that restarts from before the reboot no longer
-/// count.
+/// How long the simulator waits after a reboot. It exceeds the crash-loop detection window, so that
+/// restarts from before the reboot no longer count.
 const PAUSE_MS: u64 = 660_000;
 
-/// A workload's published status and number of runs before the reboot.
+/// A workload's reported status and number of container runs before a simulated reboot.
 struct BeforeReboot {
     uid: Uid,
     runs: u32,
@@ -36,13 +36,13 @@ impl World {
 
     fn snapshot_before_reboot(&self) -> Vec<BeforeReboot> {
         let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
-        // Skip rolled-back workloads, because their old container cannot be recreated if its
-        // network is gone.
+        // Leave rolled-back workloads out of the reboot check, because their old container cannot
+        // be recreated if its network is gone.
         let not_rolled_back = statuses.filter(|status| status.rollout.failed_update.is_none());
         let all = not_rolled_back.filter_map(|status| {
             status.container.id.as_ref()?;
-            // Skip records without a boot ID: the agent cannot tell that the exit of such a run
-            // happened in an earlier boot.
+            // Skip workloads whose stored record has no boot ID: the agent cannot tell that their
+            // container exited in an earlier boot.
             self.store.durable.records.get(&status.uid)?.runs.boot.as_ref()?;
             Some(BeforeReboot {
                 uid: status.uid.clone(),
@@ -72,8 +72,8 @@ impl World {
             return None;
         }
         let should_run_again = *state == State::RunningOk || *rerun == Rerun::Boot;
-        // A workload that succeeded earlier is not necessarily a job, so it may keep running after
-        // this start.
+        // A workload that had succeeded before the reboot is not necessarily a job, so it may keep
+        // running once it is started again.
         let is_running = should_run_again && published == Some((State::RunningOk, *restarts));
         if !is_running && published != Some((*state, *restarts)) {
             return Some(format!(

@@ -26,7 +26,7 @@ impl RequestChecker {
         self.pending.clear();
     }
 
-    /// Returns the requests that have no response yet.
+    /// Returns the API requests that have no response yet.
     pub fn pending(&self) -> &BTreeSet<RequestId> {
         &self.pending
     }

@@ -10,7 +10,7 @@ fn depends_on(key: u8, condition: Condition) -> TestDependencies {
 }
 
 /// Regression: a workload that was waiting for its first start was started a minute after any
-/// update of its dependency, although the condition was unmet.
+/// update of its dependency, although its dependency condition was unmet.
 #[test]
 fn dependency_update_does_not_start_a_dependent_that_never_ran() {
     let dependent =
@@ -49,8 +49,8 @@ fn retried_update_still_waits_for_dependencies() {
     }
 }
 
-/// Regression: a drain stopped a workload that was pending removal before the dependents for which
-/// it was being kept.
+/// Regression: while stopping all workloads for its shutdown, the agent stopped a workload that was
+/// pending removal before the dependents for which it was being kept.
 #[test]
 fn drain_stops_dependents_before_a_dependency_pending_removal() {
     let other = TestWorkload { key: 4, depends_on: depends_on(3, Condition::Running), ..DEFAULTS };
@@ -69,8 +69,8 @@ fn drain_stops_dependents_before_a_dependency_pending_removal() {
     check_actions(665, Cri, vec![(0, Files(files))]);
 }
 
-/// Regression: the container name reserved for a revision that was waiting for dependencies kept
-/// its journal entry open.
+/// Regression: the agent chose a name for the new container of an update that was waiting for
+/// dependencies, and the journal entry for creating that container stayed open.
 #[test]
 fn waiting_revision_leaves_no_journal_entry() {
     let new = TestWorkload {
@@ -92,8 +92,8 @@ fn waiting_revision_leaves_no_journal_entry() {
     );
 }
 
-/// Regression: a revision crashed before it became stable and was replaced by the next one, which
-/// wrongly inherited its permission to start without waiting for dependencies.
+/// Regression: a workload version crashed before it became stable and was replaced by the next one,
+/// which wrongly inherited its permission to start without waiting for dependencies.
 #[test]
 fn new_revision_does_not_inherit_permission_to_start() {
     let new =
@@ -109,7 +109,7 @@ fn new_revision_does_not_inherit_permission_to_start() {
 }
 
 /// Regression: a workload was stopped for a dependency's update. A minute later it was started with
-/// a new revision whose dependency conditions had never been met.
+/// a new manifest whose dependency conditions had never been met.
 #[test]
 fn wait_timeout_does_not_start_a_new_revision() {
     let workload = |version, condition| TestWorkload {

@@ -14,8 +14,9 @@ fn does_not_keep_inspecting_a_lost_process() {
     }
 }
 
-/// Regression in the checker, not the agent: while the engine reports a container as running, the
-/// agent learns that its process is gone only at the next PID check.
+/// Regression in the simulator's invariant checker, not the agent: while the engine reports a
+/// container as running, the agent learns that its process is gone only at its next periodic check
+/// of the PID.
 #[test]
 fn checker_counts_lost_process_as_running_until_pid_check() {
     check_actions(
@@ -29,8 +30,8 @@ fn checker_counts_lost_process_as_running_until_pid_check() {
     );
 }
 
-/// Regression: a reserved container name and its journal entry were kept forever after the workload
-/// was changed to never restart.
+/// Regression: the name chosen for a container that was never created, and its journal entry, were
+/// kept forever after the workload was changed to never restart.
 #[test]
 fn resolves_reserved_name_when_workload_will_not_restart() {
     let plain = TestWorkload { key: 1, policy: Never, ..DEFAULTS };
@@ -51,8 +52,8 @@ fn resolves_reserved_name_when_workload_will_not_restart() {
     );
 }
 
-/// Regression: a container came back with its data root after its workload had been removed.
-/// Removing that orphan left its network behind.
+/// Regression: a container reappeared when the engine's data root directory was swapped back, after
+/// its workload had been removed. Removing that orphan left its network behind.
 #[test]
 fn removes_network_with_its_last_orphan_container() {
     check_actions(
@@ -67,9 +68,9 @@ fn removes_network_with_its_last_orphan_container() {
     );
 }
 
-/// Regression: an unrecorded container that had been recreated from the previous revision was
-/// mistaken for the update's new container. When the update failed, no manifest was left to roll
-/// back to.
+/// Regression: a container that was missing from the store, and had been recreated from the
+/// workload's previous manifest, was mistaken for the update's new container. When the update
+/// failed, no manifest was left to roll back to.
 #[test]
 fn recreated_old_revision_is_not_mistaken_for_the_update() {
     let unstartable =
@@ -120,9 +121,9 @@ fn detects_lost_process_of_old_container_during_update() {
     );
 }
 
-/// Regression in the checker, not the agent: if one of two duplicate containers was started
-/// externally, the agent may remove either. This also holds if the external one's process is gone
-/// but the agent cannot know that yet.
+/// Regression in the simulator's invariant checker, not the agent: if one of two duplicate
+/// containers was started externally, the agent may remove either. This also holds if the external
+/// one's process is gone but the agent cannot know that yet.
 #[test]
 fn checker_allows_keeping_external_duplicate_until_pid_check() {
     let other = TestWorkload { key: 0, pull: EachTime, needs_disk: true, ..DEFAULTS };
@@ -142,8 +143,8 @@ fn checker_allows_keeping_external_duplicate_until_pid_check() {
     );
 }
 
-/// Regression: stopping a workload while its container was being created left a sandbox and its
-/// journal entry behind.
+/// Regression: stopping a workload while its container was being created left a CRI pod sandbox and
+/// its journal entry behind.
 #[test]
 fn removes_partially_created_container_of_stopped_workload() {
     check_actions(
@@ -172,8 +173,8 @@ fn removes_partially_created_container_of_stopped_workload() {
     );
 }
 
-/// Regression: a container created while the store was failing replaced a revision that had never
-/// run. The agent rolled back to that revision, the engine rejected it five times, and those
+/// Regression: a container created while the store was failing replaced a workload version that had
+/// never run. The agent rolled back to that version, the engine rejected it five times, and those
 /// rejections were counted against the retry of the update.
 #[test]
 fn does_not_roll_back_to_a_revision_that_never_ran() {

@@ -35,7 +35,7 @@ pub fn configured_path(config: &Config) -> ManifestDirPath {
 #[derive(Debug)]
 pub struct Watcher {
     next_directory: Sender<(ManifestDirPath, DirectoryWatch)>,
-    /// Dropping this pipe end stops the watch on the current directory.
+    /// Dropping this pipe end stops the watch on the current manifests directory.
     _stop: PipeWriter,
 }
 
@@ -62,14 +62,14 @@ impl Watcher {
 /// Starts the thread that watches the manifests directory named in `config`.
 pub fn start(context: &AgentContext, config: &Config) -> io::Result<(Watcher, JoinHandle<()>)> {
     let PreparedWatch(location, watch, stop) = Watcher::prepare(config)?;
-    // The channel is unbounded because each reload may add an entry while a scan of the directory
-    // hangs.
+    // The channel of manifests directories to watch next is unbounded, because each configuration
+    // reload may add one while a directory scan hangs.
     let (next_directory, next_directories) = unbounded::<(ManifestDirPath, DirectoryWatch)>();
     let thread = context.spawn("manifest-watch", move |context| {
         watch_directory(&context, &location, watch);
         for (location, watch) in next_directories {
-            // Announce the new directory from this thread, so that no scan of the old directory can
-            // arrive after the announcement.
+            // Tell the reconciler about the new manifests directory from the watcher thread, so
+            // that no scan of the old directory can arrive after that message.
             context.send(Event::DirectoryMoved(location.clone()));
             watch_directory(&context, &location, watch);
         }
@@ -100,8 +100,9 @@ fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch
     }
 }
 
-/// Returns the scan to send and remembers it in `last_sent`, or returns `None` if nothing changed.
-/// The scan has one UID from `new_uid` per workload, in case that workload is new.
+/// Returns the manifests directory scan to send to the reconciler and remembers it in `last_sent`,
+/// or returns `None` if nothing changed. The scan has one UID from `new_uid` per workload, in case
+/// that workload is new.
 fn scan_to_send(
     result: ScanResult,
     last_sent: &mut Option<ScanResult>,

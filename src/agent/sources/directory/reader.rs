@@ -38,8 +38,8 @@ pub struct Reader {
     /// The time of the latest write to each file that is still open for writing, in milliseconds on
     /// the boot clock.
     writing: BTreeMap<String, u64>,
-    /// True if, as of the last scan, the kernel reports every change in the directory, so that
-    /// frequent polling is unnecessary.
+    /// True if, as of the last scan, the kernel reports every change in the manifests directory, so
+    /// that frequent polling is unnecessary.
     notifications_reliable: bool,
 }
 
@@ -47,20 +47,21 @@ pub struct Reader {
 #[derive(Debug)]
 struct TrackedFile {
     fingerprint: Fingerprint,
-    /// When the file last changed, in milliseconds on the boot clock.
+    /// When the manifest file last changed, in milliseconds on the boot clock.
     changed_at_ms: u64,
-    /// The result of parsing the file, or `None` if it has not been read yet.
+    /// The result of parsing the manifest file, or `None` if it has not been read yet.
     content: Option<FileState>,
 }
 
 /// The file metadata that is compared to detect that a file has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fingerprint {
-    /// The file's device, inode and size, then its ctime and mtime in seconds and nanoseconds.
+    /// A manifest file's device, inode and size, then its ctime and mtime in seconds and
+    /// nanoseconds.
     File([u64; 3], [i64; 4]),
-    /// The file's metadata could not be read.
+    /// The manifest file's metadata could not be read.
     Unknown(ErrorKind),
-    /// The file no longer exists.
+    /// A manifest file found by an earlier directory scan no longer exists.
     Deleted,
 }
 
@@ -72,7 +73,7 @@ impl Fingerprint {
 }
 
 impl Reader {
-    /// Creates a reader for the directory at `path`, without scanning it.
+    /// Creates a reader for the manifests directory at `path`, without scanning it.
     pub fn new(path: &Path, parser: ManifestParser) -> Self {
         Self {
             path: path.to_owned(),
@@ -107,8 +108,8 @@ impl Reader {
         }
     }
 
-    /// Returns the earliest time at which a recently changed file will have been unchanged long
-    /// enough to be read, or `None` if all files have been read.
+    /// Returns the earliest time at which a recently changed manifest file will have been unchanged
+    /// long enough to be read, or `None` if all files have been read.
     pub fn next_debounce_deadline(&self, now: u64) -> Option<u64> {
         let unread = self.files.iter().filter(|(_, tracked)| tracked.content.is_none());
         let times = unread.map(|(name, tracked)| match self.writing.get(name) {
@@ -118,7 +119,8 @@ impl Reader {
         times.min().map(|at| at.max(now + 1))
     }
 
-    /// Returns how many milliseconds to wait between scans when no change notification arrives.
+    /// Returns how many milliseconds to wait between scans of the manifests directory when no
+    /// change notification arrives.
     pub fn poll_interval_ms(&self) -> u64 {
         if self.notifications_reliable {
             MANIFEST_WATCHED_POLL_INTERVAL_MS
@@ -133,11 +135,13 @@ impl Reader {
         let mut opened = open::directory(&self.path);
         if opened.is_err() {
             self.watch_nearest_ancestor(watch);
-            // The directory may have been created just before the watch on its ancestor was set up.
+            // Open the manifests directory again: it may have been created just before the watch on
+            // its ancestor was set up.
             opened = open::directory(&self.path);
         }
         let found = opened.and_then(|directory| {
-            // Start watching before listing the files, so that no change is missed in between.
+            // Start watching the manifests directory before listing its files, so that no change is
+            // missed in between.
             watch.watch(&directory);
             let source = mount::source(&directory).unwrap_or_default();
             self.notifications_reliable =
@@ -161,7 +165,8 @@ impl Reader {
     fn watch_nearest_ancestor(&mut self, watch: &mut DirectoryWatch) {
         self.notifications_reliable = false;
         let innermost = || self.path.ancestors().skip(1).find(|path| path.is_dir());
-        // Repeat if a deeper directory was created before the watch on its parent was set up.
+        // Repeat the search for the manifests directory's nearest existing ancestor if a deeper one
+        // was created before the watch was set up.
         for _ in self.path.ancestors() {
             let found = innermost();
             let Some(outer) = found.and_then(|path| open::directory(path).ok()) else {
@@ -170,8 +175,8 @@ impl Reader {
             watch.watch_for_new_entries(&outer);
             if found == innermost() {
                 let source = mount::source(&outer).unwrap_or_default();
-                // A path that exists but cannot be opened may become readable without a
-                // notification, so it has to be polled.
+                // A manifests directory that exists but cannot be opened may become readable
+                // without a change notification, so it has to be polled.
                 let is_missing = fs::symlink_metadata(&self.path).is_err();
                 self.notifications_reliable =
                     is_missing && watch.is_watching() && mount::reports_all_changes(&source);
@@ -230,8 +235,9 @@ impl Reader {
         Ok(DirectoryListing { mount, files: files.collect(), ignored })
     }
 
-    /// Updates the cached file states from the current fingerprints. Deletions are debounced too,
-    /// because the file may be about to reappear, possibly under another name.
+    /// Updates the cached state of each manifest file from its current metadata. Deletions are
+    /// debounced like other changes, because the file may be about to reappear, possibly under
+    /// another name.
     fn update_fingerprints(&mut self, mut fingerprints: BTreeMap<String, Fingerprint>, now: u64) {
         for name in self.files.keys() {
             fingerprints.entry(name.clone()).or_insert(Fingerprint::Deleted);
@@ -269,7 +275,8 @@ impl Reader {
             let display_path = self.path.join(name).display().to_string();
             match read(&directory_path.join(name), tracked.fingerprint) {
                 Ok(Some(bytes)) => tracked.content = Some(parse(display_path, bytes, &self.parser)),
-                // The file changed while it was being read, so restart its debounce period.
+                // The manifest file changed while it was being read, so restart its debounce
+                // period.
                 Ok(None) => tracked.changed_at_ms = now,
                 Err(error) => tracked.content = Some(unreadable_file(display_path, &error)),
             }
@@ -291,8 +298,8 @@ fn manifest_fingerprint(directory_path: &Path, name: &OsStr) -> Option<Fingerpri
     }
 }
 
-/// Reads a file, up to one byte more than the size limit. Returns `None` if the file does not match
-/// `fingerprint` before or after the read.
+/// Reads a manifest file, up to one byte more than the size limit. Returns `None` if the file's
+/// metadata does not match `fingerprint` before or after the read.
 fn read(path: &Path, fingerprint: Fingerprint) -> io::Result<Option<Vec<u8>>> {
     let mut file = open::file(path)?;
     if Fingerprint::of(&file.metadata()?) != fingerprint {

@@ -52,8 +52,9 @@ impl Fixture {
         }
     }
 
-    /// Advances the clock by `ms`, scans, and describes each file as `name:state`. The state is
-    /// `...` while changing, the workload names if valid, or `!` and a line number if invalid.
+    /// Advances the clock by `ms`, scans the manifests directory, and describes each file as
+    /// `name:state`. The state is `...` while changing, the workload names if valid, or `!` and a
+    /// line number if invalid.
     fn describe_after(&mut self, ms: u64) -> String {
         let listing = self.scan_after(ms);
         let files = listing.files.iter().map(|(name, content)| match content {
@@ -199,11 +200,13 @@ fn polls_less_often_when_notifications_are_reliable() {
     fixture.write("a.yaml", &manifest("web"));
     fixture.scan_after(DEBOUNCE_MS);
     assert_eq!(fixture.reader.poll_interval_ms(), expected_interval, "{source}");
-    // A symlink may point to a location that is not watched.
+    // A symlinked manifest may point to a location that is not watched, so the directory must be
+    // polled frequently.
     symlink(fixture.path("a.yaml"), fixture.path("link.yaml")).unwrap();
     fixture.scan_after(DEBOUNCE_MS);
     assert_eq!(fixture.reader.poll_interval_ms(), limits::MANIFEST_POLL_INTERVAL_MS);
-    // There is no reliable notification when a path that is not a directory becomes one.
+    // If the manifests path is not a directory, it must be polled frequently, because no reliable
+    // notification arrives when it becomes one.
     fs::remove_dir_all(fixture.path("")).unwrap();
     File::create(fixture.temp_dir.path().join("m")).unwrap();
     fixture.scan();

@@ -27,8 +27,8 @@ const REMOVED_NOTE: &str =
 /// Streams the requested log of a workload. Fails if the workload does not exist or has no
 /// container, or if the engine fails.
 pub fn send(context: &RequestContext, query: &LogsQuery) -> ApiResult<()> {
-    // Read the latest event number before the workload's status, so that a container started in
-    // between is not missed.
+    // Read the number of the latest state transition before the workload's status, so that the log
+    // stream does not miss a container started in between.
     let since = context.backend().last_transition();
     let workload = find(context.backend(), &query.name)?;
     if query.follow && (workload.container.id.is_some() || !has_finished(&workload)) {
@@ -73,11 +73,11 @@ struct LogPosition {
     generation: u64,
     /// The last line read from this container's log.
     last: Option<LogCursor>,
-    /// The run whose log has been read to its end.
+    /// The container run (one start and exit) whose log has been read to its end, if any.
     completed_run: Option<Run>,
 }
 
-/// Tells the runs of one container apart.
+/// Identifies one run of a container by its start time and restart count.
 #[derive(Clone, Copy, PartialEq)]
 struct Run {
     started_at_ms: u64,
@@ -88,15 +88,16 @@ struct Run {
 struct Follower<'a> {
     context: &'a RequestContext<'a>,
     printer: Printer<'a>,
-    /// The client's `tail` limit. It applies only to the first container and is cleared once that
-    /// log is opened.
+    /// The client's limit on how many existing log lines to send (`tail`). It applies only to the
+    /// first container and is cleared once that container's log is opened.
     tail: Option<u64>,
     /// Read positions in the logs of recent containers, with the current container last. Older ones
     /// are kept because a failed update rolls back to an earlier container.
     positions: Vec<LogPosition>,
     /// Sequence number of the last state transition that was processed.
     since: u64,
-    /// The generation of the last failed update that was handled.
+    /// The generation of the workload's last failed update whose output the log stream has already
+    /// dealt with.
     failed_generation: Option<u64>,
 }
 
@@ -120,8 +121,8 @@ impl Follower<'_> {
             let started_at_ms = workload.container.started_at_ms;
             let run = Some(Run { started_at_ms, restart_count: workload.failures.restart_count });
             let position = self.positions.last().filter(|_| workload.container.id.is_some());
-            // Keep reading while the container is reported as running, even if its log appeared to
-            // end.
+            // Keep reading the log while the container is reported as running, even if the log
+            // appeared to end.
             let Some(position) = position
                 .filter(|position| position.completed_run != run || workload.container.pid != 0)
             else {
@@ -130,7 +131,8 @@ impl Follower<'_> {
                 }
                 continue;
             };
-            // Read the log of a new run without delay, because the run may be short.
+            // Read the log of a newly started or restarted container without delay, because it may
+            // exit soon.
             if position.completed_run != run && failed_reads == 0 {
                 ticks_to_skip = 0;
             }
@@ -139,8 +141,9 @@ impl Follower<'_> {
                 continue;
             }
             let before = position.last;
-            // Do not follow the log while a failed update's output is pending: following could
-            // block forever, and that output would never be sent.
+            // Do not follow the container's log while the output of a failed update has yet to be
+            // fetched: following could block forever, and that output would never be sent to the
+            // client.
             let read_result = self.read(!workload.rollout.output_pending)?;
             let Some(position) = self.positions.last_mut() else { continue };
             (empty_reads, failed_reads) =
@@ -148,8 +151,8 @@ impl Follower<'_> {
             ticks_to_skip = 1 << empty_reads.min(4);
             match read_result {
                 Ok(()) => (position.completed_run, failed_reads) = (run, 0),
-                // The container was removed. Its replacement will appear in the workload's status
-                // shortly.
+                // The container whose log was being read has been removed. Its replacement will
+                // appear in the workload's status shortly.
                 Err(error) if error.kind == EngineErrorKind::ContainerNotFound => {
                     if std::mem::replace(&mut position.completed_run, run).is_none() {
                         self.printer.note(REMOVED_NOTE)?;
@@ -286,8 +289,9 @@ impl Follower<'_> {
                 Some(SentRange { last, .. }) => {
                     already_sent = already_sent.filter(|_| cursor != Some(last))
                 }
-                // The engine may repeat lines from here, so reopen the log. If the warning recurs
-                // at the same position, the log really contains those lines.
+                // The engine warned that it may repeat log lines from this point, so reopen the
+                // log. If the warning recurs at the same position, the log really contains those
+                // lines.
                 None if entry == LogItem::PossibleDuplicates && position.last != begin => {
                     return Ok(None);
                 }
@@ -349,8 +353,8 @@ struct OpenedLog {
 /// A range of log lines that were already sent to the client.
 #[derive(Clone, Copy)]
 struct SentRange {
-    /// The log's first line at the time `last` was found. A different first line means that the log
-    /// was rotated since.
+    /// The container log's first line at the time the last sent line was located. A different first
+    /// line means that the log was rotated since.
     first: Option<LogCursor>,
     last: LogCursor,
 }

@@ -15,7 +15,7 @@ pub struct Printer<'a> {
     pub body: &'a BodyWriter<'a>,
     query: &'a LogsQuery,
     buffer: Vec<u8>,
-    /// Whether the last text written did not end in a newline.
+    /// Whether the last log text written to the response did not end in a newline.
     is_mid_line: bool,
 }
 

@@ -72,7 +72,8 @@ pub(crate) struct Args {
     /// Stop the workload after this time, even if this command has exited
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     timeout: Option<Millis>,
-    // Accepted only to give Docker users a clear error.
+    // `bargee run` accepts the unsupported `-i` and `-t` flags only to give Docker users a clear
+    // error.
     #[arg(short, long, hide = true)]
     interactive: bool,
     #[arg(short, long, hide = true)]
@@ -97,7 +98,8 @@ impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         self.run_workload(cx).map_err(|error| match error.exit {
             Exit::Process(_) => error,
-            // A closed output pipe counts as success in other commands.
+            // Other commands treat a closed output pipe as success, but `bargee run` exits as if
+            // killed by SIGPIPE.
             Exit::Success => CliError::silent(Exit::from_signal(libc::SIGPIPE)),
             _ => CliError { exit: RUN_FAILED, ..error },
         })
@@ -112,8 +114,8 @@ impl Args {
         if let Some(signal) = caught_signal.get() {
             return Err(CliError::silent(Exit::from_signal(*signal)));
         }
-        // Without an exit code, a deploy may have taken over the workload, so it must not be
-        // removed here. If it is still a one-off run, the agent removes it later.
+        // If no exit code arrived, a deploy may have turned the `bargee run` workload into a
+        // regular one, so the CLI must not remove it. Otherwise the agent removes it later.
         let Some(code) = end.exit_code else { return Err(CliError::new(RUN_FAILED, end.error)) };
         if self.rm {
             cleanup.run(cx.io.clock);
@@ -121,7 +123,8 @@ impl Args {
         if code == 0 { Ok(()) } else { Err(CliError::new(Exit::from_process(code), end.error)) }
     }
 
-    /// Creates the workload and returns its UID. A random ID makes the request safe to retry.
+    /// Creates the workload for `bargee run` and returns its UID. A random request ID makes the
+    /// request safe to retry.
     fn create(&self, cx: &mut Context, signals: &Receiver<i32>) -> Result<String> {
         let mut id = [0; 16];
         random::fill(&mut id)?;
@@ -144,8 +147,8 @@ impl Args {
                 Err(error) => reconnect.wait(error, cx.io)?,
             }
             if let Ok(signal) = signals.try_recv() {
-                // The workload may exist even though the response was lost. Its UID starts with
-                // the ID.
+                // The workload may have been created even though the response was lost. Its UID
+                // starts with the random request ID, so clean it up by that prefix.
                 let uid_prefix = format!("{:08x}-{:04x}", id >> 96, (id >> 80) as u16);
                 self.cleanup(cx, &uid_prefix).run(cx.io.clock);
                 return Err(CliError::silent(Exit::from_signal(signal)));
@@ -185,7 +188,8 @@ impl Args {
     }
 }
 
-/// Copies the workload's output until it exits, reconnecting as needed. Returns the final event.
+/// Copies the workload's output until it exits, reconnecting to the agent as needed. Returns the
+/// final message, which has the exit code or an error.
 fn follow_output(cx: &mut Context, uid: &str, cleanup: &Cleanup) -> Result<OutputEvent> {
     let path = format!("{}/output?run=true", workload_path(uid));
     let mut copier = OutputCopier::default();
@@ -200,7 +204,8 @@ fn follow_output(cx: &mut Context, uid: &str, cleanup: &Cleanup) -> Result<Outpu
                     return Err(write_error.into());
                 }
             },
-            // The workload exists, so wait without a limit as long as the agent responds.
+            // The workload has been created, so keep retrying its output stream without a time
+            // limit as long as the agent responds.
             Err(error) if is_temporary_rejection(&error) => {}
             Err(error) => {
                 reconnect.wait(error, cx.io)?;
@@ -224,7 +229,8 @@ struct Reconnect {
 }
 
 impl Reconnect {
-    /// Sleeps before the next attempt, or returns `error` if it is permanent or time has run out.
+    /// Sleeps before the next attempt to reach the agent, or returns `error` if it is permanent or
+    /// the time allowed for reconnecting has run out.
     fn wait(&mut self, error: ApiError, io: &mut Io) -> Result {
         let is_temporary = is_temporary_rejection(&error);
         let error = CliError::from(error);
@@ -248,7 +254,7 @@ impl Reconnect {
     }
 }
 
-/// Stops the workload, or removes it for `--rm`.
+/// Stops the workload that `bargee run` created, or removes it if `--rm` was given.
 #[derive(Clone)]
 struct Cleanup {
     client: Client,
@@ -257,8 +263,9 @@ struct Cleanup {
 }
 
 impl Cleanup {
-    /// Sends the request, on a best-effort basis. A busy agent is retried until it would remove the
-    /// workload itself, so that a script of consecutive runs does not pile up exited workloads.
+    /// Asks the agent to stop or remove the `bargee run` workload, on a best-effort basis. A busy
+    /// agent is retried until it would remove the workload itself, so that a script of consecutive
+    /// runs does not pile up exited workloads.
     fn run(&self, clock: &dyn Clock) {
         let stop_path = format!("{}/stop", self.path);
         let request =
@@ -280,8 +287,8 @@ impl Cleanup {
     }
 }
 
-/// Runs `cleanup` in the background on the first SIGINT or SIGTERM, while the caller keeps copying
-/// output. The returned cell receives the signal number.
+/// Stops or removes the `bargee run` workload in the background on the first SIGINT or SIGTERM,
+/// while the caller keeps copying output. The returned cell receives the signal number.
 fn clean_up_on_signal(signals: Receiver<i32>, cleanup: Cleanup) -> io::Result<Arc<OnceLock<i32>>> {
     let caught = Arc::new(OnceLock::new());
     let thread_caught = Arc::clone(&caught);

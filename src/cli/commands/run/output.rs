@@ -20,13 +20,15 @@ pub(crate) struct OutputCopier {
     stderr: StreamCursor,
     /// Why the workload is not running yet.
     waiting_message: String,
-    /// When `waiting_message` first arrived; `None` once it has been printed.
+    /// When the current reason why the workload is not running first arrived. `None` once that
+    /// reason has been printed.
     waiting_since_ms: Option<u64>,
 }
 
 impl OutputCopier {
-    /// Copies one response stream. Returns the final event, or `None` if the caller must reconnect.
-    /// Only write errors are returned.
+    /// Copies a workload's output from one response of the agent to stdout and stderr. Returns the
+    /// final message with the exit code, or `None` if the caller must reconnect. Only write errors
+    /// are returned.
     pub(crate) fn copy(
         &mut self,
         stream: impl Read,
@@ -80,7 +82,8 @@ impl OutputCopier {
         }
     }
 
-    /// Prints `message` once if it stays the same for several seconds.
+    /// Prints the reason why the workload is not running yet, once, if it stays the same for
+    /// several seconds.
     fn report_long_wait(&mut self, message: String, now_ms: u64, io: &mut Io) {
         if message != self.waiting_message {
             self.waiting_message = message;
@@ -93,8 +96,9 @@ impl OutputCopier {
         }
     }
 
-    /// Returns `end` unless the log has to be read again. A log that is shorter than what was
-    /// printed has been rotated even though its prefix matched, so new output was skipped.
+    /// Returns the output stream's final message `end`, or `None` if the container's log has to be
+    /// read again. A log that is shorter than what was already printed has been rotated even though
+    /// its first bytes matched, so new output was skipped.
     fn finish(&mut self, end: OutputEvent, io: &mut Io) -> Option<OutputEvent> {
         let mut rotated = false;
         for cursor in [&mut self.stdout, &mut self.stderr] {
@@ -119,15 +123,17 @@ fn read_event(frames: &mut Frames<impl Read>, first_chunk: &[u8]) -> Option<Outp
 /// The position in a container's stdout or stderr.
 #[derive(Default)]
 struct StreamCursor {
-    /// Bytes received since the agent last started from the beginning. At most `printed`.
+    /// Bytes of container output received since the agent last began sending the log from its
+    /// start. Never more than the number of bytes printed.
     position: u64,
     printed: u64,
-    /// The first bytes of the stream, used to detect rotation.
+    /// The first bytes of the container's stdout or stderr, used to detect log rotation.
     prefix: Vec<u8>,
 }
 
 impl StreamCursor {
-    /// Returns true if `bytes` differ from what was printed at the same position.
+    /// Returns true if the resent container output `bytes` differs from what was printed earlier at
+    /// the same position, which means that the log was rotated.
     fn prefix_differs(&self, bytes: &[u8]) -> bool {
         let expected = self.prefix.iter().skip(saturating_usize(self.position));
         expected.zip(bytes).any(|(expected, actual)| expected != actual)
@@ -138,7 +144,7 @@ impl StreamCursor {
         self.prefix.truncate(saturating_usize(self.position));
     }
 
-    /// Consumes `bytes` and returns the part that has not been printed yet.
+    /// Consumes the container output `bytes` and returns the part that has not been printed yet.
     fn advance<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
         let new = &bytes[saturating_usize(self.printed - self.position).min(bytes.len())..];
         self.position += bytes.len() as u64;

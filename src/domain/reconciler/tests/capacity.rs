@@ -1,5 +1,5 @@
-//! Tests admission against the device's CPU and memory capacity, and the assignment of CPUs to
-//! workloads.
+//! Tests that workloads exceeding the device's CPU or memory capacity are rejected, and how CPUs
+//! are assigned to workloads.
 
 use super::*;
 use crate::domain::protocol::Rejection;
@@ -57,8 +57,8 @@ fn exclusive_cpus_are_assigned_and_released() {
     assert_eq!(cpusets(&world), pairs(&[("db", "0-61"), ("plc", "62-63"), ("web", "0-61")]));
     assert_eq!(world.call_count("limit"), 2, "each other workload should be resized exactly once");
 
-    // `plc` uses only half of one of its CPUs. `cam` fits into the other half, so no other workload
-    // moves.
+    // Workload `plc` uses only half of one of its dedicated CPUs. Workload `cam` fits into the
+    // other half, so no other workload's cpuset changes.
     world.engine.calls.clear();
     world.apply(&[&with_exclusive_cpus("cam", 500)]);
     assert_eq!(world.call_count("limit"), 0, "{:?}", world.engine.calls);
@@ -123,8 +123,8 @@ fn rejects_unknown_cpus_and_reports_cpu_shortage() {
         &[&with_resources("web", |r| r.cpuset = Some("1,64".to_owned()))],
     );
     assert!(text.contains("cpuset is 1,64, but this node only has CPUs 0-63"), "{text}");
-    // Simulate a CPU shortage that admission cannot prevent, such as a board that now has fewer
-    // CPUs, or a manifest file that is not rejected.
+    // Simulate a CPU shortage that the capacity check on apply cannot prevent, such as a board that
+    // now has fewer CPUs, or a manifest file that is not rejected.
     world.apply(&[&with_exclusive_cpus("plc", 1_000)]);
     let row = world.store.durable.rows.values_mut().next().unwrap();
     row.manifest = with_exclusive_cpus("plc", 64_000);

@@ -20,8 +20,8 @@ fn jump_clock(world: &mut World, jump_ms: i64) {
     world.engine.clock_ahead += jump_ms;
 }
 
-/// Runs for an hour, crashing `web` after every start. Returns the start times in elapsed seconds
-/// on the boot clock.
+/// Simulates an hour in which the workload `web` crashes after every start. Returns the start times
+/// in elapsed seconds on the boot clock.
 fn crash_loop_start_times(
     world: &mut World,
     mut each_second: impl FnMut(&mut World, u64),
@@ -119,7 +119,8 @@ fn runs_are_identified_correctly_across_clock_jumps() {
             (State::RunningOk, 0)
         );
         world.advance(120_000);
-        // After a backward clock jump, the new run has an earlier start time than the previous run.
+        // After a backward clock jump, the restarted container has an earlier start time than its
+        // previous run.
         world.exit("web", 1);
         assert_eq!(
             (world.state("web"), world.status_of("web").failures.restart_count),

@@ -156,8 +156,8 @@ fn replay_never_removes_current_container() {
     assert_journal_empty(&world);
 }
 
-/// The journal entry names a workload's current container but carries the UID of a different
-/// workload.
+/// Journal replay must not remove a workload's current container when an entry names it but carries
+/// the UID of a different workload.
 #[test]
 fn entry_with_wrong_uid_does_not_remove_container() {
     let (mut world, _) = running_world();
@@ -179,7 +179,8 @@ fn entry_with_wrong_uid_does_not_remove_container() {
     assert_journal_empty(&world);
 }
 
-/// The container has one of our names, but it was created outside the agent or from another store.
+/// Journal replay must not remove a container that has the name in a journal entry, but was created
+/// outside the agent or with another state database.
 #[test]
 fn replay_never_removes_foreign_container() {
     for has_workload in [false, true] {
@@ -214,8 +215,8 @@ fn replay_never_removes_foreign_container() {
     }
 }
 
-/// Two journal entries can refer to one container if the agent crashed before it resolved the
-/// first.
+/// Two journal entries can refer to one container if the agent crashed before it deleted the first.
+/// Replay must finish both.
 #[test]
 fn repeated_entries_for_one_container_are_all_resolved() {
     let (mut world, uid) = running_world();

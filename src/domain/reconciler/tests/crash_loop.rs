@@ -45,8 +45,8 @@ fn crash_loop_logs(world: &World) -> Vec<&str> {
     lines.filter(|line| line.contains("STUCK")).collect()
 }
 
-/// The times in seconds of the first nine restarts when the delay grows from 1 s to 30 s. The tenth
-/// restart follows 30 s later.
+/// The times in seconds of a crashing workload's first nine restarts when the delay grows from 1 s
+/// to 30 s. The tenth restart follows 30 s later.
 const FIRST_NINE_RESTARTS: [u64; 9] = [1, 3, 7, 15, 31, 61, 91, 121, 151];
 
 /// Returns a test world in which `web` has crashed and restarted ten times within five minutes and
@@ -138,14 +138,14 @@ fn give_up_policy_stops_after_tenth_restart() {
     assert_eq!(crash_loop_logs(&world), [line]);
 }
 
-/// Each run here lasts long enough to reset the normal backoff, so any delay comes from crash-loop
-/// detection.
+/// The container runs long enough each time to reset the normal restart backoff, so any delay in
+/// this test comes from crash-loop detection.
 #[test]
 fn crash_loop_restarts_wait_for_max_delay() {
     let mut world = World::new();
     world.apply(&[&with_restart_delays(1, 300, CrashLoopPolicy::Retry)]);
     for restarts in 1..=10 {
-        // Run long enough for the restart to skip the backoff.
+        // Let the container run long enough that its next restart has no backoff delay.
         world.advance(40_000);
         world.exit("web", 1);
         assert_eq!(world.status_of("web").failures.restart_count, restarts);
@@ -165,7 +165,8 @@ fn crash_loop_restarts_wait_for_max_delay() {
         StatusReason::CrashLoop { ref exit, restart: Some(15) } if exit.code() == Some(1)
     );
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 300_000)));
-    // A failed start is also retried only after the maximum delay.
+    // In a crash loop, a failed container start is also retried only after the maximum restart
+    // delay.
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
     world.advance(300_000);
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 300_000)));
@@ -248,8 +249,9 @@ fn user_action_or_new_generation_clears_crash_loop() {
     }
 }
 
-/// However the crash-loop state is cleared, the delays and the count start over. The restart times
-/// are checked to the second, up to the next tenth restart.
+/// However a workload's crash-loop state is cleared, the restart delays and the count toward the
+/// next crash loop start over. Restart times are checked to the second, until the loop is detected
+/// again.
 #[test]
 fn restart_schedule_starts_over_after_crash_loop_is_cleared() {
     for loop_policy in [CrashLoopPolicy::Retry, CrashLoopPolicy::GiveUp] {
@@ -278,8 +280,8 @@ fn restart_schedule_starts_over_after_crash_loop_is_cleared() {
             }
             let begin = world.now;
             assert_eq!(crash_loop_logs(&world).len(), 2, "{name} {loop_policy:?}");
-            // When a new generation starts the exited container, that start counts as the first
-            // restart.
+            // When an applied manifest change starts the exited container, that start counts as the
+            // first restart toward the crash-loop limit.
             let tenth = if name == "generation" { 151 } else { 181 };
             let all: Vec<u64> =
                 FIRST_NINE_RESTARTS.into_iter().chain([181]).filter(|&at| at <= tenth).collect();
@@ -290,8 +292,8 @@ fn restart_schedule_starts_over_after_crash_loop_is_cleared() {
             assert!(world.stored_record("web").runs.crash_looping, "{name} {loop_policy:?}");
             assert_eq!(crash_loop_logs(&world).len(), 3, "{name} {loop_policy:?}");
         }
-        // Ten minutes of running also reset the count. The immediate restart after that long run is
-        // the first of the new series.
+        // Ten minutes of running also reset the count toward the crash-loop limit. The immediate
+        // restart after that long run is the first of the new count.
         let mut world = restarted_ten_times(loop_policy);
         world.advance(10 * MINUTE);
         let begin = world.now;
@@ -316,7 +318,8 @@ fn restart_history_survives_agent_restart_but_not_reboot() {
     assert!(world.stored_record("web").runs.crash_looping);
     world.exit("web", 1);
     assert!(is_stuck(&world));
-    // After a reboot, a workload that the agent had given up on gets one more attempt.
+    // After a reboot, a crash-looping workload that the agent had given up on gets one more start
+    // attempt.
     world.advance(60_000);
     world.now = 1_000;
     let mut world = world.restart_agent("boot-2");

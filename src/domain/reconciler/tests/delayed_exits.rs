@@ -53,8 +53,8 @@ fn immediate_exit_observed_late_still_backs_off() {
     assert_eq!(restart_delay(&world), 10_000);
 }
 
-/// If an exit event is more than 30 s late, the agent has already marked the run stable and reset
-/// the backoff. The late event must undo both.
+/// If a container's exit event is more than 30 s late, the agent has already marked the container
+/// stable and reset the restart backoff. The late event must undo both.
 #[test]
 fn late_exit_event_restores_crash_loop_backoff() {
     let mut world = World::new();
@@ -78,7 +78,8 @@ fn late_exit_event_restores_crash_loop_backoff() {
         assert!(!world.stored_record("web").current.as_ref().unwrap().stable);
         world.advance(delay - 6_000);
     }
-    // A run that really lasted 30 s resets the backoff, however late its exit is observed.
+    // A container that really ran for 30 s has its restart backoff reset, however late its exit is
+    // observed.
     world.advance(30_000);
     let event = world.exit_silently("web", 1);
     world.advance(40_000);
@@ -120,8 +121,8 @@ fn long_run_while_agent_is_down_clears_crash_loop_state() {
     }
 }
 
-/// The wall clock jumps forward or backward while the container runs, by as much as from 1970 to
-/// the present.
+/// The restart backoff must not change when the wall clock jumps forward or backward while the
+/// container runs, even by as much as from 1970 to the present.
 #[test]
 fn clock_jump_during_run_does_not_affect_backoff() {
     for jump_ms in [FIFTY_SIX_YEARS_MS, -FIFTY_SIX_YEARS_MS, 3_600_000, -3_600_000, 20_000, -20_000]
@@ -141,9 +142,9 @@ fn clock_jump_during_run_does_not_affect_backoff() {
     }
 }
 
-/// The wall clock jumps between an exit and its event. After a forward jump, a stable run looks
-/// short and costs one restart delay. After a backward jump, the run counts as lasting until the
-/// exit was observed.
+/// The wall clock jumps between a container's exit and the event that reports it. After a forward
+/// jump, a stable run looks short and costs one restart delay. After a backward jump, the run
+/// counts as lasting until the exit was observed.
 #[test]
 fn clock_jump_before_exit_is_observed_costs_at_most_one_delay() {
     for (ran_ms, jump_ms, delay) in [

@@ -10,7 +10,8 @@ use crate::limits;
 
 pub(super) const FILE_SYSTEM: &str = "/dev/sda1 (ext4)";
 
-/// Returns the result of a directory scan that found `files` on the file system `mount`.
+/// Returns the result of a scan of the manifests directory that found `files` on the file system
+/// `mount`.
 fn scan_result(mount: &str, files: &[(&str, FileState)]) -> ScanResult {
     let files = files.iter().map(|(name, content)| ((*name).into(), content.clone()));
     ScanResult::Present(DirectoryListing {
@@ -140,7 +141,8 @@ fn rejects_apply_and_remove_of_directory_workload() {
             other => panic!("{other:?}"),
         }
     }
-    // Actions other than remove are allowed, and their effect survives changes to the file.
+    // API actions other than remove are allowed on a workload from the manifests directory, and
+    // their effect survives changes to its manifest file.
     world.request_action("web", WorkloadAction::Stop);
     world.scan_files(&[("a.yaml", valid_file(&[&web_manifest("image:2")]))]);
     assert_eq!(world.state("web"), State::StoppedOk);
@@ -187,7 +189,8 @@ fn next_agent_removes_workload_whose_file_was_deleted() {
     let container = world.container_id("web");
     let mut world = world.restart_agent(BOOT);
     assert_eq!(world.running_count(), 2);
-    // The first scan finds a file that is still changing, so nothing is removed yet.
+    // The first scan after the agent restart finds a manifest file that is still being written, so
+    // no workload is removed yet.
     world.scan_files(&[("a.yaml", FileState::Changing)]);
     assert_eq!(world.running_count(), 2);
     world.scan_files(&[("a.yaml", valid_file(&[&web_manifest("image:1")]))]);
@@ -214,8 +217,8 @@ fn empty_directory_at_startup_suspends_sync_until_confirmed_or_filled() {
             assert_eq!(world.status_of("web").generation, 2);
         }
         assert_eq!(world.condition(ConditionType::ManifestSyncSuspended), None);
-        // If the directory is emptied while the agent is watching it, the workloads are removed
-        // without confirmation.
+        // If the manifests directory is emptied while the agent is watching it, its workloads are
+        // removed without confirmation.
         world.scan_files(&[]);
         assert!(world.workload_statuses.is_empty());
     }
@@ -302,7 +305,8 @@ fn directory_change_is_retried_after_store_failure() {
     world.store.fails = false;
     world.advance(limits::ENGINE_POLL_INTERVAL_MS);
     assert_eq!(world.status_of("web").generation, 2);
-    // If the confirmation cannot be persisted, syncing stays suspended.
+    // If the user's confirmation that the manifests directory is gone cannot be persisted, syncing
+    // from that directory stays suspended.
     world.report_scan(ScanResult::Missing);
     world.store.fails = true;
     assert!(matches!(

@@ -113,7 +113,8 @@ fn drain_uses_manifest_grace_period_capped_by_configuration() {
         let mut world = World::new();
         world.apply(&[&scheduled("a", 1, 120), &scheduled("b", 1, 120)]);
         ignore_next_signals(&mut world, 2);
-        // The stop of `a` is already in progress when the drain begins.
+        // Workload `a` is already being stopped when the agent begins to stop all workloads for
+        // shutdown.
         world.request_action("a", WorkloadAction::Stop);
         world.feed(Event::Drain(max_grace));
         world.advance(ms - 1);
@@ -168,7 +169,8 @@ fn drain_gives_up_when_engine_stays_unreachable() {
         "{last}"
     );
 
-    // If the engine comes back in time, the drain completes normally.
+    // If the container engine comes back in time, the agent still stops all workloads before it
+    // exits.
     let mut world = World::new();
     world.apply(&[&workload("a", |_| {})]);
     ignore_next_signals(&mut world, 1);
@@ -240,7 +242,8 @@ fn drain_blocks_starts_pulls_and_changes() {
 }
 
 impl World {
-    /// Reports a new manifest file, which a draining agent must ignore.
+    /// Reports a new manifest file, which the agent must ignore while it stops all workloads for
+    /// shutdown.
     fn scan_new_file_during_drain(&mut self) {
         self.scan_files(&[("x.yaml", super::directory::valid_file(&[&workload("x", |_| {})]))]);
     }
@@ -286,8 +289,8 @@ fn interrupted_drain_recovers_without_counting_restarts() {
     }
 }
 
-/// The previous agent persisted a stop, and may have sent the signal, before it crashed. An exit
-/// soon afterward is attributed to that stop, but a much later exit is not.
+/// The previous agent process persisted a stop, and may have sent the signal, before it crashed. A
+/// container exit soon afterward is attributed to that stop, but a much later exit is not.
 #[test]
 fn much_later_exit_is_not_attributed_to_crashed_agents_stop() {
     for (wait, state) in [(1_000, State::RunningOk), (120_000, State::SucceededOk)] {

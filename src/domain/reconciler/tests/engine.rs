@@ -63,8 +63,8 @@ fn restart_just_before_agent_crash_is_observed_and_counted() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {}), &workload("other", |_| {})]);
     world.advance(31_000);
-    // The first status change is written immediately. The second waits for the next write interval,
-    // so the agent crash comes first.
+    // The first workload's exit is written to the store immediately. The second waits for the next
+    // batched write, so it is still unsaved when the agent crashes.
     world.exit("other", 1);
     world.exit("web", 1);
     assert_eq!(world.call_count("start"), 4);
@@ -82,7 +82,7 @@ fn restarted_agent_distinguishes_new_run_from_recorded_run() {
     world.apply(&[&workload("web", |_| {})]);
     world.request_action("web", WorkloadAction::Stop);
     world.advance(6_000);
-    // The agent crashes before it has persisted the result of this start.
+    // The agent crashes before it has persisted that this request started the container.
     world.request_action("web", WorkloadAction::Start);
     assert_eq!(world.stored_record("web").current.as_ref().unwrap().run.as_ref().unwrap().pid, 0);
     let world = world.restart_agent(BOOT);
@@ -209,7 +209,7 @@ fn full_compare_repairs_external_changes() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {}), &workload("db", |_| {})]);
     world.advance(31_000);
-    // Remove one container and stop the other, without emitting events.
+    // Remove one container and stop the other outside the agent, without emitting engine events.
     let id = world.container_id("web");
     world.engine.take(id.as_str());
     let id = world.container_id("db");
@@ -277,8 +277,8 @@ fn container_missing_from_list_is_verified_by_inspect() {
     assert_eq!(world.engine.calls, ["list", "inspect", "inspect"]);
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(world.container_count(), before.len());
-    // A later exit counts as a crash, even though the incomplete container list followed a lost
-    // event stream.
+    // A later container exit counts as a crash, even though the engine returned an incomplete
+    // container list after its event stream was lost.
     world.feed(Event::StreamDown(EngineError::new(
         EngineErrorKind::Transient,
         "read",
@@ -309,7 +309,8 @@ fn new_store_adopts_matching_containers_and_blocks_on_others() {
     let mut world = World::new();
     world.apply(&[&workload("same", |_| {}), &workload("other", |_| {})]);
     let same = world.container_id("same");
-    // Simulate a lost store: the new one is empty, and the containers carry the old store's label.
+    // Simulate a lost state database: the new one is empty, and the containers are labeled with the
+    // old one's ID.
     for container in world.engine.all_mut() {
         container.labels_mut().store = StoreId::new("ffffffffffffffff");
     }
@@ -328,7 +329,8 @@ fn new_store_adopts_matching_containers_and_blocks_on_others() {
     assert_reason!(world.status_of("other"), StatusReason::ForeignContainer(_));
     assert_eq!(world.state("third"), State::RunningOk);
     assert_eq!(world.container_count(), containers.len() + 1);
-    // The blocked workload starts once the old store's container has been removed.
+    // The blocked workload starts once the conflicting container, created with the lost state
+    // database, has been removed.
     world
         .engine
         .model
@@ -376,8 +378,8 @@ fn conflicting_name_without_container_is_abandoned() {
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
-/// The agent was killed during a create call that the engine is still processing, so the name is
-/// taken before the container appears.
+/// The agent was killed during a create call that the engine is still processing, so the container
+/// name is taken before the container appears. The container must be adopted once it does.
 #[test]
 fn late_create_after_name_conflict_is_adopted() {
     let mut world = World::new();

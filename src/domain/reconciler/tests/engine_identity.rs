@@ -111,7 +111,8 @@ fn b65_containers_are_not_recreated_while_old_engine_may_return() {
     assert!(world.engine.calls.iter().all(|call| call == "list"), "{:?}", world.engine.calls);
     assert_eq!(ids, ["web", "db", "job", "off"].map(|name| world.container_id(name)));
 
-    // The disk with the original data root is finally mounted.
+    // The disk that holds the engine's original data root is mounted late, so the original
+    // containers reappear.
     swap_data_root(&mut world, original);
     reconnect(&mut world);
     assert_eq!(replaced_condition(&world), None);
@@ -183,7 +184,8 @@ fn confirmation_accepts_new_engine_for_all_workloads() {
     let mut world = populated_world();
     swap_data_root(&mut world, empty_data_root("B"));
     reconnect(&mut world);
-    // A confirmation that cannot be persisted has no effect.
+    // If the store cannot persist the user's confirmation of the engine replacement, the
+    // confirmation has no effect.
     world.store.fails = true;
     assert!(matches!(
         world.send_request(Request::Confirm(None)),
@@ -195,7 +197,8 @@ fn confirmation_accepts_new_engine_for_all_workloads() {
     confirm(&mut world);
     assert_eq!(["web", "db"].map(|name| world.state(name)), [State::RunningOk; 2]);
     assert_eq!(world.running_count(), 2);
-    // Switching to a third data root and back before the agent reconnects raises no condition.
+    // If the engine switches to another data root and back before the agent reconnects, no
+    // `EngineReplaced` condition is raised.
     let other = swap_data_root(&mut world, (BTreeMap::new(), engine_id("C")));
     swap_data_root(&mut world, other);
     reconnect(&mut world);
@@ -209,7 +212,8 @@ fn accepts_changes_and_starts_new_workloads_on_replaced_engine() {
     reconnect(&mut world);
     world.apply(&[&workload("new", with_volume)]);
     assert_eq!(world.state("new"), State::RunningOk);
-    // A workload that is updated to have no named volumes no longer needs a confirmation.
+    // A workload that is updated to have no named volumes can be recreated on the replacement
+    // engine without the user's confirmation.
     world.apply(&[&workload("db", |_| {})]);
     assert!(world.status_of("db").next_attempt.is_some());
     let uid = world.status_of("web").uid.clone();
@@ -221,8 +225,8 @@ fn accepts_changes_and_starts_new_workloads_on_replaced_engine() {
     let task = world.request_action("db", WorkloadAction::Kill("SIGHUP".to_owned()));
     assert_eq!(world.task_state(task), TaskState::Failed);
 
-    // A restarted agent keeps waiting for the old engine, even though the new workload's container
-    // is on the current one.
+    // A restarted agent keeps waiting for the replaced engine to return, even though a workload
+    // added since then has its container on the new engine.
     let mut world = world.restart_agent(BOOT);
     assert!(replaced_condition(&world).is_some());
     assert_eq!(world.state("new"), State::RunningOk);
@@ -294,7 +298,8 @@ fn engine_with_known_containers_is_accepted_despite_new_id() {
 
 #[test]
 fn losing_all_of_several_containers_counts_as_engine_replacement() {
-    // The engine ID shows no replacement here: it is either unknown and unreported, or unchanged.
+    // An engine replacement must be detected even if the engine ID does not reveal it, because the
+    // engine never reported an ID or the ID is unchanged.
     for identity in [None, engine_id("A")] {
         let mut world = populated_world();
         world.store.durable.engine.clone_from(&identity);
@@ -326,7 +331,8 @@ fn losing_some_containers_is_not_an_engine_replacement() {
 fn containers_removed_while_engine_is_up_are_recreated_immediately() {
     let mut world = populated_world();
     world.engine.model.containers.clear();
-    // The event stream is also down briefly, but the engine stays reachable.
+    // The engine's event stream drops briefly while the containers are removed, but the engine
+    // stays reachable.
     world.feed(Event::StreamLost);
     world.feed(Event::StreamDown(EngineError::new(
         EngineErrorKind::Transient,
@@ -427,7 +433,7 @@ fn pruned_containers_of_finished_jobs_do_not_imply_replacement() {
     assert_eq!(replaced_condition(&world), None);
     assert_eq!(["import", "export"].map(|name| world.state(name)), [State::SucceededOk; 2]);
     world.advance(61_000);
-    // A new revision of the job starts immediately.
+    // A new revision of a job whose container was pruned starts immediately.
     world.apply(&[&workload("import", |spec| {
         spec.restart.policy = RestartPolicy::Never;
         spec.image = "other:2".to_owned();
@@ -451,8 +457,9 @@ fn single_missing_container_implies_replacement_without_engine_id() {
     assert_eq!(world.running_count(), 0);
 }
 
-/// A workload whose container is on the previous engine may wait forever, and here it comes first
-/// in the drain order.
+/// After an engine replacement, a workload whose container is on the old engine may wait forever.
+/// Such a workload must not block a drain (stopping all workloads in order), even if it is first in
+/// line.
 #[test]
 fn drain_skips_workloads_on_lost_engine() {
     let mut world = populated_world();
@@ -468,8 +475,9 @@ fn drain_skips_workloads_on_lost_engine() {
     assert_eq!(world.status_of("new").failures.restart_count, 0);
 }
 
-/// The wait for the old engine must be persisted first. After a power cut, containers created in
-/// the meantime would make the new engine look like the original.
+/// After an engine replacement, the agent must persist that workloads are waiting for the old
+/// engine before it creates any container. Otherwise, after a power cut, those new containers would
+/// make the new engine look like the original.
 #[test]
 fn engine_loss_is_persisted_before_creating_on_new_engine() {
     let mut world = populated_world();

@@ -64,8 +64,8 @@ fn migration_waits_for_rollouts_and_quiesce() {
     world.apply(&[&image(1)]);
     world.advance(MINUTE);
     assert_eq!(planned_step(&world, false), MigrationDecision::DrainAndSwitch);
-    // The migration must wait, because the update's rollback container exists only on the old
-    // engine.
+    // The engine migration must wait for the update, because the container kept for rollback exists
+    // only on the old engine.
     world.apply(&[&image(2)]);
     assert_waits(&planned_step(&world, false), "default/web: its update is not stable yet");
     world.advance(MINUTE);
@@ -87,7 +87,8 @@ fn unreachable_engine_is_abandoned_after_timeout_if_nothing_runs() {
     assert_waits(&planned_step(&world, true), "its containers are still running");
 }
 
-/// Returns a migration after which each of `engines` still has the space-separated `containers`.
+/// Returns an engine migration record in which each of `engines` still has leftover containers,
+/// named by the space-separated list `containers`.
 fn with_leftovers(engines: &[EngineKind], containers: &str) -> EngineMigration {
     let names: Vec<String> = containers.split(' ').map(str::to_owned).collect();
     let old_engines = engines.iter().map(|engine| (*engine, names.clone())).collect();
@@ -196,8 +197,8 @@ fn returning_to_old_engine_clears_its_pending_cleanup() {
     );
 }
 
-/// Reports to the reconciler that the migration needs confirmation to leave named volumes behind.
-/// Returns the number of volumes, or 0 if no confirmation is needed.
+/// Reports to the reconciler that the engine migration needs the user's confirmation to leave named
+/// volumes on the old engine. Returns the number of volumes, or 0 if no confirmation is needed.
 fn report_pending_volumes(world: &mut World) -> usize {
     let MigrationDecision::AwaitConfirmation(text, volumes) = planned_step(world, false) else {
         return 0;

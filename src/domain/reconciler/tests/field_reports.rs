@@ -38,7 +38,8 @@ fn b05_container_stuck_in_removal_is_replaced_after_a_minute() {
         assert_eq!(world.status_of(name).failures.last_error, "exitCode=137 oomKilled=false");
         let errors: Vec<_> = world.entries.values().map(|entry| entry.error.as_str()).collect();
         assert!(errors.len() == 1 && errors[0].contains("device busy"), "{errors:?}");
-        // The stuck container is removed as soon as the engine allows it.
+        // The container that was stuck in the `removing` state is removed as soon as the engine
+        // allows it.
         world.engine.unremovable.clear();
         world.advance(60_000);
         assert_eq!((world.running_count(), world.container_count()), (2, 2));
@@ -46,7 +47,8 @@ fn b05_container_stuck_in_removal_is_replaced_after_a_minute() {
     }
 }
 
-/// An external removal that is slow but finishes within the timeout is not treated as stuck.
+/// A container removal that was started outside the agent and is slow, but finishes within the
+/// timeout, is not treated as stuck.
 #[test]
 fn b05_slow_external_removal_counts_as_vanished_container() {
     let mut world = World::new();
@@ -91,7 +93,8 @@ fn b10_restart_count_survives_engine_and_agent_restarts() {
     );
 }
 
-/// The container exits, dies or vanishes while the agent is down.
+/// With restart policy `always`, a workload is started again if its container exits, dies or
+/// vanishes while the agent is down.
 #[test]
 fn b28_policy_always_starts_container_from_any_stopped_state() {
     let cases = [0, 1, 137, 143, 255].map(|code| (Some(ContainerState::Exited), code));
@@ -112,7 +115,7 @@ fn b28_policy_always_starts_container_from_any_stopped_state() {
         let actual = (world.state("web"), world.running_count(), world.container_count());
         assert_eq!(actual, (State::RunningOk, 1, 1), "{phase:?} {code}");
     }
-    // Case: the container was created but never started.
+    // The restarted agent also starts a container that was created but never started.
     let mut world = World::new();
     world.faults.hanging_calls.push("start");
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
@@ -141,8 +144,8 @@ fn b34_restart_count_survives_container_recreation() {
     assert_eq!(world.call_count("create"), 4);
 }
 
-/// One exit produces `kill` and `die` events, in any order and repeatedly, and also shows up in a
-/// container list.
+/// One container exit produces `kill` and `die` events, in any order and repeatedly, and also shows
+/// up in the container list. The agent must restart the container only once.
 #[test]
 fn b35_repeated_exit_events_cause_one_restart() {
     let mut world = World::new();
@@ -188,7 +191,8 @@ fn b59_offline_boot_starts_all_workloads_from_local_images() {
     );
 }
 
-/// The event stream thread tries to reconnect every 5 s and gets varying errors.
+/// During an engine outage, the event stream thread tries to reconnect every 5 s and gets varying
+/// errors. The outage must be logged only once.
 #[test]
 fn b94_day_long_engine_outage_is_logged_once() {
     let mut world = World::new();
@@ -207,7 +211,8 @@ fn b94_day_long_engine_outage_is_logged_once() {
     assert_eq!(world.logs.len(), 2, "{:?}", world.logs);
 }
 
-/// Another version of bargee may have computed the spec hash from different inputs.
+/// Another version of bargee may have computed a container's spec hash from different inputs, so
+/// such a hash must not cause the container to be recreated.
 #[test]
 fn b115_containers_with_other_hash_version_are_kept_until_changed() {
     let mut world = World::new();

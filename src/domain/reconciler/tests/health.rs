@@ -57,8 +57,6 @@ fn assert_running(world: &World, health: Health) {
     );
 }
 
-// --- Reactions to an unhealthy container ---
-
 #[test]
 fn b41_unhealthy_workload_restarts_in_place_and_counts_once() {
     let mut world = healthy_world();
@@ -78,7 +76,8 @@ fn b41_unhealthy_workload_restarts_in_place_and_counts_once() {
         (UNHEALTHY_MESSAGE, UNHEALTHY_MESSAGE)
     );
     assert_eq!(status.failures.last_error_at_ms, world.now);
-    // As with any failure, the error message stays until the container has been healthy for 30 s.
+    // As with any failure, the workload's status keeps the health check error until the container
+    // has been healthy for 30 s.
     world.advance(40_000);
     assert_eq!(world.status_of("web").failures.message, UNHEALTHY_MESSAGE);
     world.set_health("web", Healthy);
@@ -144,7 +143,8 @@ fn backoff_resets_after_30s_healthy() {
     );
     world.set_health("web", Healthy);
     world.advance(20_000);
-    // The 30 s of health must be continuous, so this interruption restarts the count.
+    // The restart backoff resets only after 30 s of continuous health, so a brief return to
+    // `starting` restarts the 30 s.
     world.set_health("web", Starting);
     world.set_health("web", Healthy);
     world.advance(29_999);
@@ -172,7 +172,7 @@ fn unhealthy_restart_follows_policy_regardless_of_exit_code() {
         world.set_health("web", Unhealthy);
         assert_eq!(world.call_count("SIGTERM"), usize::from(should_restart), "{policy:?}");
         if should_restart {
-            // The process handles SIGTERM and exits with code 0.
+            // The unhealthy container's process handles SIGTERM and exits with code 0.
             world.exit("web", 0);
             assert_eq!(world.state("web"), State::PendingStarting, "{policy:?}");
             world.advance(10_000);
@@ -262,14 +262,12 @@ fn image_health_check_is_reported_but_not_acted_on() {
         );
         assert_eq!(status.failures.message, "");
         assert_eq!((world.call_count("SIG"), world.call_count("start")), (0, 1));
-        // A failing health check that comes from the image does not prevent the run from becoming
-        // stable.
+        // A failing health check that comes from the image does not prevent the container from
+        // counting as stable, so its next crash is restarted without backoff.
         world.exit("web", 1);
         assert_eq!(world.status_of("web").next_attempt, None);
     }
 }
-
-// --- Matching health results to the run they belong to ---
 
 #[test]
 fn ignores_health_events_of_previous_run() {
@@ -408,8 +406,6 @@ fn restarts_unhealthy_container_while_update_is_pulling() {
     assert_eq!((world.status_of("web").observed_generation, restart_count(&world)), (2, 1));
 }
 
-// --- Changes to the health check in the manifest ---
-
 #[test]
 fn changing_on_unhealthy_keeps_container_and_applies_immediately() {
     let mut world = started_world(OnUnhealthy::Report, |_| {});
@@ -432,12 +428,10 @@ fn changing_on_unhealthy_keeps_container_and_applies_immediately() {
     assert_eq!(world.status_of("web").health, None);
 }
 
-// --- Agent crashes and engine outages ---
-
 #[test]
 fn b41_agent_crash_during_unhealthy_restart_restarts_exactly_once() {
-    // The agent crashes either before the stop is committed or after SIGTERM is sent. In both cases
-    // the next agent completes the restart.
+    // While restarting an unhealthy container, the agent crashes either before the stop is
+    // persisted or after SIGTERM is sent. In both cases the next agent completes the restart.
     for crash_during in ["commit", "SIGTERM"] {
         let mut world = healthy_world();
         if crash_during == "commit" {
@@ -503,7 +497,8 @@ fn b41_unhealthy_stop_finishing_while_agent_is_down_counts_once() {
         (restart_count(&world), world.call_count("start"), world.call_count("SIG")),
         (1, 1, 0)
     );
-    // A second agent crash must not repeat or recount the restart.
+    // A second agent crash must not restart the formerly unhealthy container again or count its
+    // restart twice.
     let mut world = world.restart_agent(BOOT);
     world.advance(MINUTE);
     assert_eq!((restart_count(&world), world.call_count("start")), (1, 0));

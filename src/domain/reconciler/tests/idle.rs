@@ -13,7 +13,7 @@ struct IdleActivity {
     /// The number of times the reconciler woke up for a deadline.
     wakeups: u64,
     list_calls: u64,
-    /// All effects other than container list calls.
+    /// All effects that the reconciler emitted while idle, other than container list calls.
     effects: Vec<Effect>,
 }
 
@@ -109,8 +109,8 @@ fn stays_idle_after_agent_restart() {
     assert!(activity.effects.is_empty(), "{:?}", activity.effects);
 }
 
-/// An external change that produces no engine event is detected by the next full compare of the
-/// container list with the desired state.
+/// A container change that produces no engine event is detected by the next periodic comparison of
+/// the container list with the desired state.
 #[test]
 fn change_without_event_is_detected_within_a_minute() {
     let mut world = converged_world();

@@ -26,8 +26,6 @@ fn mutating_calls(world: &World) -> Vec<&str> {
     calls.filter(|call| !matches!(*call, "list" | "inspect")).collect()
 }
 
-// --- The retry of a failed update becomes due while the workload cannot be reconciled ---
-
 /// Runs revision 1 until it is stable, then updates to revision 2 and advances 10 s. Revision 2
 /// will crash after another 10 s.
 fn start_failing_update(world: &mut World) {
@@ -50,7 +48,7 @@ fn rolls_back_before_running_overdue_update_retry() {
     world.advance(1);
     assert_eq!(mutating_calls(&world)[..4], expected_calls);
 
-    // Case: the engine is unreachable when the retry becomes due.
+    // Case: the engine is unreachable when it is time to retry the failed update.
     let mut world = World::new();
     start_failing_update(&mut world);
     world.advance(10_000);
@@ -60,7 +58,7 @@ fn rolls_back_before_running_overdue_update_retry() {
     super::engine::revive_engine(&mut world);
     assert_eq!(mutating_calls(&world), expected_calls);
 
-    // Case: the workload is stopped when the retry becomes due.
+    // Case: the workload is stopped when it is time to retry the failed update.
     let mut world = World::new();
     start_failing_update(&mut world);
     world.advance(10_000);
@@ -70,7 +68,8 @@ fn rolls_back_before_running_overdue_update_retry() {
     world.request_action("web", WorkloadAction::Start);
     assert_eq!(mutating_calls(&world), expected_calls);
 
-    // Case: the agent has drained and is not running when the retry becomes due.
+    // Case: the agent has stopped all workloads and shut down, and is not running when it is time
+    // to retry the failed update.
     let mut world = World::new();
     start_failing_update(&mut world);
     world.advance(20_000);
@@ -98,8 +97,6 @@ fn update_is_retried_when_old_revision_cannot_start() {
     world.advance(2 * MINUTE);
     assert_eq!((world.status_of("web").observed_generation, world.running_count()), (2, 1));
 }
-
-// --- Signals requested by an operator ---
 
 #[test]
 fn quiesce_fails_pending_signal_and_never_sends_it() {
@@ -134,8 +131,6 @@ fn drain_fails_pending_signal_task() {
     assert_eq!(world.task_state(task), TaskState::Failed);
 }
 
-// --- Drain ---
-
 fn scheduled_job(name: &str, schedule: u32) -> Arc<WorkloadManifest> {
     workload(name, |spec| {
         spec.schedule = schedule;
@@ -145,7 +140,7 @@ fn scheduled_job(name: &str, schedule: u32) -> Arc<WorkloadManifest> {
 }
 
 /// When the device shuts down, containers also get a signal from outside the agent, so one may exit
-/// before the drain stops it.
+/// before the agent's own ordered shutdown (the drain) stops it.
 #[test]
 fn exit_after_inspect_during_drain_counts_as_interruption() {
     let mut world = World::new();
@@ -207,7 +202,7 @@ fn schedule_change_committed_during_drain_does_not_block_it() {
 }
 
 /// The container kept for rollback is running only because it was started outside the agent. A
-/// drain must stop it too.
+/// drain, which stops all workloads before a shutdown, must stop it too.
 #[test]
 fn drain_stops_running_rollback_container() {
     let drain_deadline_ms = limits::DRAIN_TIMEOUT_MS + limits::DRAIN_KILL_MS;
@@ -245,8 +240,6 @@ fn status_message_attributes_stop_to_drain() {
     assert_reason!(world.status_of("a"), StatusReason::Stopping { cause: StopCause::Shutdown, .. });
 }
 
-// --- Rebuild ---
-
 #[test]
 fn start_and_restart_do_not_wait_for_rebuild_pull() {
     for action in [WorkloadAction::Start, WorkloadAction::Restart] {
@@ -271,8 +264,6 @@ fn start_and_restart_do_not_wait_for_rebuild_pull() {
         assert_ne!(world.container_id("web"), old);
     }
 }
-
-// --- Health checks ---
 
 #[test]
 fn container_that_recovers_before_stop_is_persisted_keeps_running() {
@@ -313,8 +304,8 @@ fn exit_after_unpersistable_repeated_stop_is_not_a_crash() {
     );
 }
 
-/// Health failures are not recorded while a stop is pending. If the stop is canceled, the failure
-/// must still be reported as the cause.
+/// Health check failures are not recorded while a workload's stop is pending. If the stop is
+/// canceled, the health check failure must still be reported as the cause of the failed update.
 #[test]
 fn reports_health_failure_that_began_while_stop_was_pending() {
     let mut world = World::new();

@@ -1,5 +1,5 @@
-//! Tests journal edge cases: store failures during replay, reused container names, and containers
-//! that cannot be removed.
+//! Tests edge cases of the journal of pending container operations: store failures during replay,
+//! reused container names, and containers that cannot be removed.
 
 use super::*;
 use crate::domain::ids::ContainerName;
@@ -43,8 +43,8 @@ pub(super) fn assert_journal_empty(world: &World) {
     assert_eq!((world.status.recovering, world.status.journal), (None, JournalCounts::default()));
 }
 
-/// The store fails when the new agent first claims a journal entry, so the entry still has the
-/// previous process's token when it must be resolved.
+/// A new agent claims each leftover journal entry by writing its own process token to it. If that
+/// write fails, the claim must be repeated when the entry is resolved.
 #[test]
 fn failed_claim_is_repeated_when_entry_is_resolved() {
     let mut world = World::new();
@@ -64,8 +64,8 @@ fn failed_claim_is_repeated_when_entry_is_resolved() {
     assert_journal_empty(&world);
 }
 
-/// A journal entry whose workload no longer exists is also claimed again on resolution if the first
-/// claim failed.
+/// If the agent fails to take ownership of a previous agent's journal entry, it tries again when it
+/// resolves the entry, even if the entry's workload no longer exists.
 #[test]
 fn failed_claim_of_orphan_entry_is_repeated_when_resolved() {
     let mut world = World::new();
@@ -98,7 +98,8 @@ fn running_unremovable_duplicate_blocks_start() {
         world.request_action("web", WorkloadAction::Start);
         world.advance(limits::FULL_COMPARE_MS * 5);
         assert_eq!(world.engine.running_count(), 1, "{wait_ms}: {:?}", world.engine.calls);
-        // The running duplicate finally exits, and the agent receives the event.
+        // The workload's running duplicate container finally exits, and the agent receives the exit
+        // event.
         world.engine.unremovable.clear();
         let container = world.engine.find_mut("b");
         container.state = ContainerState::Exited;
@@ -131,8 +132,8 @@ fn created_replacement_takes_over_from_container_that_never_ran() {
     assert_journal_empty(&world);
 }
 
-/// A request was rejected because the store failed, and no other write is pending that would show
-/// that the store has recovered.
+/// A container removal that is blocked by a store failure must resume when the store recovers, even
+/// if no other pending write would reveal the recovery.
 #[test]
 fn removal_blocked_by_store_failure_resumes_after_recovery() {
     let mut world = World::new();
@@ -171,8 +172,8 @@ fn container_name_is_never_reused() {
     assert_journal_empty(&world);
 }
 
-/// Inspecting a container that awaits removal must not be taken as information about the name
-/// reserved for its replacement.
+/// The result of inspecting a container that awaits removal must not be mistaken for proof that its
+/// replacement, which so far has only a reserved name, exists.
 #[test]
 fn reserved_name_is_not_mistaken_for_existing_container() {
     let mut world = World::new();

@@ -36,7 +36,7 @@ fn add_leftover_entries(world: &mut World, intents: Vec<Intent>) {
     }
 }
 
-/// Adds a container with this store's labels to the fake engine.
+/// Adds a container to the fake engine, with labels that mark it as owned by the agent under test.
 fn add_container(world: &mut World, uid: &Uid, instance: &str, phase: ContainerState) {
     let mut labels = owner_labels("web");
     labels.uid = uid.clone();
@@ -56,8 +56,8 @@ fn owner_labels(name: &str) -> OwnerLabels {
     }
 }
 
-/// A commit with an unknown result can leave a journal entry that the agent does not know about, so
-/// the agent writes a second one for the same container.
+/// If the agent cannot tell whether a store commit succeeded, the journal may hold an entry that
+/// the agent does not know about, so the agent writes a second entry for the same container.
 #[test]
 fn duplicate_entries_for_one_container_are_all_resolved() {
     for has_row in [true, false] {
@@ -77,8 +77,8 @@ fn duplicate_entries_for_one_container_are_all_resolved() {
     }
 }
 
-/// A replay request retries only failed journal entries. An entry that is waiting for a possible
-/// late create keeps waiting.
+/// A request to replay the journal retries only failed entries. An entry that is waiting in case
+/// the engine still completes an interrupted container create keeps waiting.
 #[test]
 fn replay_request_does_not_shorten_wait_for_late_create() {
     let mut world = World::new();
@@ -194,8 +194,8 @@ fn record_is_written_later_when_start_proceeds_without_commit() {
     world.apply(&[&workload("web", |_| {})]);
     world.advance(40_000);
     world.faults.store_hangs = true;
-    // The start is sent without waiting for its hanging commit, and then fails without changing the
-    // record again.
+    // The container start is sent without waiting for the hanging store commit. The start then
+    // fails, so nothing changes the workload's record again.
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::ContainerNotFound]);
     world.exit("web", 7);
     world.fail_next(FaultPoint::Inspect, &[EngineErrorKind::Timeout; 9]);
@@ -245,8 +245,8 @@ fn unconfirmed_creates_with_same_name_are_tracked_once() {
     assert!(world.call_count("create") > 5 && unconfirmed <= Some(1), "{unconfirmed:?}");
 }
 
-/// Two records can share a key if an insert with an unknown result actually succeeded and the
-/// manifest was then applied again.
+/// Two workload records can have the same application and name if a store insert with an unknown
+/// result actually succeeded and the manifest was then applied again.
 #[test]
 fn only_one_of_two_records_with_same_key_runs() {
     let mut world = World::new();
@@ -281,8 +281,8 @@ fn dropping_entry_during_claim_is_not_a_store_failure() {
     assert!(world.status.conditions.iter().next().is_none(), "{:?}", world.status.conditions);
 }
 
-/// Regression test: resolving a journal entry that still had another process's token made the store
-/// reject the whole commit, including the workload's record.
+/// Regression test: resolving a journal entry that was still owned by a previous agent process made
+/// the store reject the whole commit, including the workload's record.
 #[test]
 fn entry_is_claimed_again_before_resolve_after_failed_claim() {
     for has_row in [true, false] {
@@ -307,8 +307,8 @@ fn entry_is_claimed_again_before_resolve_after_failed_claim() {
     }
 }
 
-/// The commit that failed belonged to another workload, and no other write is pending that would
-/// show that the store has recovered.
+/// A container removal that waits for a failed store must detect its recovery, even if the failed
+/// commit belonged to another workload and no other write is pending.
 #[test]
 fn waiting_removal_detects_store_recovery() {
     let mut world = World::new();

@@ -1,5 +1,6 @@
-//! Tests engines whose containers survive an engine restart. On these engines, an exit during an
-//! outage is a real exit and not an interruption.
+//! Tests engines whose containers survive an engine restart (live restore). On these engines, a
+//! container exit during an engine outage follows the restart policy and is not blamed on the
+//! outage.
 
 use super::engine::kill_engine;
 use super::*;

@@ -83,8 +83,8 @@ fn lost_container_with_ports_is_removed_before_recreation() {
     assert_eq!(world.engine.calls, ["inspect", "remove", "create image:1", "start"]);
 }
 
-/// The engine may take two minutes to respond to a removal. The workload should wait for that only
-/// if it needs the old container's ports.
+/// The engine may take two minutes to respond to a container removal. A workload whose container is
+/// being recreated should wait for that only if it needs the old container's ports.
 #[test]
 fn recreate_on_restart_waits_for_removal_only_with_ports() {
     for ports in [false, true] {
@@ -164,7 +164,7 @@ fn lost_process_report_for_exited_container_is_a_normal_exit() {
 #[test]
 fn ignores_stale_lost_process_report() {
     let mut world = running_world(RestartPolicy::Always);
-    // The report names a PID that is not the container's current process.
+    // A report that a process is gone is ignored if its PID is not the container's current process.
     report_lost_process(&mut world, 2);
     assert!(world.engine.calls.is_empty(), "{:?}", world.engine.calls);
     // The container is restarted after its PID was found missing but before the inspect call

@@ -102,7 +102,7 @@ macro_rules! assert_reason {
 }
 use assert_reason;
 
-/// The reason of a running workload with nothing to report.
+/// The status reason of a running workload that is neither unhealthy nor in a crash loop.
 const RUNS_NORMALLY: StatusReason = StatusReason::Running { unhealthy: None, crash_looping: false };
 
 /// The error that is recorded when a container of the fake engine turns unhealthy.

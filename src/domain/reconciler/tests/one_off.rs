@@ -22,7 +22,7 @@ fn try_run(
     world.send_request(Request::Run(manifest.clone(), Uid::new(uid), one_off))
 }
 
-/// Starts a one-off run called `name` and asserts that it created a new workload.
+/// Starts a job called `name`, as `bargee run` does, and asserts that this created a new workload.
 fn run(world: &mut World, name: &str, one_off: OneOffRun) {
     match try_run(world, &job(name), name, one_off) {
         Response::Applied(applied, _) => assert_eq!(applied[0].change, Change::Created),
@@ -128,7 +128,7 @@ fn run_exceeding_timeout_is_stopped_with_exit_code_124() {
     assert_eq!(status.container.exit_error, "timed out after 60s and was stopped");
     world.advance(600_000);
     assert_eq!(world.call_count("start"), 1);
-    // Starting the timed-out run again gives it the full timeout.
+    // Starting a timed-out `bargee run` job again gives it the full timeout.
     world.request_action("job", WorkloadAction::Start);
     world.advance(59_999);
     assert_eq!(world.state("job"), State::RunningOk);
@@ -228,7 +228,7 @@ fn run_waits_for_missing_mount_after_power_cut() {
 
 #[test]
 fn rebuild_resets_run_timeout() {
-    // The timeout is also reset if the rebuild is requested while the run is being stopped for
+    // A rebuild also resets the timeout of a `bargee run` job that is already being stopped for
     // exceeding it.
     for ignores_sigterm in [vec![], vec!["job"]] {
         let mut world = World::new();

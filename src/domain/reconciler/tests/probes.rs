@@ -33,7 +33,8 @@ fn started_world() -> World {
     world
 }
 
-/// Returns the container run that the agent is currently probing, if any.
+/// Returns the container, identified by ID and start time, whose health check the agent is
+/// currently running, if any.
 fn probe_target(world: &World) -> Option<&ProbeTarget> {
     world.probe_targets.values().flatten().next()
 }
@@ -45,7 +46,8 @@ fn probe_command(world: &World) -> Option<(&str, String)> {
     Some((target.container.as_str(), command[2].clone()))
 }
 
-/// Reports a probe result for the container run that is currently being probed.
+/// Reports a health probe result to the reconciler for the container that is currently being
+/// probed.
 fn report_health(world: &mut World, health: Health) {
     let target = probe_target(world).expect("a container should be probed").clone();
     report_health_for(world, &target, health);
@@ -139,8 +141,8 @@ fn new_agent_adopts_healthy_container_and_keeps_probing() {
     assert_eq!(world.status_of("web").failures.restart_count, 1);
 }
 
-/// The stored health of a revision under verification dates from before the agent's downtime, so
-/// the new agent waits for a probe result of its own.
+/// During an update, the new container's stored health dates from before the agent's downtime, so
+/// the restarted agent waits for a probe result of its own before it accepts the update.
 #[test]
 fn update_is_verified_only_by_current_agents_probe() {
     for (health, image) in [(Healthy, "image:2"), (Unhealthy, "image:1")] {

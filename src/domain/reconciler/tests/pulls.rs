@@ -32,7 +32,8 @@ fn cancels(world: &World) -> Vec<&str> {
     world.engine.calls.iter().filter_map(|call| call.strip_prefix("cancel ")).collect()
 }
 
-/// Completes the oldest pull whose response is still withheld.
+/// Completes the oldest image pull whose response the test is still withholding from the
+/// reconciler.
 fn finish_oldest_pull(world: &mut World) {
     let response = world.in_flight.withheld_responses.remove(0);
     world.feed(response);
@@ -86,7 +87,8 @@ fn hanging_registry_does_not_block_other_registries() {
     }
     for n in 0..5 {
         apply_with_missing_image(&mut world, &format!("w{n}"), &format!("works:5000/{n}"));
-        // Complete the newest pull. The hanging pull stays first in the list of withheld responses.
+        // Complete the newest image pull. The older pull from the hanging registry stays
+        // unanswered.
         let response = world.in_flight.withheld_responses.pop().unwrap();
         world.feed(response);
         assert_eq!(world.state(&format!("w{n}")), State::RunningOk);
@@ -179,8 +181,8 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     apply_with_missing_image(&mut world, "a", "r1:5000/a");
     apply_with_missing_image(&mut world, "b", "r1:5000/b");
     world.advance(PULL_STALL_MS - 1);
-    // A progress event resets the stall timer even if the byte count is unchanged, as happens while
-    // layers are unpacked.
+    // A pull progress event resets the timer that detects stalled pulls even if the byte count is
+    // unchanged, as happens while layers are unpacked.
     world.feed(Event::PullProgress(PullId(1), PullProgress::default()));
     world.advance(PULL_STALL_MS - 1);
     assert_eq!(world.call_count("cancel"), 0);
@@ -267,7 +269,8 @@ fn unclassified_pull_failure_is_reported_until_a_container_is_created() {
     let pull = world.status_of("a").pull.clone();
     assert_eq!((pull.failed, pull.error_reason), (true, None));
 
-    // The user loads the image by hand, and the next attempt fails at the start instead.
+    // The user loads the image by hand, so the workload's next attempt gets past the pull and fails
+    // at the container start instead.
     world.engine.missing_images.clear();
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
     world.advance(10_000);

@@ -46,7 +46,7 @@ fn with_image(name: &str, image: &str) -> Arc<WorkloadManifest> {
     workload(name, |spec| spec.image = image.to_owned())
 }
 
-/// Returns a quiesced test world with three running workloads, `a`, `b` and `c`.
+/// Returns a test world with three running workloads, `a`, `b` and `c`, and reconciliation paused.
 fn quiesced_world() -> World {
     let mut world = World::new();
     world.apply(&[&workload("a", |_| {}), &workload("b", |_| {}), &workload("c", |_| {})]);
@@ -213,8 +213,8 @@ fn no_pull_starts_while_quiesced() {
     let mut world = World::new();
     world.engine.missing_images.extend(["image:1", "image:2", "image:3"].map(str::to_owned));
     world.faults.hanging_calls.extend(["create", "pull"]);
-    // Set up three pulls: one holds the registry's slot, one is queued for it, and one is about to
-    // be requested.
+    // Set up three image pulls from one registry, which allows one pull at a time: one is running,
+    // one is queued, and one is about to be requested.
     world.apply(&[&with_image("a", "image:1")]);
     world.release_responses();
     world.faults.hanging_calls.extend(["create", "pull"]);
@@ -251,8 +251,8 @@ fn drift_is_detected_while_quiesced_and_repaired_on_resume() {
     let mut world = quiesced_world();
     let name = world.engine.names().remove(0);
     world.engine.take(&name);
-    // No event is emitted, so only the periodic full compare with the container list detects the
-    // removal.
+    // No event is emitted, so only the periodic comparison of the container list with the desired
+    // state detects that the container was removed.
     world.advance(2 * MINUTE);
     world.assert_only_read_calls();
     assert_eq!(world.status_of("a").runtime_state, RuntimeState::Queued);
@@ -337,7 +337,8 @@ fn journal_replay_waits_for_resume_without_blocking_requests() {
 #[test]
 fn orphan_removal_waits_for_resume() {
     let mut world = quiesced_world();
-    // Add an orphan container, such as a late create of a crashed agent would leave behind.
+    // Add a container that belongs to no workload, as the engine leaves behind when it completes a
+    // create call after the agent has crashed.
     let mut labels = world.engine.model.all().next().unwrap().labels().clone();
     labels.uid = Uid::new("no-workload");
     labels.container_name = crate::domain::ids::ContainerName::new("bargee-x-00000000");
@@ -404,7 +405,7 @@ fn update_failing_while_quiesced_rolls_back_on_resume() {
     world.advance(10_000);
     world.quiesce(limits::DEFAULT_QUIESCE_MS);
     world.exit("a", 1);
-    // Resume before the failed update's first retry is due.
+    // Keep reconciliation paused for less than the retry delay of the failed update.
     world.advance(3 * MINUTE);
     world.assert_only_read_calls();
     assert_eq!(world.running_count(), 0);

@@ -128,8 +128,8 @@ fn request_and_track_action(
     uid: Uid,
 ) {
     if world.workload_statuses.get(&uid).is_some_and(|status| status.source == Source::Directory) {
-        // The manifests directory can change this workload later, so its final state cannot be
-        // predicted from the request.
+        // This workload is defined in the manifests directory, which can change it later, so its
+        // final state cannot be predicted from the requested action.
         return drop(world.try_request(Request::Action(action, uid)));
     }
     let desired = match action {
@@ -208,7 +208,7 @@ fn restart_randomly(world: &mut World, random: &mut Random) {
     world.crash_and_restart();
 }
 
-/// Requests either a quiesce of random length or a resume.
+/// Randomly requests either a pause of reconciliation, with a random duration, or a resume.
 fn quiesce_or_resume(world: &mut World, random: &mut Random) {
     let request = match random.below(3) {
         0 => Request::Resume,
@@ -217,8 +217,8 @@ fn quiesce_or_resume(world: &mut World, random: &mut Random) {
     drop(world.try_request(request));
 }
 
-/// Drains the workloads, ends the agent with either a clean shutdown or a crash, and starts a new
-/// agent.
+/// Has the agent stop all workloads, ends it with either a clean shutdown or a crash, and starts a
+/// new agent.
 fn drain(world: &mut World, random: &mut Random) {
     let max_grace = (random.below(2) == 0).then(|| Millis(1 + random.below(30_000)));
     world.feed(Event::Drain(max_grace));
@@ -389,7 +389,7 @@ fn exit_random_container(world: &mut World, random: &mut Random) {
 }
 
 /// Chooses how long the process of each image runs from now on: forever, or up to 40 s, so that it
-/// may or may not become stable.
+/// may or may not reach the 30 s after which a container counts as stable.
 fn randomize_lifetimes(world: &mut World, random: &mut Random) {
     for tag in 0..3 {
         let image = format!("image:{tag}");
@@ -457,8 +457,8 @@ fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
     world.engine.unremovable.clear();
     world.engine.exiting_images.clear();
     world.release_responses();
-    // Drop deferred operations that wait for an inspect call to find nothing, because such a call
-    // may never come.
+    // Drop the fake engine's delayed operations that complete only after an inspect call returns
+    // "not found", because such a call may never come.
     world.engine.deferred.retain(|late| late.completion != Completion::NextNotFound.schedule(0));
     let paused =
         world.engine.all_mut().filter(|container| container.state == ContainerState::Paused);
@@ -466,7 +466,8 @@ fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
     if world.engine.is_unreachable {
         super::engine::revive_engine(&mut world);
     }
-    // Give the manifests directory known final contents, whatever it held before.
+    // Give the manifests directory known final contents, regardless of what the random steps left
+    // in it.
     let last = workload("d", |spec| spec.image = "image:last".to_owned());
     world.scan_files(&[("z.yaml", valid_file(&[&last]))]);
     // Advance far enough for every failed update to be retried.
@@ -478,7 +479,8 @@ fn converge(mut world: World, acknowledged: &Acknowledged, seed: u64) {
         assert_no_live_duplicates(&world, seed);
     }
     // Starting a container that was unpaused outside the agent emits no event, so the agent may
-    // distrust the event stream. Any event shows it that the stream works.
+    // suspect that the event stream is broken. Send an unrelated event to show that the stream
+    // works.
     let (id, uid) = (ContainerId::new("unrelated"), Uid::new("unknown"));
     let action = ContainerAction::Changed;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
@@ -562,8 +564,8 @@ fn assert_no_leftover_containers(world: &World, seed: u64) {
 }
 
 impl World {
-    /// Prints the engine calls, containers, workloads and journal after a step. Set
-    /// `BARGEE_WALK_SEED` to a failing seed to enable this.
+    /// Prints the engine calls, containers, workloads and journal after a step of the randomized
+    /// test. Set `BARGEE_WALK_SEED` to a failing seed to enable this output.
     fn print_state(&self, step: usize) {
         println!("{step} at {}: {:?}", self.now, self.engine.calls);
         for container in self.engine.model.all() {
@@ -620,7 +622,8 @@ fn random_walks_converge_with_recreate_on_restart() {
 }
 
 fn walk_all(recreate_on_restart: bool) {
-    // The simulator in `tests/sim` extends these random tests with more kinds of faults.
+    // The simulator in `tests/sim` extends the reconciler's randomized tests with more kinds of
+    // faults.
     let env_number =
         |name: &str| std::env::var(name).ok().and_then(|seed| seed.parse::<u64>().ok());
     let (from, to) = match (env_number("BARGEE_WALK_SEED"), env_number("BARGEE_WALKS")) {

@@ -143,8 +143,8 @@ fn rebuild_retries_permanently_failed_workload() {
     assert_rebuild_complete(world);
 }
 
-/// A job must not run twice for one rebuild, and a stopped workload must not start from the old
-/// image.
+/// While a rebuild pulls its image, a stopped workload or finished job must not start. The workload
+/// would start from the old image, and the job would run twice.
 #[test]
 fn inactive_workload_is_not_started_during_rebuild_pull() {
     for stopped in [true, false] {
@@ -305,8 +305,8 @@ fn rebuild_survives_agent_crash() {
     }
 }
 
-/// A container that was already being created when the rebuild was requested did not come from a
-/// fresh pull.
+/// A container that was already being created when a rebuild was requested did not come from a
+/// fresh pull, so the rebuild must still replace it.
 #[test]
 fn container_created_before_request_does_not_satisfy_rebuild() {
     for call in ["create", "start"] {

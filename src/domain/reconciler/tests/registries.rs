@@ -140,7 +140,8 @@ fn registry_from_manifest_file_exists_as_long_as_the_file() {
             .unwrap()
             .contains("`bargee registry rm corp`")
     );
-    // Removing the conflicting local registry lets the file's definition take effect.
+    // Removing the conflicting registry definition that was applied through the API lets the
+    // definition in the manifest file take effect.
     let name = || DnsLabel::parse("corp").unwrap();
     assert!(matches!(world.send_request(Request::RemoveRegistry(name())), Response::Done(_)));
     assert_eq!(world.status.registries[0].source, Source::Directory);

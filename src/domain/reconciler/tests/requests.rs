@@ -163,7 +163,8 @@ fn recreates_removed_container_while_store_fails() {
     assert_eq!(world.call_count("create"), 2);
     assert_eq!(world.state("web"), State::RunningOk);
     let recreated_id = world.container_id("web");
-    // The next agent finds the unrecorded container by its labels.
+    // The restarted agent finds the container by its labels, although the container was never
+    // recorded in the store.
     let world = world.restart_agent(BOOT);
     assert_eq!(world.container_count(), 1);
     assert_eq!(world.container_id("web"), recreated_id);
@@ -266,8 +267,8 @@ fn hanging_store_receives_only_one_status_commit() {
         State::SucceededOk,
         "workloads should be supervised while the store hangs"
     );
-    // A job's exit is written as soon as the store responds, without waiting for the next 5 s write
-    // interval.
+    // A job's exit is persisted as soon as the hanging store responds, without waiting for the next
+    // periodic write, which happens every 5 s.
     world.faults.store_hangs = false;
     let hung = world.in_flight.hung_commit.take().unwrap();
     world.feed(Event::Committed(hung, Ok(())));

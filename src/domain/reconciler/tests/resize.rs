@@ -33,7 +33,7 @@ fn new_limits_apply_immediately_without_recreating_container() {
     assert_eq!((world.container_id("web"), memory_limit_mib(&world)), (original_id, 32));
     assert_eq!(world.engine.calls, ["limit"]);
     assert_eq!(world.status_of("web").observed_generation, 2);
-    // A restarted agent does not apply the limits again.
+    // A restarted agent does not apply the container's resource limits again.
     let mut world = world.restart_agent(BOOT);
     world.engine.calls.clear();
     world.advance(120_000);
@@ -99,7 +99,8 @@ fn manifest_with_rejected_limits_is_kept_and_retried() {
     assert_eq!(world.status_of("web").failures.message, "");
 }
 
-/// The resize call times out, so its result is unknown, and the agent may crash before it retries.
+/// The call that changes a container's resource limits times out, so its result is unknown, and the
+/// agent may crash before it retries.
 #[test]
 fn limits_are_reapplied_after_unconfirmed_resize() {
     for agent_crashes in [false, true] {
@@ -113,8 +114,8 @@ fn limits_are_reapplied_after_unconfirmed_resize() {
             world.start_agent();
             world.connect_engine();
         }
-        // Apply the original limit again. The record still shows that limit, but the timed-out
-        // resize has changed the container.
+        // Apply the original memory limit again. The workload's record still shows that limit, but
+        // the resize call that timed out has changed the container.
         world.apply(&[&with_memory_limit(64)]);
         world.advance(60_000);
         assert_eq!(
@@ -154,8 +155,8 @@ fn recreated_container_gets_resized_limits() {
     assert_eq!(world.call_count("limit"), 1);
 }
 
-/// The engine rejects both the new limits and the previous ones. The agent must not retry in a
-/// tight loop.
+/// The engine rejects both a container's new resource limits and its previous ones. The agent must
+/// not retry in a tight loop.
 #[test]
 fn backs_off_when_engine_rejects_all_limits() {
     let mut world = World::new();
@@ -167,8 +168,8 @@ fn backs_off_when_engine_rejects_all_limits() {
     world.advance(86_400_000);
     assert!(world.call_count("limit") < 80, "{}", world.call_count("limit"));
 
-    // The agent also backs off if the resize was not requested for this workload but is needed to
-    // give another workload exclusive CPUs.
+    // The agent also backs off after a rejected resource limit change that the user did not request
+    // for this workload, but that is needed to give another workload exclusive CPUs.
     let mut world = World::new();
     world.apply(&[&with_memory_limit(64)]);
     world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec; 100]);
@@ -187,7 +188,8 @@ fn set_skips_resize_backoff() {
     world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec]);
     set_memory_limit(&mut world, 1);
     assert_eq!(world.status_of("web").rollout.rejected_resize.as_ref().unwrap().generation, 2);
-    // This time the engine also rejects restoring the previous limits.
+    // The engine rejects the new resource limits, and also the attempt to restore the previous
+    // ones.
     world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec; 2]);
     set_memory_limit(&mut world, 1);
     assert_eq!(world.stored_record("web").manifest, with_memory_limit(64));
@@ -204,7 +206,8 @@ fn rejected_limits_do_not_prevent_start() {
     set_memory_limit(&mut world, 1);
     world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec; 2]);
     world.request_action("web", WorkloadAction::Start);
-    // The container starts with its old limits, and the previous manifest is restored.
+    // The engine rejected the new resource limits, so the container starts with its old limits and
+    // the previous manifest is restored.
     assert_eq!((world.state("web"), memory_limit_mib(&world)), (State::RunningOk, 64));
     assert_eq!(world.stored_record("web").manifest, with_memory_limit(64));
 }

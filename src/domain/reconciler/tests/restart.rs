@@ -53,7 +53,7 @@ fn b26_crash_after_30s_restarts_immediately() {
     world.exit("web", 1);
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(world.status_of("web").failures.restart_count, 2);
-    // After a stable run, the next short run starts the backoff from its first delay.
+    // After a container has run for 30 s, the restart backoff starts again from its first delay.
     world.exit("web", 1);
     assert_eq!(world.status_of("web").next_attempt, Some(BootInstant(world.now + 10_000)));
 }
@@ -128,7 +128,8 @@ fn rejected_start_gives_up_after_five_attempts() {
     assert_eq!(world.status_of("web").runtime_state, RuntimeState::Failed);
     assert_eq!(world.state("web"), State::PendingStartingFailed);
     assert_eq!(world.status_of("web").failures.restart_count, 0);
-    // A new generation gets fresh attempts. The failed container is not kept for rollback.
+    // Applying a changed manifest resets the count of failed start attempts. The container that
+    // never started is not kept for rollback.
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
     assert_eq!(world.state("web"), State::RunningOk);
     assert_eq!(world.container_count(), 1);
@@ -243,7 +244,8 @@ fn start_without_effect_counts_as_failed_attempt() {
     world.engine.quirks.ignores_starts = false;
     world.advance(80_000);
     assert_eq!(world.state("web"), State::RunningOk);
-    // Ineffective starts also back off for a container that has run before.
+    // A start call that succeeds without starting the container is also retried with backoff if the
+    // container has run before.
     world.engine.quirks.ignores_starts = true;
     world.exit("web", 1);
     let starts = world.call_count("start");

@@ -98,14 +98,15 @@ fn event_causes_one_inspect_and_updates_one_status() {
         let (id, uid) = (id.clone(), uid.clone());
         Event::Container(ContainerEvent { id, uid, action: ContainerAction::Died })
     };
-    // The inspect call shows that the container is still running, so the reconciler emits nothing.
+    // The inspect call that follows the exit event shows that the container is still running, so
+    // the reconciler emits no effects.
     let effects = step(&mut world, exit_event(&uid));
     let found = world.engine.find(id.as_str()).unwrap().details();
     let found = OperationResult::Found(Box::new(found));
     let effects =
         step(&mut world, Event::OperationDone(expect_only_inspect(&effects, &id), Ok(found)));
     assert_eq!(effects, []);
-    // The container has really exited. Only its own workload's status is published.
+    // When the container really exits, only its own workload's status is published.
     let container = world.engine.find_mut(id.as_str());
     (container.state, container.exit_code) = (ContainerState::Exited, 1);
     let found = OperationResult::Found(Box::new(container.details()));

@@ -1,5 +1,6 @@
-//! Tests exits around an agent shutdown. When the device shuts down, containers get their signal
-//! together with the agent or just before it, so those exits count as interruptions.
+//! Tests container exits around an agent shutdown. When the device shuts down, containers get their
+//! signal together with the agent or just before it, so those exits are blamed on the shutdown and
+//! do not count as crashes.
 
 use super::*;
 use crate::domain::record::RestartHistory;
@@ -60,8 +61,8 @@ fn succeeded_job_stays_finished_when_only_agent_restarts() {
         assert_eq!(world.state("web"), State::SucceededOk);
         world.shut_down_agent();
         assert_eq!(world.state("web"), State::SucceededOk);
-        // Once the agent has restarted within the same boot, the exit is final, and a later reboot
-        // does not run the job again.
+        // Once the agent has restarted within the same boot, a job's successful exit is final, and
+        // a later reboot does not run the job again.
         for boot in [BOOT, BOOT, "boot-2"] {
             world = world.restart_agent(boot);
             world.advance(60_000);
@@ -105,8 +106,8 @@ fn exit_more_than_5s_before_shutdown_is_a_normal_exit() {
 #[test]
 fn only_exits_in_last_5s_before_shutdown_are_reclassified() {
     let mut world = running_world(RestartPolicy::Always);
-    // The first exit follows a long run and is restarted immediately. Only the second exit falls
-    // within 5 s of the shutdown.
+    // The container's first exit follows a long run, so it is restarted immediately. Only its
+    // second exit falls within 5 s of the agent's shutdown.
     world.exit("web", 1);
     world.advance(4_000);
     world.exit("web", 2);

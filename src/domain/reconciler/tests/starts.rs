@@ -1,5 +1,5 @@
-//! Tests the limit on concurrent container starts and the order in which workloads get a start
-//! slot.
+//! Tests the limit on concurrent container starts and the order in which waiting workloads are
+//! started.
 
 use super::*;
 use crate::limits::{MAX_CONCURRENT_STARTS, START_ORDER_WAIT_MS};
@@ -166,7 +166,7 @@ fn hanging_starts_do_not_block_stops_removals_or_inspects() {
     world.request_action("a", WorkloadAction::Stop);
     assert_eq!(world.state("a"), State::StoppedOk);
     world.request_action("b", WorkloadAction::Remove);
-    // A workload that is waiting for a start slot can be removed too.
+    // A workload that is queued behind the limit on concurrent starts can be removed too.
     world.request_action("w7", WorkloadAction::Remove);
     assert_eq!(world.workload_statuses.len(), 9);
     world.exit("c", 0);
@@ -175,7 +175,8 @@ fn hanging_starts_do_not_block_stops_removals_or_inspects() {
         Some(0),
         "the exited container should have been inspected"
     );
-    // A workload that is stopped while it waits does not use a start slot.
+    // A workload that is stopped while it is queued behind the limit on concurrent starts is never
+    // started.
     world.request_action("w6", WorkloadAction::Stop);
     while !world.in_flight.withheld_responses.is_empty() {
         release_oldest(&mut world);
@@ -205,8 +206,8 @@ fn failed_start_frees_its_slot() {
     );
 }
 
-/// Workload records are written while the workloads wait for a start slot, so a queued start does
-/// not also have to wait for the store.
+/// Workload records are written while the workloads are queued behind the limit on concurrent
+/// starts, so a queued start does not also have to wait for the store.
 #[test]
 fn records_are_written_while_waiting_for_start_slot() {
     let mut world = World::new();
@@ -219,7 +220,7 @@ fn records_are_written_while_waiting_for_start_slot() {
         world.exit(&format!("w{n:02}"), 1);
     }
     assert_eq!(world.in_flight.withheld_responses.len(), MAX_CONCURRENT_STARTS);
-    // The store hangs from here on, which must not block the queued starts.
+    // The store now hangs, which must not block the container starts that are already queued.
     world.faults.store_hangs = true;
     for _ in 0..30 {
         release_oldest(&mut world);
@@ -227,7 +228,8 @@ fn records_are_written_while_waiting_for_start_slot() {
     assert_eq!(world.running_count(), 30);
 }
 
-/// An update must not leave its service down while other workloads occupy all start slots.
+/// An update must not stop its old container while the limit on concurrent starts prevents the new
+/// one from starting.
 #[test]
 fn update_keeps_old_container_running_until_start_slot_is_free() {
     let mut world = World::new();
@@ -244,7 +246,8 @@ fn update_keeps_old_container_running_until_start_slot_is_free() {
         StatusReason::Updating(Replacement::Update(2), UpdateStep::StartQueued)
     );
     assert_eq!((world.call_count("create image:2"), world.call_count("SIGTERM")), (1, 0));
-    // The fifth of the other workloads gets a start slot before the update does.
+    // The fifth of the other workloads was queued first, so it starts before the update's new
+    // container.
     release_oldest(&mut world);
     assert_eq!(world.call_count("SIGTERM"), 0);
     release_oldest(&mut world);

@@ -45,7 +45,7 @@ fn slow_containers_get_one_sigterm_then_sigkill_after_grace() {
     assert_eq!(take_call_counts(&mut world), counts(&[("create image:2", 200), ("SIGTERM", 200)]));
     world.advance(119_999);
     assert_eq!(take_call_counts(&mut world), counts(&[]));
-    // A new workload starts without delay while the 200 stops are in progress.
+    // A new workload starts without delay while 200 other containers are being stopped.
     world.apply(&[&workload("other", |_| {})]);
     assert_eq!(world.state("other"), State::RunningOk);
     assert_eq!(take_call_counts(&mut world), counts(&[("create image:1", 1), ("start", 1)]));
@@ -106,7 +106,8 @@ fn in_flight_after_timeouts(world: &mut World) -> usize {
     }
     assert_eq!(world.call_count("SIGTERM"), 5);
     world.faults.hanging_calls.push("SIG");
-    // The containers are inspected successfully, and SIGKILL is sent when their grace period ends.
+    // Although the SIGTERM calls timed out, the containers are inspected successfully, and SIGKILL
+    // is sent when their grace period ends.
     world.advance(30_000);
     world.in_flight.withheld_responses.len()
 }

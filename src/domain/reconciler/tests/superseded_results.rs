@@ -6,8 +6,8 @@ fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.image = format!("image:{tag}"))
 }
 
-/// A workload that waits for a network removal must continue even if the removal fails or times
-/// out.
+/// A new workload that waits for its application's old network to be removed must start even if the
+/// removal fails or times out.
 #[test]
 fn failed_network_removal_does_not_block_new_workload() {
     for kind in [EngineErrorKind::Timeout, EngineErrorKind::Transient] {
@@ -24,7 +24,8 @@ fn failed_network_removal_does_not_block_new_workload() {
     }
 }
 
-/// Covers failures of create and start, both for a workload's first container and for an update.
+/// A create or start call that fails after a newer manifest was applied must not count against that
+/// manifest. Covers both a workload's first container and an update.
 #[test]
 fn failure_of_superseded_call_does_not_fail_new_generation() {
     for call in [FaultPoint::Create, FaultPoint::Start] {
@@ -75,7 +76,8 @@ fn crash_of_superseded_container_does_not_fail_new_generation() {
     world.apply(&[&web_manifest(3)]);
     let action = ContainerAction::Died;
     world.feed(Event::Container(ContainerEvent { id, uid, action }));
-    // Change the withheld start result to show that the container exited immediately.
+    // Edit the start call's result, which the reconciler has not received yet, to show that the
+    // container exited immediately.
     let Some(Event::OperationDone(_, Ok(OperationResult::Started(details)))) =
         world.in_flight.withheld_responses.first_mut()
     else {
@@ -135,8 +137,8 @@ fn old_container_is_supervised_while_update_is_pulling() {
     world.exit("web", 1);
     assert_eq!(world.status_of("web").failures.last_error, "exitCode=1 oomKilled=false");
     assert_eq!((world.running_count(), world.status_of("web").failures.restart_count), (1, 1));
-    // A second crash and a failed start of the old container back off as usual and do not fail the
-    // update.
+    // While the update's image is being pulled, a second crash and a failed start of the old
+    // container back off as usual and do not fail the update.
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
     world.exit("web", 1);
     world.advance(10_000);
@@ -192,7 +194,8 @@ fn earlier_stop_does_not_affect_externally_restarted_container() {
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
-/// A restart is in flight when the restart policy changes to `never`.
+/// A container restart is in flight when the restart policy changes to `never`. If that restart
+/// fails, it is not retried.
 #[test]
 fn failed_restart_is_not_retried_after_policy_changes_to_never() {
     for mut world in [World::new(), World::with_recreate_on_restart()] {

@@ -203,7 +203,8 @@ fn old_container_restarts_without_mounts_of_new_revision() {
     world.exit("web", 1);
     world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);
-    // A container that has the mount itself does wait for the missing host path.
+    // A container whose own manifest has the bind mount is not restarted until the missing host
+    // path appears.
     world.engine.host.missing_paths.clear();
     world.request_action("web", WorkloadAction::Remove);
     world.apply(&[&mounted]);

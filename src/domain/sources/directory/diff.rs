@@ -26,16 +26,17 @@ pub enum SuspendReason {
     Unreadable(String),
     /// The manifests directory is on a different file system than before.
     Moved {
-        /// The previous mount source.
+        /// The mount source, such as `/dev/sda1 (ext4)`, that the manifests directory was on
+        /// before.
         before: Arc<str>,
-        /// The current mount source.
+        /// The mount source, such as `/dev/sda1 (ext4)`, that the manifests directory is on now.
         now: Arc<str>,
     },
     /// The manifests directory is empty, and the agent did not see its files being removed.
     Emptied,
 }
 
-/// The existing workload that owns a workload key.
+/// An existing workload, as needed to compare it with the files in the manifests directory.
 #[derive(Clone, Copy, Debug)]
 pub struct ExistingWorkload<'a> {
     /// The workload's unique ID, which it keeps if a manifest file updates it.
@@ -51,7 +52,8 @@ pub struct ExistingWorkload<'a> {
 pub enum DirectoryChange {
     /// Apply a workload's manifest, which may be identical to the stored one.
     Apply {
-        /// The existing workload with the same key, or `None` if the workload is new.
+        /// The UID of the existing workload with the same application and name, or `None` if the
+        /// workload is new.
         existing: Option<Uid>,
         /// The UID to assign if the workload is new.
         new_uid: Uid,
@@ -60,20 +62,23 @@ pub enum DirectoryChange {
         /// The manifest file that defines the workload.
         origin: Origin,
     },
-    /// Keep the workload, and record this new origin for it.
+    /// Keep the workload unchanged, but record the new location (file and file system) of its
+    /// manifest.
     Move(Uid, Origin),
-    /// Remove the workload.
+    /// Remove the workload, because no file in the manifests directory defines it any more.
     Remove(Uid),
 }
 
 /// The changes that bring the desired state in line with the manifests directory.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct SyncPlan {
-    /// The workload changes, at most one per workload.
+    /// The workload changes that follow from a scan of the manifests directory, at most one per
+    /// workload.
     pub changes: Vec<DirectoryChange>,
-    /// The complete set of registries after the sync.
+    /// The complete set of registries after syncing with the manifests directory.
     pub registries: Registries,
-    /// The errors of each rejected file. A rejected file keeps the workloads it defined before.
+    /// The errors of each rejected manifest file. A rejected file keeps the workloads it defined
+    /// before.
     pub rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
 }
 
@@ -164,9 +169,9 @@ pub fn reject_cycle_files(
     invalid.collect()
 }
 
-/// Takes `new_uids`, generated for the workloads in `all`, and returns those for the files that are
-/// still valid in `remaining`. Each workload thus keeps its UID when a scan is evaluated again with
-/// some files rejected.
+/// Filters `new_uids`, which were generated for the workloads in the directory listing `all`, down
+/// to the manifest files that are still valid in `remaining`. Each workload thus keeps its UID when
+/// a scan is evaluated again with some files rejected.
 pub fn uids_for_remaining(
     all: &DirectoryListing,
     remaining: &DirectoryListing,
@@ -221,20 +226,22 @@ struct SyncPlanner<'a> {
     listing: &'a DirectoryListing,
     existing: &'a BTreeMap<&'a WorkloadKey, ExistingWorkload<'a>>,
     registries: &'a Registries,
-    /// For each name, the parsable files that define it, including files that are rejected for a
-    /// conflict.
+    /// For each workload name, registry name and registry host, the parsable manifest files that
+    /// define it, including files that are rejected for a conflict.
     claims: BTreeMap<UniqueName<'a>, Vec<&'a Arc<str>>>,
     rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
-    /// Files that cannot be applied until another file has stopped changing.
+    /// Manifest files that cannot be applied until another file, which is still being written, has
+    /// settled.
     waiting: BTreeSet<&'a Arc<str>>,
 }
 
 /// Why a parsable manifest file is not applied.
 enum FileRejection {
-    /// The file defines a name that belongs to another file, which is changing and may be about to
-    /// release it.
+    /// The manifest file defines a workload or registry that belongs to another file, which is
+    /// still being written and may be about to drop it.
     Wait,
-    /// The file conflicts with another definition, as the message explains.
+    /// The manifest file conflicts with another definition of a workload or registry, as the
+    /// message explains.
     Conflict(String),
 }
 
@@ -270,9 +277,9 @@ impl<'a> SyncPlanner<'a> {
         !self.rejected.contains_key(file) && !self.waiting.contains(file)
     }
 
-    /// Checks every still-accepted file for name conflicts, and returns true if any was newly
-    /// rejected or deferred. The caller repeats this, because a rejected file keeps its old names,
-    /// which can block another file.
+    /// Checks every manifest file that is still accepted for name conflicts, and returns true if
+    /// any was newly rejected or deferred. The caller repeats this, because a rejected file keeps
+    /// its previous workloads and registries, which can block another file.
     fn reject_conflicting_files(&mut self) -> bool {
         let mut changed = false;
         for (file, contents) in self.valid_files() {
@@ -301,8 +308,8 @@ impl<'a> SyncPlanner<'a> {
         ValidationError { file, line: 0, field, message }
     }
 
-    /// Returns the source that currently defines `name`, its file if any, and the command that
-    /// removes the definition.
+    /// Returns who currently defines the workload or registry `name`: the source (API or manifests
+    /// directory), the manifest file if any, and the CLI command that removes the definition.
     fn current_owner(&self, name: UniqueName<'_>) -> Option<(Source, Option<&'a Origin>, String)> {
         let registry = match name {
             UniqueName::Workload(key) => {
@@ -318,7 +325,8 @@ impl<'a> SyncPlanner<'a> {
         Some((registry.source, registry.origin.as_ref(), removal))
     }
 
-    /// Returns the reason why `file` may not define `name`, if there is one.
+    /// Returns the reason why the manifest file `file` may not define the workload or registry
+    /// `name`, if there is one.
     fn check_name(&self, file: &Arc<str>, name: UniqueName<'_>) -> Option<FileRejection> {
         let Some((source, origin, removal)) = self.current_owner(name) else {
             return self.duplicate_definition(file, name);
@@ -346,12 +354,14 @@ impl<'a> SyncPlanner<'a> {
                 "{name} is still defined by {owner}, which is invalid and keeps its previous \
                  definitions"
             ))),
-            // The file that defined the name was deleted or no longer defines it.
+            // The manifest file that used to define this workload or registry was deleted or no
+            // longer defines it.
             _ => self.duplicate_definition(file, name),
         }
     }
 
-    /// Returns a conflict if a file other than `file` also defines `name`.
+    /// Returns a conflict if a manifest file other than `file` also defines the workload or
+    /// registry `name`.
     fn duplicate_definition(&self, file: &Arc<str>, name: UniqueName<'_>) -> Option<FileRejection> {
         let mut others = self.claims.get(&name)?.iter().filter(|other| **other != file);
         let other = others.next()?;
@@ -359,8 +369,9 @@ impl<'a> SyncPlanner<'a> {
         Some(FileRejection::Conflict(text))
     }
 
-    /// Returns true if no file defines `name` any more. Returns false while any file is still
-    /// changing, because the definition may be moving from one file to another.
+    /// Returns true if no manifest file defines the workload or registry `name` any more. Returns
+    /// false while any file is still being written, because the definition may be moving from one
+    /// file to another.
     fn is_gone(&self, name: UniqueName<'_>, origin: &Origin) -> bool {
         let is_released = match self.listing.files.get(&origin.file) {
             None => true,
@@ -372,7 +383,8 @@ impl<'a> SyncPlanner<'a> {
     }
 }
 
-/// Formats the reason as the end of a sentence whose subject is the manifests directory.
+/// Formats why syncing is suspended as the end of a sentence about the manifests directory, such as
+/// `is missing`.
 impl fmt::Display for SuspendReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -33,9 +33,11 @@ pub(crate) struct DirectorySource {
     location: ManifestDirPath,
     /// The latest scan of the manifests directory.
     scan: Option<Arc<Scan>>,
-    /// True if the latest scan has to be evaluated, for the first time or again.
+    /// True if the latest scan of the manifests directory has to be compared with the desired
+    /// state, for the first time or again.
     due: bool,
-    /// The earliest time to evaluate the scan again after a failed commit.
+    /// The earliest time to sync the manifests directory again after the store failed to commit its
+    /// changes.
     retry_at: Option<BootInstant>,
     /// True if the manifests directory has contained files since syncing was last suspended.
     had_files: bool,
@@ -44,8 +46,8 @@ pub(crate) struct DirectorySource {
     /// True if the user has confirmed that the manifests directory is meant to be missing or
     /// unreadable.
     confirmed: bool,
-    /// True if some files were rejected. A change to other workloads or registries may make them
-    /// acceptable.
+    /// True if some files in the manifests directory were rejected. A change to other workloads or
+    /// registries may make them acceptable.
     has_rejected_files: bool,
     status: Option<Arc<ManifestDirStatus>>,
 }
@@ -65,8 +67,9 @@ impl DirectorySource {
         self.status.clone()
     }
 
-    /// Requests another evaluation of the latest scan if it had rejected files. Called when a key,
-    /// a dependency or a registry that may have caused a rejection has changed.
+    /// Requests another evaluation of the latest scan of the manifests directory if it had rejected
+    /// files. Called when a workload, dependency or registry that may have caused a rejection has
+    /// changed.
     pub(super) fn request_rescan(&mut self) {
         self.due |= self.has_rejected_files;
     }
@@ -110,8 +113,8 @@ impl DirectorySource {
         self.retry_at.filter(|_| self.due)
     }
 
-    /// Evaluates the latest scan if that is due, and returns the resulting changes if there are
-    /// any.
+    /// Evaluates the latest scan of the manifests directory if it is pending, and returns the
+    /// resulting changes to the desired state, if any.
     pub(super) fn sync(&mut self, cx: &mut Cx, registries: &Registries) -> Option<ChangeSet> {
         if !self.due || self.retry_at.is_some_and(|at| at > cx.now()) {
             return None;
@@ -163,13 +166,14 @@ impl DirectorySource {
         let changes = self.plan_changes(cx, registries, listing, &scan.new_uids);
         let text =
             format!("{} {reason}: confirmed; {}", self.path(), summarize_changes(cx, &changes));
-        // Only schedule another evaluation. The condition stays set until the store has committed
-        // the changes.
+        // Only schedule another evaluation of the manifests directory. The `ManifestSyncSuspended`
+        // condition stays set until the store has committed the confirmed changes.
         (self.confirmed, self.due) = (true, true);
         Some(Proposal::new(changes, Response::Done(text)))
     }
 
-    /// Returns the reason if a scan should not be trusted, and remembers whether it had files.
+    /// Returns the reason if a scan of the manifests directory should not be trusted, and remembers
+    /// whether the directory had files.
     fn evaluate_suspend_reason(
         &mut self,
         cx: &Cx,
@@ -212,8 +216,8 @@ impl DirectorySource {
             for change in mem::take(&mut plan.changes) {
                 add_changes(cx, change, &mut changes);
             }
-            // Reject only the files whose changes create a dependency cycle, then plan again
-            // without them.
+            // Reject only the manifest files whose changes create a dependency cycle, then plan the
+            // sync again without them.
             let cycle_keys = find_cycle(cx, &changes).unwrap_or_default();
             let is_changed =
                 |key: &&WorkloadKey| changes.iter().any(|change| change.applies_manifest_for(key));
@@ -282,9 +286,9 @@ fn add_changes(cx: &Cx, change: DirectoryChange, changes: &mut Vec<PendingChange
             }
             let current = &workload.record().manifest;
             let with_current_digests = manifest.with_secret_digests_from(current);
-            // Ignore secret digests in this comparison. A changed secret file takes effect when
-            // the manifest changes, not whenever the manifest is reread, such as after an agent
-            // restart.
+            // Ignore the digests of secret files when checking whether the manifest changed. A
+            // changed secret file takes effect when the manifest changes, not whenever the manifest
+            // is reread, such as after an agent restart.
             if classify_change(workload, &with_current_digests).1 != Change::Unchanged {
                 changes.push(PendingChange::UpdateSpec(
                     uid.clone(),

@@ -52,15 +52,15 @@ impl Workload {
         details.health.as_ref().filter(|_| details.state == ContainerState::Running)
     }
 
-    /// Returns the manifest of the container in `slot`, if it has a health check that the agent
-    /// must run itself.
+    /// Returns the manifest of the workload's container in the role `slot`, if it has a health
+    /// check that the agent must run itself.
     fn manifest_to_probe(&self, slot: Slot, context: Context) -> Option<&Arc<WorkloadManifest>> {
         self.manifest_of(slot)
             .filter(|manifest| context.engine.agent_runs_probes && manifest.spec.check().is_some())
     }
 
-    /// Returns true if the agent, and not the engine, runs the health check of the container in
-    /// `slot`.
+    /// Returns true if the agent, and not the engine, runs the health check of the workload's
+    /// container in the role `slot`.
     pub(super) fn is_probed(&self, slot: Slot, context: Context) -> bool {
         self.manifest_to_probe(slot, context).is_some()
     }
@@ -82,7 +82,8 @@ impl Workload {
         self.probe.target.as_ref()
     }
 
-    /// Selects the container run to probe, and returns true if the prober must be told.
+    /// Selects the container run whose health the agent should probe. Returns true if it changed,
+    /// so that the prober must be told.
     pub fn update_probe_target(&mut self, context: Context) -> bool {
         let target = self.desired_probe_target(context);
         std::mem::replace(&mut self.probe.target, target) != self.probe.target
@@ -134,9 +135,10 @@ impl Workload {
         self.health().is_some_and(|result| result.health == Health::Unhealthy)
     }
 
-    /// Returns the health of `run` if it counts toward stability. A check that only the image
-    /// defines does not count, because the user did not ask for it. If the manifest has changed
-    /// since, the running revision may have had its own check, so its health does count.
+    /// Returns the health of the container run `run` if it counts toward declaring the container
+    /// stable. A check that only the image defines does not count, because the user did not ask for
+    /// it. If the manifest has changed since, the running revision may have had its own check, so
+    /// its health does count.
     pub(super) fn relevant_health<'a>(&self, run: &'a Run) -> Option<&'a RunHealth> {
         let has_check = self.record.manifest.spec.check().is_some();
         run.health.as_ref().filter(|_| has_check || !self.is_on_desired_revision())

@@ -14,7 +14,7 @@ use crate::limits;
 #[derive(Debug, Default)]
 pub struct ProbeScheduler {
     targets: BTreeMap<Uid, ProbeState>,
-    /// Workloads that are waiting for their next probe, ordered by when it is due.
+    /// Workloads that are waiting for their next health probe, ordered by its scheduled time.
     due: BTreeSet<(BootInstant, Uid)>,
     last_probe_number: u64,
 }
@@ -25,16 +25,16 @@ struct ProbeState {
     health: Health,
     /// Number of consecutive failed probes, excluding those in the start period.
     failures: u32,
-    /// The health that was last reported to the reconciler.
+    /// The container health that the prober last reported to the reconciler.
     reported: Option<Health>,
     schedule: ProbeSchedule,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ProbeSchedule {
-    /// The next probe is due at this time.
+    /// The container's next health probe should start at this time.
     DueAt(BootInstant),
-    /// The probe with this number is running.
+    /// The container's health probe with this sequence number is running.
     Running(u64),
 }
 
@@ -63,13 +63,13 @@ impl ProbeScheduler {
             .insert(uid, ProbeState { target, health, failures: 0, reported: None, schedule });
     }
 
-    /// Returns when the next probe is due, or `None` if none is scheduled.
+    /// Returns when the next health probe should start, or `None` if none is scheduled.
     pub fn next_at(&self) -> Option<BootInstant> {
         self.due.first().map(|(at, _)| *at)
     }
 
-    /// Returns a probe that is due, if there is one. The caller must report its outcome with
-    /// [`ProbeScheduler::finish`].
+    /// Returns a health probe whose scheduled time has come, if there is one. The caller must
+    /// report its outcome with [`ProbeScheduler::finish`].
     pub fn begin(&mut self, now: BootInstant) -> Option<Probe> {
         let (at, _) = self.due.first()?;
         let (_, uid) = if *at <= now { self.due.pop_first()? } else { return None };
@@ -134,7 +134,7 @@ impl ProbeState {
             ProbeOutcome::Exited(0, _) => None,
             ProbeOutcome::Exited(code, output) => Some(failure_message(code.into(), &output)),
             ProbeOutcome::Failed(reason) => Some(failure_message(-1, &reason)),
-            // This is the message that Docker uses.
+            // Docker uses the same message for a health check that times out.
             ProbeOutcome::TimedOut => Some(failure_message(
                 -1,
                 &format!("Health check exceeded timeout ({})", check.timeout),
@@ -285,7 +285,7 @@ mod tests {
         let slow = |check: &mut Check| check.start_period = Millis(3 * INTERVAL);
         let mut fixture = Fixture::new(slow);
         assert_eq!((fixture.probe(exits(1)), fixture.probe(exits(1))), (None, None));
-        // This probe starts just as the start period ends, so its failure counts.
+        // The third health probe starts just as the start period ends, so its failure counts.
         assert_eq!((fixture.probe(exits(1)), fixture.1), (None, BootInstant(3 * INTERVAL)));
         assert_eq!(fixture.probe(exits(1)), unhealthy("exitCode=1 output=said"));
         let mut fixture = Fixture::new(slow);

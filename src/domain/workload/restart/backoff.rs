@@ -8,7 +8,8 @@ use crate::limits;
 /// `restart.max_delay`. `exponent` counts consecutive failures from 0. The defaults give 10, 20,
 /// 40, 80, 160, then 300 s.
 pub fn restart_delay(restart: RestartSpec, exponent: u32) -> Millis {
-    // Clamp the exponent so that the shift cannot overflow, however many failures there were.
+    // Clamp the backoff exponent so that the shift cannot overflow, however many failures there
+    // were.
     let factor = 1_u64 << exponent.min(32);
     Millis(restart.delay.0.saturating_mul(factor).min(restart.max_delay.0))
 }

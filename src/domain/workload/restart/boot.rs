@@ -44,7 +44,7 @@ impl Workload {
         match record.manifest.spec.rerun {
             Rerun::Boot => {
                 // The stored boot ID only changes once the job is started, so an agent that
-                // restarts before then makes the same decision.
+                // restarts before then also decides to rerun the job.
                 exit.start_requested = true;
                 record.runs.next_start = NextStart::Fresh;
             }

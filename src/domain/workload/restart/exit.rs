@@ -48,7 +48,8 @@ impl Workload {
         self.record_exit(exit, context);
     }
 
-    /// Returns the recorded exit of the run that `details` describes, if it was already handled.
+    /// Returns the recorded exit of the container run that `details` describes, if it was already
+    /// handled.
     pub fn exit_of(&self, details: &ContainerDetails) -> Option<&Exit> {
         let exit = self.record.runs.last_exit.as_ref();
         exit.filter(|exit| exit.is_of(&details.id, details.started_at_ns))
@@ -172,8 +173,8 @@ impl Workload {
         let stable = ran.is_some_and(|run| self.was_stable(run, context));
         let window = Millis(limits::CRASH_LOOP_WINDOW_MS);
         if ran.is_some_and(|run| self.run_duration(run, context.now) >= window) {
-            // The run was long enough to end the crash loop, but the agent may have been down at
-            // that moment.
+            // The container ran long enough to end its crash loop, but the agent may have been down
+            // at that moment, so clear the crash loop now.
             self.record.runs.clear_crash_loop();
         }
         if stable {

@@ -24,11 +24,11 @@ pub struct RestartState {
     /// True once the agent has been told to shut down. Every container exit discovered from then on
     /// counts as part of the shutdown.
     pub shutting_down: bool,
-    /// The state before each exit of the last few seconds, kept to undo the exit's effects if a
-    /// shutdown follows.
+    /// The workload's restart and error state before each container exit of the last few seconds,
+    /// kept to undo the exit's effects if a shutdown follows.
     pub(super) recent_exits: Vec<ExitUndo>,
-    /// The backoff state from before the current run was marked stable, kept in case that run had
-    /// already exited.
+    /// The restart backoff from before the current container was marked stable, kept in case the
+    /// container had already exited.
     pub(super) stable_undo: Option<StableUndo>,
     /// Number of failures recorded since the agent started. Tasks compare it with its earlier value
     /// to detect new failures.

@@ -3,10 +3,10 @@
 use crate::domain::record::Exit;
 use crate::domain::spec::RestartPolicy;
 
-/// Returns true if a workload with `policy` is restarted after `exit`.
+/// Returns true if a workload with the restart policy `policy` is restarted after `exit`.
 ///
-/// An interrupted workload is restarted under every policy. A container that vanished did not exit
-/// cleanly, so it is recreated unless the policy is `never`.
+/// A workload that was interrupted, for example by a reboot, is restarted under every policy. A
+/// container that vanished did not exit cleanly, so it is recreated unless the policy is `never`.
 pub fn should_restart(policy: RestartPolicy, exit: &Exit) -> bool {
     if exit.forces_restart() {
         return true;

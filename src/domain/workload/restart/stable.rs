@@ -9,11 +9,11 @@ use crate::domain::time::{BootInstant, Millis, Now};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
-/// The backoff state from before a run was marked stable. It is restored if the run turns out to
-/// have exited before then.
+/// The restart backoff from before a container was marked stable. It is restored if the container
+/// turns out to have exited before then.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StableUndo {
-    /// Start time of the run, in Unix nanoseconds.
+    /// Start time of the container run that was marked stable, in Unix nanoseconds.
     started_at_ns: u64,
     backoff_exponent: u32,
     was_stable: bool,
@@ -54,8 +54,8 @@ impl Workload {
         self.stable_at(context).is_some_and(|at| at <= context.now.instant)
     }
 
-    /// Returns when `run`, which began in this boot, ended on the boot clock, or now if it is still
-    /// running. All run durations are measured up to this time.
+    /// Returns when the container run `run`, which began in this boot, ended on the boot clock, or
+    /// now if it is still running. All run durations are measured up to this time.
     ///
     /// An exit may be observed late, on a busy device or after agent downtime, so the wall-clock
     /// time since the exit is subtracted. Measuring from start to exit on the wall clock would be
@@ -73,12 +73,14 @@ impl Workload {
         }
     }
 
-    /// Returns how long `run`, which began in this boot, lasted or has lasted so far.
+    /// Returns how long the container run `run`, which began in this boot, lasted or has lasted so
+    /// far.
     pub(super) fn run_duration(&self, run: &Run, now: Now) -> Millis {
         self.run_end(run, now).since(run.since.instant)
     }
 
-    /// Returns true if `run`, which has ended, was stable at any point.
+    /// Returns true if the container run `run`, which has ended, stayed up and healthy long enough
+    /// to count as stable at any point.
     pub(super) fn was_stable(&self, run: &Run, context: Context) -> bool {
         let (now, stable) = (context.now, context.timing.stable);
         match self.relevant_health(run) {
@@ -87,8 +89,8 @@ impl Workload {
         }
     }
 
-    /// Restores the backoff and the stable flag if the current run was marked stable but had in
-    /// fact already exited.
+    /// Restores the restart backoff and the stable flag if the current container was marked stable
+    /// but had in fact already exited.
     pub(super) fn undo_mark_stable(&mut self) {
         let Some(undo) = self.restart.stable_undo.take() else { return };
         if let Some(current) = &mut self.record.current
@@ -99,8 +101,8 @@ impl Workload {
         }
     }
 
-    /// Returns true if becoming stable would reset something: the backoff, or an error message that
-    /// no longer applies.
+    /// Returns true if marking the container as stable would reset the workload's restart backoff,
+    /// or an error message that no longer applies.
     fn has_failures_to_clear(&self) -> bool {
         self.record.backoff.exponent > 0 || self.record.errors.current != self.persistent_error()
     }
@@ -126,8 +128,8 @@ impl Workload {
         self.record_mut().errors.current = self.persistent_error();
     }
 
-    /// Saves the backoff state before the run is marked stable, because the container may have
-    /// exited without the agent knowing yet.
+    /// Saves the restart backoff before a container is marked stable, so that it can be restored if
+    /// the container has already exited without the agent knowing.
     fn save_stable_undo(&mut self) {
         let Some(current) = &self.record.current else { return };
         let Some(&Run { started_at_ns, .. }) = current.run.as_ref() else { return };

@@ -16,16 +16,19 @@ use crate::domain::workload::{Slot, Workload};
 /// In-memory state of the current update or rebuild.
 #[derive(Debug, Default)]
 pub struct RolloutState {
-    /// The number of the last rebuild that failed since the agent started.
+    /// The sequence number of the last `bargee rebuild` request that failed since the agent
+    /// started.
     pub rebuild_failed: u64,
-    /// The last rebuild whose image pull failed.
+    /// The last `bargee rebuild` request whose image pull failed, and the pull's error.
     rebuild_pull_error: Option<RebuildPullError>,
     /// True if the container was not running when a rebuild was requested. It then stays stopped
     /// while the image is pulled.
     pub stopped_until_rebuilt: bool,
-    /// The generation for which the update's preflight check has passed.
+    /// The workload generation whose update has passed its preflight check, such as for free host
+    /// ports.
     pub(super) preflight_generation: Option<u64>,
-    /// The last resize that the engine rejected since the agent started.
+    /// The last change of the container's resource limits that the engine rejected since the agent
+    /// started.
     pub rejected_resize: Option<RejectedResize>,
 }
 
@@ -59,8 +62,8 @@ impl Workload {
         current.spec_hash != self.desired_hash && current.generation <= self.record.generation
     }
 
-    /// Returns true if the desired state has changed so that the container in `slot` should no
-    /// longer be created or started.
+    /// Returns true if the desired state has changed so that the workload's container in the role
+    /// `slot` should no longer be created or started.
     pub fn is_superseded(&self, slot: Slot) -> bool {
         let is_outdated = match slot {
             // The current container is still wanted while the update's image is being pulled.

@@ -23,19 +23,20 @@ impl Workload {
         self.record.current.as_ref().is_none_or(|current| current.id.is_none())
     }
 
-    /// Returns the revision to recreate the workload's container from, if the exited container has
-    /// been removed.
+    /// Returns the saved spec from which to recreate the workload's container, if the exited
+    /// container has been removed.
     pub fn revision_to_recreate(&self) -> Option<&ContainerRecord> {
         self.record.current.as_ref().filter(|current| current.id.is_none())
     }
 
-    /// Returns true if the next container recreates the existing revision, and is not an update to
-    /// a new one.
+    /// Returns true if the next container to be created has the same spec as the workload's removed
+    /// one, and is not an update.
     pub fn recreates_same_revision(&self) -> bool {
         self.revision_to_recreate().is_some() && (self.is_pulling() || !self.needs_update())
     }
 
-    /// Returns the existing revision, if the next container recreates it.
+    /// Returns the saved spec of the workload's removed container, if the next container to be
+    /// created recreates it.
     fn next_revision(&self) -> Option<&ContainerRecord> {
         self.revision_to_recreate().filter(|_| self.recreates_same_revision())
     }
@@ -52,7 +53,7 @@ impl Workload {
         older.and_then(|revision| revision.manifest.as_ref()).unwrap_or(&self.record.manifest)
     }
 
-    /// Returns the record for the next container, which will be created under `name`.
+    /// Returns the record for the workload's new container, which will be created under `name`.
     pub fn new_container_record(&self, name: ContainerName) -> ContainerRecord {
         let record = &self.record;
         let limits = self.with_assigned_cpus(&self.next_manifest().spec.resources);
@@ -85,8 +86,8 @@ impl Workload {
             && current == self.restart.failed_to_start.as_ref()
     }
 
-    /// Returns the revision of `container`, which is its record without the ID, or `None` if its
-    /// manifest is no longer known.
+    /// Returns the record of `container` without its ID, from which it can be recreated, or `None`
+    /// if its manifest is no longer known.
     fn revision_of(&self, container: &ContainerRecord) -> Option<ContainerRecord> {
         // A spec hash from an older agent version cannot be compared, so use the generation to
         // recognize the desired revision.
@@ -107,7 +108,7 @@ impl Workload {
         current.is_some_and(|current| self.revision_of(current).is_some())
     }
 
-    /// Queues the exited current container for removal, and keeps its revision so that an identical
+    /// Queues the exited current container for removal, and keeps its spec so that an identical
     /// container can be created.
     pub fn retire_for_restart(&mut self, context: Context) {
         let Some(current) = &self.record.current else { return };
@@ -144,8 +145,8 @@ impl Workload {
         self.persist.dirty = true;
     }
 
-    /// Copies the stable flag, manifest and image from `revision` to the current container, if that
-    /// container was created from this revision.
+    /// Copies the stable flag, manifest and image from `revision`, the saved record of a removed
+    /// container, to the current container if that was recreated from it.
     pub(in crate::domain::workload) fn inherit_revision(&mut self, revision: ContainerRecord) {
         let Some(current) = &mut self.record.current else { return };
         if current.spec_hash == revision.spec_hash && current.rebuild == revision.rebuild {
@@ -157,8 +158,8 @@ impl Workload {
 }
 
 impl WorkloadRecord {
-    /// Drops revisions that have neither a container nor a manifest to recreate one from. Returns
-    /// the spec hash of the desired manifest.
+    /// Forgets the workload's current or rollback revision if it has neither a container nor a
+    /// manifest to recreate one from. Returns the spec hash of the desired manifest.
     pub(crate) fn drop_unrecoverable_revisions(&mut self) -> SpecHash {
         let desired_hash = spec_hash(&self.manifest);
         self.upgrade_spec_hash(&desired_hash);

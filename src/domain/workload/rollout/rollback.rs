@@ -20,7 +20,7 @@ use crate::domain::workload::{Slot, Workload};
 pub enum UpdateFailure {
     /// The engine rejected the spec as invalid, so another attempt would fail too.
     Rejected(Message),
-    /// Another attempt may succeed.
+    /// The update failed for a reason that may pass, so another attempt may succeed.
     Retryable(Message),
 }
 
@@ -108,8 +108,8 @@ impl Workload {
     /// the current one is queued for removal.
     pub fn roll_back(&mut self) {
         let Some(previous) = self.record.previous.take() else { return };
-        // If the previous container was started outside the agent, inspect it again as the current
-        // container.
+        // If the container kept for rollback was started outside the agent, inspect it again once
+        // it is the current container.
         let may_be_running = self.may_be_running(Slot::Previous);
         let observation = self.take_previous_observation();
         let observation = if may_be_running { Observation::Unknown } else { observation };
@@ -119,8 +119,8 @@ impl Workload {
             (&mut self.record.runs.last_exit, observation.details())
             && exit.forces_restart()
         {
-            // The container may have been started and stopped externally in the meantime. Do not
-            // count that as a crash.
+            // The container kept for rollback may have been started and stopped outside the agent
+            // in the meantime. Do not count that as a crash.
             exit.started_at_ns = NonZeroU64::new(details.started_at_ns);
         }
         self.record.observed_generation = previous.observed_generation;
@@ -133,8 +133,8 @@ impl Workload {
         self.persist.dirty = true;
     }
 
-    /// Handles an update or rebuild that failed before its container was promoted. The new
-    /// container is removed, and the old one is started again if it was stopped.
+    /// Handles an update or rebuild that failed before its new container became the current one.
+    /// The new container is removed, and the old one is started again if it was stopped.
     pub(in crate::domain::workload) fn fail_update(
         &mut self,
         failure: UpdateFailure,
@@ -144,14 +144,14 @@ impl Workload {
         let failed = self.container_id(Slot::Next).cloned();
         self.retire_slot(Slot::Next);
         if !self.may_be_running(Slot::Current) {
-            // If the container being replaced was itself still being verified, roll back to the one
-            // before it.
+            // If the container being replaced came from an update that was not stable yet, roll
+            // back to the container before it.
             self.roll_back();
         }
         self.record_failed_update(&failure, failed, context);
     }
 
-    /// Rolls back because the current container failed while it was being verified. If the manifest
+    /// Rolls back an update because its container failed before it became stable. If the manifest
     /// has changed again since, only the error is recorded and no retry is scheduled.
     pub fn fail_verification(&mut self, failure: UpdateFailure, context: Context) {
         let current = self.record.current.as_ref();
@@ -197,7 +197,8 @@ impl Workload {
         self.record.backoff.until = None;
         self.blocked_on = None;
         self.leave_pull();
-        // Pull again on the retry, because the registry may have a different image by then.
+        // Pull the image again when the update is retried, because the registry may have a
+        // different image by then.
         self.pull.pulled_generation = 0;
         self.rollout.preflight_generation = None;
         let failed = self.next_failed_update(failure, failed, context);
@@ -209,7 +210,8 @@ impl Workload {
         }
     }
 
-    /// Returns the next failed attempt to roll out the current generation, with its retry time.
+    /// Builds the record of another failed attempt to update the workload to its current
+    /// generation, including the retry time.
     pub fn next_failed_update(
         &self,
         failure: &UpdateFailure,
@@ -239,7 +241,8 @@ impl Workload {
         }
         if let Some(failed) = &mut self.record.errors.failed_update {
             failed.retry = Retry::Now;
-            // Rejections of the old revision should not count against the new one.
+            // Reset the count of the engine's rejections, so that those of the old revision do not
+            // count against the retried update.
             self.record.backoff.rejections = 0;
             self.pull.pulled_generation = 0;
             self.persist.dirty = true;
@@ -282,8 +285,8 @@ impl Workload {
         true
     }
 
-    /// Rolls back if `exit`, which is not an interruption, means that the update being verified has
-    /// failed. Returns true if it rolled back.
+    /// Rolls back an update that is not stable yet if its container's `exit`, which is not an
+    /// interruption such as a reboot, means that it has failed. Returns true if it rolled back.
     pub(in crate::domain::workload) fn roll_back_if_failed(
         &mut self,
         exit: &Exit,

@@ -22,8 +22,8 @@ impl Workload {
         self.record.previous.is_some()
     }
 
-    /// Returns true if the container being verified comes from a rebuild of the same spec, and not
-    /// from an update.
+    /// Returns true if the workload's new, not yet stable container comes from a rebuild of the
+    /// same spec, and not from an update.
     pub fn is_verifying_rebuild(&self) -> bool {
         let (current, previous) = (&self.record.current, &self.record.previous);
         let pair = current.as_ref().zip(previous.as_ref());
@@ -42,16 +42,16 @@ impl Workload {
         self.record.manifest.spec.restart.policy != RestartPolicy::Always
     }
 
-    /// Makes the new container the current one if it exists on the engine and the workload has no
-    /// other. A workload's first container does not have to run before it is promoted.
+    /// Makes a newly created container the workload's current one if it exists on the engine and
+    /// the workload has no other. A workload's first container does not have to run before that.
     pub(in crate::domain::workload) fn promote_if_created(&mut self) {
         if self.details(Slot::Next).is_some() && self.has_no_container() {
             self.promote();
         }
     }
 
-    /// Promotes the new container of an update once it was observed running or has succeeded as a
-    /// job, and fails the update if it exited before that.
+    /// Makes an update's new container the current one once it was observed running or has
+    /// succeeded as a job, and fails the update if it exited before that.
     pub(in crate::domain::workload) fn evaluate_next(&mut self, context: Context) {
         let Some(details) = self.details(Slot::Next) else { return };
         if details.state == ContainerState::Running {
@@ -74,11 +74,12 @@ impl Workload {
         }
     }
 
-    /// Makes the new container the current one. The old container becomes the rollback target,
-    /// unless it was itself still being verified; then the existing target is kept.
+    /// Makes an update's new container the current one. The old container is kept for rollback,
+    /// unless it came from an update that was not stable yet; then the existing rollback target is
+    /// kept.
     fn promote(&mut self) {
-        // A container that never ran is no rollback target. It can still be here if a failed store
-        // write lost its retirement.
+        // An old container that never ran is not kept for rollback. It can still be the current
+        // container if the store write that queued it for removal failed.
         let keep_for_rollback = !self.is_verifying_rollout() && !self.never_ran();
         let Some(next) = self.record.next.take() else { return };
         let observation = self.set_observation(Slot::Next, Observation::Unknown);
@@ -102,13 +103,13 @@ impl Workload {
         self.record_mut().requests.restart.complete();
     }
 
-    /// Marks the current container as stable and retires the rollback target, which completes an
-    /// update.
+    /// Marks the current container as stable and queues the container kept for rollback for
+    /// removal, which completes an update.
     pub(in crate::domain::workload) fn mark_stable(&mut self) {
         let Some(current) = &mut self.record.current else { return };
-        // Persist the flag, although that costs one write per stable start. Otherwise, after an
-        // agent crash, a container that exited in the meantime would look as if it had never worked
-        // and would not be kept for rollback.
+        // Persist the container's stable flag, although that costs one write per stable start.
+        // Otherwise, after an agent crash, a container that exited in the meantime would look as if
+        // it had never worked and would not be kept for rollback.
         current.stable = true;
         let is_desired = current.spec_hash == self.desired_hash;
         if is_desired && self.record.errors.failed_update.take().is_some() {
@@ -133,8 +134,8 @@ impl Workload {
         self.observed.last_seen_running.as_ref() == Some(&details.id)
     }
 
-    /// Returns true if a container that is being verified exited while no agent was watching. Such
-    /// an exit does not count as a failed update.
+    /// Returns true if an update's new container, which is not stable yet, exited while no agent
+    /// was watching. Such an exit does not count as a failed update.
     pub fn exited_unobserved(&self, details: &ContainerDetails) -> bool {
         let succeeded = details.exit_code == 0 && self.is_job();
         self.is_verifying_rollout() && !succeeded && !self.was_seen_running(details)

@@ -30,13 +30,13 @@ use crate::os::{clock, unix_socket};
 /// The reason why a gRPC call received no response from the server.
 #[derive(Debug)]
 pub enum TransportError {
-    /// Connecting to the server's socket failed.
+    /// Connecting to the gRPC server's socket failed.
     Connect(std::io::Error),
-    /// The client has been shut down because the agent is stopping.
+    /// The gRPC client has been shut down because the agent is stopping.
     Closed,
-    /// The response did not arrive before the deadline.
+    /// The gRPC response did not arrive before the deadline.
     Timeout,
-    /// The connection closed before the response arrived.
+    /// The connection to the gRPC server closed before the response arrived.
     ConnectionLost(String),
     /// The server sent something that is not a valid gRPC response.
     Protocol(String),
@@ -53,7 +53,7 @@ pub struct Connection {
     http: client::Connection<Socket, Bytes>,
     sender: SendRequest<Bytes>,
     wake_flag: Arc<WakeFlag>,
-    /// The reason why the connection closed, or `None` while it is open.
+    /// The reason why the HTTP/2 connection closed, or `None` while it is open.
     close_reason: Option<String>,
 }
 
@@ -110,7 +110,7 @@ impl Connection {
         Arc::clone(&self.shared_socket)
     }
 
-    /// Processes any data that the server has sent, without blocking. Returns false if the
+    /// Processes any data that the gRPC server has sent, without blocking. Returns false if the
     /// connection has closed.
     pub fn is_usable(&mut self) -> bool {
         let result = self.drive(Some(0), |_| Poll::<()>::Pending);
@@ -128,7 +128,8 @@ impl Connection {
         let mut exchange = self.send(headers, message, deadline_ms)?;
         let response = exchange.single_message(self, deadline_ms);
         if response.is_err() {
-            // Reset the stream, so that the server knows that the client no longer waits.
+            // Reset the HTTP/2 stream, so that the server knows that the client no longer waits for
+            // the gRPC response.
             exchange.request.send_reset(Reason::CANCEL);
             drop(exchange);
             self.is_usable();
@@ -197,8 +198,8 @@ impl Connection {
                     *ended =
                         Some(result.err().map_or("connection closed".into(), |e| e.to_string()));
                 }
-                // Poll even if the connection has closed, because data received before the close
-                // can still be read.
+                // Poll for the gRPC response even if the connection has closed, because data
+                // received before the close can still be read.
                 ready(context)
             });
             match polled {
@@ -252,16 +253,16 @@ struct ActiveCall {
 
 #[derive(Debug)]
 enum CallState {
-    /// The response headers have not arrived yet.
+    /// The gRPC response headers have not arrived yet.
     AwaitingHeaders(ResponseFuture),
-    /// The response body is being read. Once `is_complete` is set, only the trailers remain.
+    /// The gRPC response body is being read. Once `is_complete` is set, only the trailers remain.
     ReadingBody { body: RecvStream, is_complete: bool },
     /// The call has finished with this gRPC status.
     Finished(Result<(), Status>),
 }
 
 impl ActiveCall {
-    /// Returns the next response message, or `None` if the call finished successfully.
+    /// Returns the next gRPC response message, or `None` if the call finished successfully.
     fn next(
         &mut self,
         connection: &mut Connection,
@@ -351,8 +352,9 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Returns the next message, or `None` if the server ended the stream successfully. If the
-    /// deadline passes first, this fails with `Timeout` and the stream remains usable.
+    /// Returns the gRPC stream's next message, or `None` if the server ended the stream
+    /// successfully. If the deadline passes first, this fails with `Timeout` and the stream remains
+    /// usable.
     pub fn next(
         &mut self,
         deadline_ms: Option<u64>,
@@ -360,8 +362,8 @@ impl Stream {
         self.call.next(&mut self.connection, deadline_ms)
     }
 
-    /// Sends one message and waits for the server's response to it. Fails with `Protocol` if the
-    /// server ends the call successfully without responding.
+    /// Sends one message on a bidirectional gRPC stream and waits for the server's response to it.
+    /// Fails with `Protocol` if the server ends the call successfully without responding.
     pub fn round_trip(
         &mut self,
         message: &impl prost::Message,

@@ -10,10 +10,10 @@ pub(super) fn frame(message: &impl prost::Message) -> Bytes {
     let length = message.encoded_len();
     let mut bytes = BytesMut::with_capacity(HEADER_BYTES + length);
     bytes.put_u8(0);
-    // The length always fits: this client never builds a 4 GiB message, and every server would
-    // reject one.
+    // The message length always fits the 32-bit gRPC header: this client never builds a 4 GiB
+    // message, and every server would reject one.
     bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
-    // Encoding cannot fail, because the buffer has enough capacity.
+    // Encoding the protobuf message cannot fail, because the buffer has enough capacity.
     let _ = message.encode(&mut bytes);
     bytes.freeze()
 }
@@ -26,12 +26,12 @@ pub(super) struct FrameDecoder {
 }
 
 impl FrameDecoder {
-    /// Creates a decoder that rejects messages longer than `limit` bytes.
+    /// Creates a gRPC frame decoder that rejects messages longer than `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self { buffer: BytesMut::new(), limit }
     }
 
-    /// Appends a chunk of the response body to the decoder's buffer.
+    /// Appends a chunk of a gRPC response body to the frame decoder's buffer.
     pub fn push(&mut self, chunk: &[u8]) {
         self.buffer.extend_from_slice(chunk);
     }
@@ -57,7 +57,7 @@ impl FrameDecoder {
         Ok(Some(self.buffer.split_to(length).freeze()))
     }
 
-    /// Returns true if no partial message is buffered.
+    /// Returns true if no partial gRPC message is buffered.
     pub fn is_empty(&self) -> bool {
         self.buffer.is_empty()
     }

@@ -17,8 +17,8 @@ use crate::engine::cancel_set::Cancelable;
 #[derive(Debug)]
 pub struct SharedSocket {
     pub(super) stream: UnixStream,
-    /// True if the last write would have blocked, so the waiting thread must also poll for
-    /// writability.
+    /// True if the last write to the socket would have blocked, so the waiting thread must also
+    /// poll for writability.
     pub(super) is_write_blocked: AtomicBool,
 }
 

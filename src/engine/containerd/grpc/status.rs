@@ -36,7 +36,7 @@ pub enum Code {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Status {
     pub code: Code,
-    /// The server's error message, truncated to a maximum length.
+    /// The gRPC server's error message, truncated to a maximum length.
     pub message: String,
 }
 

@@ -49,8 +49,8 @@ pub struct Any {
     pub value: prost::bytes::Bytes,
 }
 
-/// The event for a process that exited (`events`). It is the container's main process if `id`
-/// equals `container_id`.
+/// containerd's event for a process that exited. The process is the container's main process if
+/// `id` equals `container_id`.
 #[derive(Clone, PartialEq, Message)]
 pub struct TaskExit {
     #[prost(string, tag = "1")]
@@ -147,7 +147,7 @@ pub struct UpdateContainerRequest {
     pub update_mask: Option<FieldMask>,
 }
 
-/// The names of the fields that an update changes (`google.protobuf`).
+/// The protobuf `FieldMask`: the names of the fields that an update request changes.
 #[derive(Clone, PartialEq, Message)]
 pub struct FieldMask {
     #[prost(string, repeated, tag = "1")]
@@ -211,7 +211,7 @@ pub struct CloseIoRequest {
 /// The response that containerd sends when a process has started.
 #[derive(Clone, PartialEq, Message)]
 pub struct StartResponse {
-    /// The process ID in the host's PID namespace.
+    /// The ID of the started process in the host's PID namespace.
     #[prost(uint32, tag = "1")]
     pub pid: u32,
 }
@@ -229,10 +229,11 @@ pub struct WaitResponse {
 pub struct WriteContentRequest {
     #[prost(int32, tag = "1")]
     pub action: i32,
-    /// A name that identifies the blob write while it is in progress.
+    /// A name that identifies the write of a blob to containerd's content store while it is in
+    /// progress.
     #[prost(string, tag = "2")]
     pub reference: String,
-    /// The total size of the blob in bytes.
+    /// The total size in bytes of the blob being written to containerd's content store.
     #[prost(int64, tag = "3")]
     pub total: i64,
     #[prost(int64, tag = "5")]
@@ -248,7 +249,8 @@ pub const WRITE: i32 = 1;
 /// The [`WriteContentRequest`] action that completes a blob.
 pub const COMMIT: i32 = 2;
 
-/// The number of bytes of a blob that have been written so far, and their digest.
+/// containerd's response to a content store write: the number of bytes of the blob written so far,
+/// and their digest.
 #[derive(Clone, PartialEq, Message)]
 pub struct WriteContentResponse {
     #[prost(int64, tag = "4")]
@@ -286,7 +288,7 @@ pub struct NamedImage {
     pub target: Option<Descriptor>,
 }
 
-/// The media type, digest and size of a blob (`types`).
+/// The media type, digest and size of a blob in containerd's content store.
 #[derive(Clone, PartialEq, Message)]
 pub struct Descriptor {
     #[prost(string, tag = "1")]

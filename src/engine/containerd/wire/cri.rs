@@ -134,7 +134,7 @@ pub struct PodSandboxStatusResponse {
     pub status: Option<PodSandboxStatus>,
 }
 
-/// The state, network address, labels and annotations of a pod sandbox.
+/// The CRI status of a pod sandbox: its state, network address and labels.
 #[derive(Clone, PartialEq, Message)]
 pub struct PodSandboxStatus {
     #[prost(string, tag = "1")]
@@ -221,7 +221,7 @@ pub struct ImageSpec {
     pub image: String,
 }
 
-/// An environment variable.
+/// One environment variable of a container, as a CRI key-value pair.
 #[derive(Clone, PartialEq, Message)]
 pub struct KeyValue {
     #[prost(string, tag = "1")]
@@ -463,7 +463,8 @@ pub struct Image {
     pub repo_digests: Vec<String>,
     #[prost(uint64, tag = "4")]
     pub size: u64,
-    /// Set by containerd 1.7.3 and later on images that containerd itself needs.
+    /// True if containerd itself needs the image, as with the sandbox image. Only set by containerd
+    /// 1.7.3 and later.
     #[prost(bool, tag = "8")]
     pub pinned: bool,
 }
@@ -496,30 +497,32 @@ pub struct AuthConfig {
     pub server_address: String,
 }
 
-/// Omits all fields, so that registry credentials never appear in the debug output of a request.
+/// Formats registry credentials without any fields, so that they never appear in the debug output
+/// of a request.
 impl fmt::Debug for AuthConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AuthConfig").finish_non_exhaustive()
     }
 }
 
-/// The values of the fields of [`NamespaceOption`].
+/// The values of the fields of [`NamespaceOption`], which select whose Linux namespace a container
+/// uses.
 pub mod namespace {
-    /// Use the pod sandbox's namespace.
+    /// The container shares the pod sandbox's Linux namespace.
     pub const POD: i32 = 0;
-    /// Give the container its own namespace.
+    /// The container gets its own Linux namespace.
     pub const CONTAINER: i32 = 1;
-    /// Use the host's namespace.
+    /// The container shares the host's Linux namespace.
     pub const NODE: i32 = 2;
 }
 
 /// The values of the `profile_type` field of [`SecurityProfile`].
 pub mod profile {
-    /// Use the container runtime's default security profile.
+    /// Use the container runtime's default seccomp or AppArmor profile.
     pub const RUNTIME_DEFAULT: i32 = 0;
-    /// Use no security profile.
+    /// Run the container without a seccomp or AppArmor profile.
     pub const UNCONFINED: i32 = 1;
-    /// Use the host's security profile that is named in `localhost_ref`.
+    /// Use the host's seccomp or AppArmor profile that is named in `localhost_ref`.
     pub const LOCALHOST: i32 = 2;
 }
 

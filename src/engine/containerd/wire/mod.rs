@@ -5,8 +5,9 @@
 pub(super) mod containerd;
 pub(super) mod cri;
 
-/// Any message of which only the container or sandbox ID in field 1 is used: the request of most
-/// calls on one object, the response of a create, and task and container events.
+/// Any containerd protobuf message of which only the container or sandbox ID in field 1 is used:
+/// the request of most calls on one object, the response of a create, and task and container
+/// events.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Id {
     #[prost(string, tag = "1")]

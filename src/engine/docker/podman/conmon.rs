@@ -27,7 +27,7 @@ use crate::os::{clock, random};
 /// A command that runs in a Podman container under a conmon process started by the agent.
 pub(crate) struct Exec {
     container: ContainerId,
-    /// The command's PID on the host, or 0 if the command was not started.
+    /// The exec command's PID on the host, or 0 if the command was not started.
     pid: u32,
     conmon: Child,
     sync_pipe: SyncPipe,
@@ -69,15 +69,16 @@ struct Supervisor {
     state_dir: PathBuf,
     /// The OCI bundle directory, which contains the container's `config.json`.
     bundle: PathBuf,
-    /// An in-memory directory that belongs to the container.
+    /// An in-memory directory that belongs to the Podman container, where exec commands keep their
+    /// PID files.
     run_dir: PathBuf,
 }
 
 impl Supervisor {
     fn find(container: &ContainerId, pid: u32) -> Option<Self> {
         let parent = parent_pid(pid)?;
-        // The command would inherit the agent's capability limits and seccomp filter, so those must
-        // be the same as conmon's.
+        // An exec command started through conmon would inherit the agent's capability limits and
+        // seccomp filter, so those must be the same as those of the container's conmon.
         if restrictions(parent)? != restrictions(std::process::id())? {
             return None;
         }
@@ -106,11 +107,12 @@ impl Supervisor {
                 continue;
             }
             let pid = fs::read_to_string(entry.path()).ok().and_then(|pid| pid.parse().ok());
-            // The PID may have been reused, so check that its parent is the conmon that uses this
-            // PID file.
+            // An orphaned exec command's PID may have been reused, so check that the process's
+            // parent is the conmon that uses the PID file.
             let uses_file = |parent| command_line(parent).iter().any(|arg| arg.ends_with(&name));
             let is_orphan = |pid: &u32| parent_pid(*pid).is_some_and(uses_file);
-            // Keep the PID file if the kill fails, so that the next exec tries again.
+            // Keep the orphaned command's PID file if killing it fails, so that the next exec tries
+            // again.
             if pid.filter(is_orphan).is_none_or(|pid| exec::kill_session(container, pid).is_ok()) {
                 let _ = fs::remove_file(entry.path());
             }
@@ -129,8 +131,8 @@ impl Supervisor {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&spec)?;
         file.write_all(&serde_json::to_vec(process)?)?;
         let (sync_reader, sync_writer) = io::pipe()?;
-        // Let conmon inherit the pipe. Any other child spawned at this moment inherits it too,
-        // which is harmless.
+        // Let conmon inherit the pipe on which it reports the command's PID and exit code. Any
+        // other child spawned at this moment inherits it too, which is harmless.
         fcntl(&sync_writer, FcntlArg::F_SETFD(FdFlag::empty()))?;
         let mut conmon = Command::new(&self.program)
             .args(["--api-version", "1", "--sync", "--log-path", "passthrough", "--exec"])
@@ -184,7 +186,8 @@ impl PidFile {
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        // Ignore errors: the files are in memory, and are removed with the container at the latest.
+        // Ignore errors: the exec's PID file and process spec are in memory, and are removed with
+        // the container at the latest.
         let _ = fs::remove_file(self.0.with_extension("json"));
         let _ = fs::remove_file(&self.0);
     }
@@ -195,7 +198,8 @@ impl Drop for PidFile {
 struct SyncPipe(BufReader<PipeReader>);
 
 impl SyncPipe {
-    /// Returns the next number that conmon reports, or `None` if none arrives within `wait`.
+    /// Returns the next number that conmon reports, first the command's PID and then its exit code,
+    /// or `None` if none arrives within `wait`.
     fn next(&mut self, wait: Duration) -> io::Result<Option<i32>> {
         #[derive(Deserialize)]
         struct Line {
@@ -253,7 +257,8 @@ impl exec::Exec for Exec {
 
 impl Drop for Exec {
     fn drop(&mut self) {
-        // Ignore errors: a caller that needs the result calls `kill` before dropping the command.
+        // Ignore errors from killing the exec command: a caller that needs the result calls `kill`
+        // before dropping it.
         let _ = exec::Exec::kill(self);
         let _ = self.conmon.kill();
         let _ = self.conmon.wait();

@@ -44,9 +44,9 @@ impl Flavor {
     }
 }
 
-/// Returns the Podman version from a response's headers, or `None` if the server is not Podman.
-/// Every Podman response has this header. `/version` is avoided because it takes 0.3 s, as Podman
-/// runs other programs to get their versions.
+/// Returns the Podman version from a response's `Libpod-API-Version` header, or `None` if the
+/// server is not Podman. Every Podman response has this header. `/version` is avoided because it
+/// takes 0.3 s, as Podman runs other programs to get their versions.
 pub(super) fn version(headers: &HeaderMap) -> Option<&str> {
     headers.get("Libpod-API-Version")?.to_str().ok()
 }
@@ -89,18 +89,20 @@ pub(super) fn docker_status(status: u16, body: &[u8]) -> u16 {
     }
     let cause = cause(body);
     match cause.as_str() {
-        // Podman versions from 2026 on return 409 for these errors themselves.
+        // Podman versions from 2026 on return status 409 themselves for name conflicts and improper
+        // container states.
         "that name is already in use" | "network already exists" | "container state improper" => {
             409
         }
         "network is being used" => 403,
-        // These causes mean a command that is missing or not executable, a user that is not in the
-        // image, or an option such as a log driver that this Podman does not support.
+        // Podman reports these error causes for a command that is missing or not executable, a user
+        // that is not in the image, or an option such as a log driver that it does not support.
         "OCI runtime attempted to invoke a command that was not found"
         | "OCI permission denied"
         | "no matching entries in passwd file"
         | "invalid argument" => 400,
-        // Podman prefixes this cause with the operation that failed.
+        // Podman prefixes the error cause `invalid reference format` with the operation that
+        // failed.
         other if other.ends_with("invalid reference format") => 400,
         _ => status,
     }
@@ -130,7 +132,8 @@ pub(super) const HEALTH_CHECK: HealthCheck = HealthCheck::Off;
 /// Parses the container states that only Podman has. Returns `None` for any other state.
 pub(super) fn parse_state(state: &str) -> Option<ContainerState> {
     match state {
-        // The container's start stopped or was interrupted before its command ran.
+        // Podman reports `configured` or `initialized` if the container's start stopped or was
+        // interrupted before its command ran.
         "configured" | "initialized" => Some(ContainerState::Created),
         // The container has exited, but Podman has not cleaned up after it yet.
         "stopped" => Some(ContainerState::Exited),
@@ -166,12 +169,13 @@ pub(super) fn identity(root: &str) -> Option<EngineId> {
     let root = root.trim();
     let found =
         DATABASE_PATHS.iter().find_map(|name| fs::metadata(Path::new(root).join(name)).ok());
-    // If the data directory is not visible to the agent, its path alone has to serve as the ID.
+    // If Podman's data directory is not visible to the agent, its path alone has to serve as the
+    // engine ID.
     let Some(database) = found else {
         return (!root.is_empty()).then(|| EngineId::new(root.to_owned()));
     };
-    // Include the creation time, because the database can have the same inode on two disks that
-    // were set up identically.
+    // Include the creation time of Podman's database in the engine ID, because the database can
+    // have the same inode on two disks that were set up identically.
     let created = database.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     let created = created.map_or(0, |since| since.as_nanos());
     Some(EngineId::new(format!("{created:x}-{:x} at {root}", database.ino())))
@@ -287,7 +291,8 @@ mod tests {
         assert_ne!(create_database(), first);
     }
 
-    /// The ID is stored, and a different one means that the engine was replaced.
+    /// The agent stores Podman's engine ID and takes a different one to mean that the engine was
+    /// replaced, so the ID's format must not change.
     #[test]
     fn engine_id_format_is_unchanged() {
         let directory = tempfile::tempdir().unwrap();

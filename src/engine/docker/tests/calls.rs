@@ -53,7 +53,8 @@ fn error_kinds(
     let next = std::sync::atomic::AtomicUsize::new(0);
     let (_server, docker) = engine(LONG_TIMEOUTS, move |request, stream| {
         if request.line.starts_with("GET") {
-            // Fail the follow-up requests with which the client looks for the cause of an error.
+            // Fail the follow-up GET requests with which the Docker client looks for the cause of
+            // an error.
             return send_response(stream, 500, r#"{"message":"words"}"#);
         }
         let call_index = next.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
@@ -129,7 +130,7 @@ fn concurrent_creates_create_the_network_once() {
     let network_requests =
         |lines: &[String]| lines.iter().filter(|line| line.contains("/networks/")).count();
     assert_eq!(network_requests(&requests(&server)), 1);
-    // After the network has been removed, the next container create creates it again.
+    // After the application's network has been removed, creating the next container recreates it.
     docker.remove_network("bargee-s1-shop").unwrap();
     create();
     assert_eq!(network_requests(&requests(&server)), 3);
@@ -344,7 +345,8 @@ fn start_distinguishes_missing_container_from_other_404s() {
     };
     assert_eq!(kind(404), EngineErrorKind::ContainerNotFound);
     assert_eq!(kind(500), EngineErrorKind::Transient);
-    // The container exists and uses no bargee network, so the 404 is about something else.
+    // The container exists and uses no bargee network, so the 404 from starting it means neither a
+    // missing container nor a missing network.
     assert_eq!(kind(200), EngineErrorKind::Transient);
 }
 
@@ -361,8 +363,8 @@ fn reports_exit_only_if_engine_accepts_new_connections() {
     assert_eq!(server.connections(), 2);
 }
 
-/// The engine's identity is only used to detect a replaced engine. All other work waits for it, so
-/// a failing `/info` must not block an engine that otherwise works.
+/// The engine's ID, read from `/info`, is only used to detect a replaced engine. All other work
+/// waits for that request, so its failure must not block an engine that otherwise works.
 #[test]
 fn engine_is_usable_if_identity_request_fails() {
     let (_server, docker) = engine(MEDIUM_TIMEOUTS, |request, stream| {

@@ -100,14 +100,15 @@ fn inspect_response(network: &str) -> String {
     )
 }
 
-/// Returns the request lines that the server received, except those for version negotiation.
+/// Returns the HTTP request lines that the scripted engine received, except those for API version
+/// negotiation.
 fn requests(server: &HttpStub) -> Vec<String> {
     let mut lines = server.requests();
     lines.retain(|line| line != "GET /_ping" && line != "GET /version");
     lines
 }
 
-/// Returns `body` as it is sent to the engine.
+/// Returns `body` as the JSON that the Docker client would send, with null fields omitted.
 pub(super) fn request_body(body: &impl serde::Serialize) -> serde_json::Value {
     let request = ApiRequest::post("", "", String::new()).json(serde_json::json!(body));
     serde_json::from_slice(&request.body.unwrap()).unwrap()

@@ -142,8 +142,8 @@ fn rejects_engine_of_the_wrong_kind_with_a_hint() {
     assert!(docker.ping().unwrap_err().message.starts_with("found docker on"));
 }
 
-/// Returns a container create request without a health check or mounts, so that it passes the
-/// client's checks for Podman.
+/// Returns a container create request without a health check or mounts, so that the Docker client
+/// does not reject it before sending it to Podman.
 fn plain_container() -> NewContainer {
     let mut new = full_container();
     let spec = &mut Arc::make_mut(&mut new.manifest).spec;

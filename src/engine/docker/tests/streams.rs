@@ -82,8 +82,8 @@ fn idle_event_stream_stays_open_until_closed() {
     let mut events = docker.events().unwrap();
     thread::scope(|scope| {
         let waiting = scope.spawn(move || events.next());
-        // This stalled pull takes longer than the read timeout, which the event stream must
-        // survive.
+        // Let an image pull stall for longer than the read timeout. The idle event stream must stay
+        // open for that long.
         let stalled = docker.pull("nginx".into(), &Cancel::default(), &mut |_| {}).unwrap_err();
         assert_eq!(stalled.kind, EngineErrorKind::Timeout);
         assert!(!waiting.is_finished());

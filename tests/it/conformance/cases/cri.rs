@@ -25,7 +25,7 @@ use crate::conformance::helpers::{
 use crate::support::registry::Registry;
 use crate::support::{free_port, until};
 
-/// Returns all entries in the engine's container list that have the name of `new`.
+/// Returns the engine's containers that have the same name as the container definition `new`.
 fn list_by_name(engine: &EngineUnderTest, new: &NewContainer) -> Vec<ContainerSummary> {
     let all = engine.list().unwrap().into_iter();
     all.filter(|summary| summary.labels.container_name == new.name).collect()
@@ -87,7 +87,8 @@ pub fn partially_created_container_is_listed_and_removable(engine: &EngineUnderT
     assert!(details.is_partially_created() && details.id == *id, "{details:?}");
     assert_eq!(details.labels.as_ref().unwrap().container_name, new.name);
     assert_eq!(engine.inspect(id.as_str()).unwrap(), Some(details));
-    // The container name stays reserved until the sandbox is removed, here by the ID from the list.
+    // The container name stays reserved until the leftover pod sandbox is removed, using the ID
+    // that the container list reports for it.
     assert_eq!(engine.create(&new).unwrap_err().kind, EngineErrorKind::NameConflict);
     engine.remove(id.as_str()).unwrap();
     assert_eq!(list_by_name(engine, &new), []);

@@ -128,9 +128,10 @@ pub fn killed_or_dropped_exec_leaves_no_processes(engine: &EngineUnderTest) {
 
 pub fn exec_finishes_when_its_process_exits(engine: &EngineUnderTest) {
     let id = run_idle_container(engine, "over-when");
-    // This command closes its output before it exits.
+    // An exec command that closes its output before it exits must still report its exit code.
     assert_eq!(run_shell(engine, &id, "exec >&- 2>&-; sleep 0.3; exit 4").code, 4);
-    // This command leaves a background process that keeps its output open.
+    // An exec command must finish even if it leaves a background process that keeps its output
+    // open.
     let result = run_shell(engine, &id, "sleep 1000 & echo left");
     assert_eq!(result, ExecResult { out: "left\n".into(), ..ExecResult::default() });
 }

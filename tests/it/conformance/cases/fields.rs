@@ -252,8 +252,8 @@ pub fn network_none_has_only_loopback(engine: &EngineUnderTest) {
     assert_eq!((details.ip, details.ports), (None, Vec::new()));
 }
 
-/// An external network is never created by the client. A start fails while the network is missing,
-/// and succeeds once it exists again.
+/// bargee's engine client never creates an external network. Starting a container fails while the
+/// network is missing, and succeeds once it exists again.
 pub fn uses_external_network_without_creating_it(engine: &EngineUnderTest) {
     let api = engine.api();
     let named = |name: &str| {
@@ -346,7 +346,8 @@ pub fn sets_cpuset_and_rejects_unknown_cpus(engine: &EngineUnderTest) {
     let line = "grep ^Cpus_allowed_list: /proc/self/status | tr -s '\\t ' ' '";
     let new = with_spec(shell("cpuset", line), |spec| spec.resources.cpuset = Some("0".into()));
     assert_eq!(output_of(engine, &new), "Cpus_allowed_list: 0\n");
-    // Only the engine knows which CPUs exist, so it is the engine that must reject this cpuset.
+    // Only the engine knows which CPUs exist, so the engine must reject a cpuset that names a
+    // nonexistent CPU.
     let new = with_spec(shell("nocpus", line), |spec| spec.resources.cpuset = Some("60000".into()));
     let error = engine.create(&new).and_then(|id| engine.start(&id)).unwrap_err();
     assert_eq!(error.kind, EngineErrorKind::InvalidSpec, "{error}");
@@ -410,8 +411,8 @@ pub fn limits_log_size(engine: &EngineUnderTest) {
         });
         let output = output_of(engine, &new);
         assert!(output.ends_with("the end\n"), "{driver}: {:?}", output.lines().last());
-        // The container wrote 1.6 MB. Less than the limit remains, because log drivers also count
-        // their per-line metadata.
+        // The container wrote 1.6 MB of output. Less than the 512 KiB log limit remains, because
+        // log drivers also count their per-line metadata.
         assert!(output.len() <= 512 << 10, "{driver}: {}", output.len());
     }
 }
@@ -483,7 +484,8 @@ pub fn updates_limits_of_running_container(engine: &EngineUnderTest) {
     let remove_limits = ResourceUpdate { from: limits(32, 750), to: Resources::default() };
     engine.update_resources(&id, &remove_limits).unwrap();
     let [memory, quota, cpus] = cgroup_limits(engine, &id);
-    // An unlimited container reports a number that is larger than any real memory size.
+    // Without a memory limit, the container's cgroup reports a number that is larger than any real
+    // memory size.
     assert!(memory.parse().is_ok_and(|bytes: u64| bytes >= 1 << 62), "{memory}");
     assert_eq!([quota, cpus], [first[1].clone(), first[2].clone()]);
     assert_eq!(inspect_existing(engine, &id).state, ContainerState::Running);

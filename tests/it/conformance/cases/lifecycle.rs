@@ -59,7 +59,7 @@ pub fn inspect_reports_started_container(engine: &EngineUnderTest) {
     assert_eq!((&running.id, &running.state), (&id, &ContainerState::Running));
     assert!(running.started_at_ns > 0 && running.pid > 0 && !running.image_id.is_empty());
     assert_eq!(running.labels.as_ref().unwrap().container_name, new.name);
-    // Inspecting by name gives the same result as inspecting by ID.
+    // Inspecting a container by name gives the same result as inspecting it by ID.
     assert_eq!(engine.inspect(new.name.as_str()).unwrap().unwrap(), running);
 }
 
@@ -83,8 +83,8 @@ pub fn inspect_reports_finish_time_of_each_run(engine: &EngineUnderTest) {
         engine.signal(&id, "SIGKILL").unwrap();
         watcher.wait_for(&id, ContainerAction::Died);
         let ended_at_ms = inspect_existing(engine, &id).ended_at_ns / 1_000_000;
-        // Allow 10 ms of slack: Podman uses a file's timestamp, which the kernel takes from its
-        // last clock tick.
+        // Allow 10 ms of slack in the container's exit time: Podman uses a file's timestamp, which
+        // the kernel takes from its last clock tick.
         let (before, after) = (before - 10, clock::wall_ms());
         assert!((before..=after).contains(&ended_at_ms), "{before} {ended_at_ms} {after}");
         id = restart(engine, &new, &id);
@@ -180,7 +180,8 @@ pub fn reports_oom_kill(engine: &EngineUnderTest) {
     // removed before they read it.
     let id = run(engine, &memory_hog("greedy", "sleep 1000"));
     watcher.wait_for(&id, ContainerAction::OutOfMemory);
-    // Ignore errors: the in-memory engine has already killed the whole container.
+    // Ignore an error from SIGKILL, because the in-memory engine has already killed the whole
+    // container for running out of memory.
     let _ = engine.signal(&id, "SIGKILL");
     watcher.wait_for(&id, ContainerAction::Died);
     let details = inspect_existing(engine, &id);

@@ -68,11 +68,12 @@ fn kill(engine: &EngineUnderTest, id: &ContainerId) {
 /// Creates and starts a container that publishes port 8080 on a free host port. Returns the host
 /// address and port.
 fn publish(engine: &EngineUnderTest, name: &str, line: &str) -> String {
-    // Each case needs its own network: Docker creates two of one name if two clients ask at once.
+    // Each test case needs its own network, because Docker creates two networks with the same name
+    // if two clients request it at once.
     let new = on_network(shell(name, line), &format!("bargee-{name}"), &[name]);
     let id = engine.create(&with_spec(new, |spec| spec.ports = vec![port(None)])).unwrap();
-    // Retry the start: Docker gives up after ten occupied ports, and another engine on this machine
-    // may be using them.
+    // Retry starting the container: Docker gives up after trying ten occupied host ports, and
+    // another engine on this machine may be using them.
     until("a free port", || {
         let started = engine.start(&id);
         let is_taken = |error: &EngineError| error.kind == EngineErrorKind::Transient;

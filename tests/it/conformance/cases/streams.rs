@@ -124,8 +124,8 @@ pub fn classifies_pull_errors(engine: &EngineUnderTest) {
     assert_eq!(kind("Not An Image//"), EngineErrorKind::InvalidSpec);
 }
 
-/// Uses the name `localhost`, because the test engines list only 127.0.0.1 as an insecure registry.
-/// The pull must succeed without that setting.
+/// Pulls from the registry as `localhost`, because the test engines list only 127.0.0.1 as an
+/// insecure registry. The pull must succeed without that setting.
 pub fn pulls_from_localhost_registry_without_tls(engine: &EngineUnderTest) {
     let image = engine.pullable_image().image.replace("127.0.0.1", "localhost");
     assert!(engine.pull(image.as_str(), &Cancel::default(), &mut |_| {}).unwrap(), "{image}");

@@ -38,12 +38,12 @@ const PULL: &[&str] = &[
     "status",
 ];
 
-/// The path of the storage driver's status in the `info` response. It may be absent, because not
-/// every driver reports a status.
+/// The JSON path of the storage driver's status in Docker's `/info` response. The field may be
+/// absent, because not every driver reports a status.
 pub const DRIVER_STATUS: &str = "DriverStatus/*/*";
 
-/// Returns the field paths that bargee reads from the named response, or from each line if the
-/// response is a stream. For an error response, only the message is read.
+/// Returns the JSON paths that bargee reads from the recorded Docker response `name`, or from each
+/// line if the response is a stream. For an error response, only the message is read.
 pub fn paths_read(name: &str, status: u16) -> &'static [&'static str] {
     let kind = name.split('-').next().unwrap();
     match (kind, status) {

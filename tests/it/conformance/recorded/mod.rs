@@ -21,15 +21,15 @@ use crate::conformance::engines::{docker, memory};
 use crate::support::engine::{Kind, shared_of};
 use crate::support::recorded::{RecordedResponse, recordings_dir};
 
-/// The Docker version from which the responses were recorded. Other versions use different messages
-/// and status codes.
+/// The Docker version from which the response fixtures were recorded. Other versions use different
+/// messages and status codes.
 const VERSION: &str = "20.10";
 
-/// The recorded responses that the in-memory engine cannot produce, each with the reason.
+/// The recorded Docker responses that the in-memory engine cannot produce, each with the reason.
 const NOT_IN_MEMORY: &[(&str, &str)] =
     &[("pull-cut", "in-memory images never lack layers; a replay test covers this")];
 
-/// The pull status lines whose content bargee interprets.
+/// The status values in Docker's image pull stream that bargee interprets.
 const PULL_STATUSES: &[&str] =
     &["Downloading", "Download complete", "Extracting", "Pull complete", "Verifying Checksum"];
 /// The pull statuses and events that Docker may omit. It skips progress lines for a slow client,
@@ -86,8 +86,8 @@ fn save_recordings(responses: &[(&str, RecordedResponse)]) {
     }
 }
 
-/// Asserts that a response has the same status as the named recording, and the same JSON types in
-/// the fields that bargee reads.
+/// Asserts that an engine's response has the same HTTP status as the recorded Docker response
+/// `name`, and the same JSON types in the fields that bargee reads.
 fn assert_matches_recording(name: &str, response: &RecordedResponse) {
     let recorded = RecordedResponse::read(name);
     assert_eq!(response.status, recorded.status, "{name}: {response:?}");
@@ -111,8 +111,8 @@ fn assert_matches_recording(name: &str, response: &RecordedResponse) {
     }
 }
 
-/// Returns the action, status or error of an event or pull line, or `None` if bargee ignores the
-/// line.
+/// Returns the action, status or error in one line of Docker's event or image pull stream, or
+/// `None` if bargee ignores the line.
 fn line_kind(line: &Value) -> Option<String> {
     let word = line["Action"].as_str().or(line["status"].as_str()).or(line["error"].as_str())?;
     let is_event = line["Type"] == "container" && word != "create" && word != "kill";

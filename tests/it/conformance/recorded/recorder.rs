@@ -19,7 +19,7 @@ const VERSION: &str = "/v1.41";
 pub struct Recorder<'a> {
     pub engine: &'a EngineUnderTest,
     http: ureq::Agent,
-    /// The recorded responses with their names, in request order.
+    /// The recorded Docker responses, each with the name of its fixture file, in request order.
     pub responses: Vec<(&'static str, RecordedResponse)>,
 }
 
@@ -28,8 +28,8 @@ impl<'a> Recorder<'a> {
         Self { engine, http: unix::agent(engine.socket(), DEADLINE), responses: Vec::new() }
     }
 
-    /// Sends a request given like `POST /path`, records the response under `name`, and returns its
-    /// body.
+    /// Sends a Docker API request, written as `POST /path`, records the response under the fixture
+    /// name `name`, and returns its body.
     pub fn record(&mut self, name: &'static str, request: &str, body: &Value) -> Value {
         let response = self.send(request, body);
         let response_body = response.body.clone();
@@ -37,7 +37,7 @@ impl<'a> Recorder<'a> {
         response_body
     }
 
-    /// Sends a request and records its streamed response as one JSON value per line.
+    /// Sends a Docker API request and records its streamed response as one JSON value per line.
     pub fn record_lines(&mut self, name: &'static str, request: &str) {
         let mut response = self.send(request, &Value::Null);
         if let Value::String(text) = response.body.take() {
@@ -46,7 +46,8 @@ impl<'a> Recorder<'a> {
         self.responses.push((name, response));
     }
 
-    /// Sends a request given like `POST /path` and returns the response without recording it.
+    /// Sends a Docker API request, written as `POST /path`, and returns the response without
+    /// recording it.
     pub fn send(&self, request: &str, body: &Value) -> RecordedResponse {
         let (method, path) = request.split_once(' ').unwrap();
         let url = format!("http://engine{VERSION}{path}");

@@ -20,7 +20,8 @@ use crate::support::scripted_engine::Route;
 
 const WEB: &str = "0002000200020002000200020002000200020002000200020002000200020002";
 
-/// Returns an in-memory engine that responds on each given route with the named recording.
+/// Returns an in-memory engine that answers each given API route with the named recorded Docker
+/// response.
 fn replaying(responses: &[(Route, &str)]) -> EngineUnderTest {
     let engine = memory();
     for (route, name) in responses {
@@ -29,8 +30,8 @@ fn replaying(responses: &[(Route, &str)]) -> EngineUnderTest {
     engine
 }
 
-/// Returns an in-memory engine that replays the named recording, reduced to the fields that bargee
-/// is listed as reading.
+/// Returns an in-memory engine that replays the recorded Docker response `name`, reduced to the
+/// fields that `fields::paths_read` says bargee reads.
 fn replaying_listed_fields(route: Route, name: &str) -> EngineUnderTest {
     let mut response = RecordedResponse::read(name);
     let paths = fields::paths_read(name, response.status);
@@ -169,8 +170,8 @@ fn parses_events_from_start_to_removal() {
     assert_eq!(web.id.as_str(), WEB);
 }
 
-/// Runs `call` on an engine that replays the given recordings, and returns the error kind, or
-/// `None` on success.
+/// Runs `call` on an engine that replays the given recorded Docker responses, and returns the error
+/// kind, or `None` on success.
 fn error_kind<T>(
     responses: &[(Route, &str)],
     call: impl Fn(&EngineUnderTest) -> Result<T, EngineError>,

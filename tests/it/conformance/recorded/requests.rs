@@ -21,8 +21,8 @@ const EVENT_FILTER: &str =
 const SECOND_NS: u64 = 1_000_000_000;
 const NETWORK: &str = "bargee-recorded";
 
-/// Sends all requests and returns the named responses. Removes everything that it created, except
-/// the pulled image.
+/// Sends the fixed sequence of Docker API requests and returns each response with its fixture name.
+/// Removes everything that it created, except the pulled image.
 pub fn record(target: &EngineUnderTest) -> Vec<(&'static str, RecordedResponse)> {
     let mut recorder = Recorder::new(target);
     let events = recorder.events(EVENT_FILTER);
@@ -217,8 +217,8 @@ fn without_network(recorder: &mut Recorder) -> String {
     recorder.send("POST /networks/create", &network);
     recorder.record("join", &join, &names);
     assert_eq!(recorder.send(&start(&id), &Value::Null).status, 204);
-    // Stop the container and remove the network, so that the network is missing again for the next
-    // recording.
+    // Stop the container and remove its network, so that the network is missing again the next time
+    // the Docker responses are recorded.
     recorder.send(&format!("POST /containers/{id}/kill?signal=SIGKILL"), &Value::Null);
     wait_for_state(recorder, &id, |state| state["Status"] == "exited");
     recorder.send(&format!("DELETE /networks/{GONE}"), &Value::Null);
@@ -237,7 +237,7 @@ fn healthy(recorder: &mut Recorder) -> String {
     id
 }
 
-/// Records the container and network lists, filtered to the objects that this recording created.
+/// Records Docker's container and network lists, filtered to the objects that this test created.
 fn lists(recorder: &mut Recorder, ids: &[String]) {
     let is_ours = |item: &Value| ids.iter().any(|id| item["Id"] == id.as_str());
     let request = format!("GET /containers/json?all=1&filters={LIST_FILTER}");
@@ -293,8 +293,8 @@ fn events_until_removed(events: &Receiver<Value>, ids: &[String]) -> Vec<Value> 
             lines.push(line);
         }
     }
-    // Drop the exec events of health probes, because their number depends on how long the recording
-    // took.
+    // Drop the exec events of health probes from the recorded event stream, because their number
+    // depends on how long the test took.
     lines.retain(|line| !line["Action"].as_str().unwrap().starts_with("exec_"));
     lines
 }

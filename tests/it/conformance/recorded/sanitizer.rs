@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use crate::support::recorded::RecordedResponse;
 
-/// Replaces machine-specific values in recorded responses with fixed ones. The same engine ID
-/// always maps to the same placeholder.
+/// Replaces machine-specific values in recorded Docker responses with fixed ones. A given
+/// container, image or network ID always maps to the same placeholder.
 #[derive(Debug, Default)]
 pub struct Sanitizer {
     ids: BTreeMap<String, String>,
@@ -38,7 +38,8 @@ const KEPT_FIELDS: &[(&str, &[&str])] = &[
 ];
 
 impl Sanitizer {
-    /// Creates a sanitizer for the test engine whose files are in the directory `engine`.
+    /// Creates a sanitizer, which replaces machine-specific values in recorded responses, for the
+    /// Docker daemon whose files are in the directory `engine`.
     pub fn new(engine: &Path) -> Self {
         let volatile = fs::read_link(engine.join("exec")).unwrap();
         let to_string = |path: &Path| path.to_str().unwrap().to_owned();
@@ -119,8 +120,8 @@ impl Sanitizer {
         result
     }
 
-    /// Returns a placeholder ID of the same length as `id`. A short ID maps to the prefix of its
-    /// full ID's placeholder.
+    /// Returns a placeholder of the same length as the Docker ID `id`. A short ID maps to the
+    /// prefix of its full ID's placeholder.
     fn placeholder_id(&mut self, id: &str) -> String {
         let number = self.ids.len() + 1;
         let known = self.ids.entry(id[..12].to_owned());

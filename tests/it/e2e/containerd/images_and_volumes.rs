@@ -24,7 +24,7 @@ fn images_and_volumes_can_only_be_removed_when_unused() {
     agent.deploy(&[Manifest::service("web").application("stock").with("volumes", volumes)]);
     agent.until_running(&["web"]);
     let images: List<Image> = agent.json(&["image", "ls"]);
-    // The workload uses two images: its own and the pause image of its pod sandbox.
+    // On containerd, a workload uses two images: its own and the pause image of its pod sandbox.
     let used = images.items.iter().filter(|image| image.used_by.contains(&"stock/web".to_owned()));
     assert_eq!(used.count(), 2, "{images:?}");
     let assert_rejected = |args: &[&str], message: &str| {

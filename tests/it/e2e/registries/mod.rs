@@ -61,7 +61,7 @@ fn check_pull_failures(kind: Kind) {
     agent.start();
     agent.deploy(&[Manifest::service("other")]);
     let other = agent.until_running(&["other"]).remove(0);
-    // This stalled pull occupies one of the agent's two pull slots for a minute.
+    // The stalled image pull takes up one of the agent's two concurrent pulls for a minute.
     let stalls = Registry::start();
     stalls.stall();
     agent.deploy(&[from_registry("stalled", &stalls, "1")]);
@@ -93,7 +93,8 @@ fn check_pull_failures(kind: Kind) {
     let cuts = Registry::start();
     cuts.publish_large("3", 3 * BYTES_BEFORE_DISCONNECT);
     cuts.drop_connections();
-    // This registry requires no login, so the password configured for it is never sent.
+    // The registry that drops connections requires no login, so the password configured for it is
+    // never sent.
     deploy_registry(&agent, "cutting", &cuts, "inl1ne");
     agent.deploy(&[from_registry("cut", &cuts, "3")]);
     let cut = agent.until("cut", "pulled", |workload| {
@@ -120,8 +121,8 @@ fn check_pull_failures(kind: Kind) {
 fn check_slow_pull(kind: Kind) {
     let agent = Agent::on(shared_of(kind));
     let slow = Registry::start();
-    // Use a different host name, because containerd separates pulls by registry host name but not
-    // by port.
+    // Address the slow registry as `localhost`, because containerd separates pulls by registry host
+    // name but not by port, and other tests use 127.0.0.1.
     let image = slow.image("1").replace("127.0.0.1", "localhost");
     slow.publish_large("1", 2 * LAYER_BYTES);
     slow.throttle();

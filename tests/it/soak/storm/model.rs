@@ -22,7 +22,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 pub struct Random(u64);
 
 impl Random {
-    /// Creates a generator whose sequence is determined by the whole list of seeds.
+    /// Creates a random number generator whose sequence is determined by all of `seeds`.
     pub fn new(seeds: &[u64]) -> Self {
         let mut random = Self(0);
         for seed in seeds {
@@ -53,7 +53,7 @@ impl Random {
 #[derive(Clone, Copy, Debug)]
 struct Change {
     name: &'static str,
-    /// A random value that makes this spec differ from all earlier ones.
+    /// A random value that makes the generated workload spec differ from all earlier ones.
     nonce: u64,
     /// Whether the manifest refers to an image that does not exist.
     has_missing_image: bool,
@@ -109,7 +109,7 @@ impl Command {
         Self { application, kind }
     }
 
-    /// Runs the command and waits only for the agent's response, not for the command to take
+    /// Runs the CLI command and waits only for the agent's response, not for the command to take
     /// effect.
     pub fn run(&self, agent: &Agent) -> Output {
         match &self.kind {
@@ -141,8 +141,8 @@ struct ModelWorkload {
     should_run: bool,
     generation: u64,
     has_missing_image: bool,
-    /// The generations that may have a container that has run, and so could be a rollback target.
-    /// The value 0 means that there may be no such container.
+    /// The workload's generations that may have a container that has run, and so could be a
+    /// rollback target. The value 0 means that there may be no such container.
     runnable_generations: BTreeSet<u64>,
 }
 
@@ -165,23 +165,25 @@ impl ModelWorkload {
 /// The expected state of all workloads in an application, by name.
 type ModelWorkloads = BTreeMap<&'static str, ModelWorkload>;
 
-/// The test's model of one application, built from the commands sent and their results.
+/// The crash test's model of one application's workloads, built from the CLI commands sent and
+/// their results.
 pub struct Model {
     application: &'static str,
-    /// The expected workloads if the unacknowledged command, if any, was not applied.
+    /// The expected workloads, assuming that a command that the agent died without answering was
+    /// not applied.
     workloads: ModelWorkloads,
-    /// The expected workloads if the unacknowledged command was applied. `None` if every command
-    /// got a response.
+    /// The expected workloads, assuming that the command that the agent died without answering was
+    /// applied. `None` if every command got a response.
     if_applied: Option<ModelWorkloads>,
 }
 
 impl Model {
-    /// Creates the model of an application that has no workloads yet.
+    /// Creates the crash test's model of an application that has no workloads yet.
     pub fn new(application: &'static str) -> Self {
         Self { application, workloads: ModelWorkloads::new(), if_applied: None }
     }
 
-    /// Updates the model with a command and its result.
+    /// Updates the model of expected workloads with a CLI command and its result.
     pub fn record(&mut self, command: &Command, result: CommandResult) {
         match result {
             CommandResult::Rejected => {
@@ -206,7 +208,8 @@ impl Model {
         }
     }
 
-    /// Asserts that the generations in an apply response are the ones that the model predicts.
+    /// Asserts that the workload generations in an apply response are the ones that the crash
+    /// test's model predicts.
     fn assert_generations(&self, command: &Command, response: &str) {
         let applied: Applied = serde_json::from_str(response).unwrap();
         for item in applied.items {
@@ -235,8 +238,9 @@ impl Model {
         NAMES.map(expected_state).to_vec()
     }
 
-    /// Updates the model from the converged system state, which shows whether the unacknowledged
-    /// command was applied. Panics if that command was applied only in part.
+    /// Updates the model of expected workloads from the converged system state, which shows whether
+    /// a command that the agent died without answering was applied. Panics if that command was
+    /// applied only in part.
     pub fn resolve(&mut self, state: &SystemState) {
         let found = |name: &str| {
             let key = format!("{}/{name}", self.application);
@@ -262,8 +266,8 @@ impl Model {
         for (name, workload) in &mut self.workloads {
             let generations = generations_on_engine(state, self.application, name);
             if Kind::from_env().recreates_on_restart() {
-                // On containerd, the rollback target is only a record in the agent and has no
-                // container, so earlier generations remain possible.
+                // On containerd, the agent keeps only a record of the generation to roll back to,
+                // and no container, so earlier generations remain possible rollback targets.
                 workload.runnable_generations.extend(generations);
             } else {
                 workload.runnable_generations = generations;

@@ -84,7 +84,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
     }
 }
 
-/// Returns `status` after applying `change` to it.
+/// Returns the workload status `status` after applying `change` to it.
 pub fn modified(
     mut status: WorkloadStatus,
     change: impl FnOnce(&mut WorkloadStatus),
@@ -131,14 +131,15 @@ pub fn transition(from: Option<State>, to: State, message: impl Into<Message>) -
     })
 }
 
-/// Returns the reason of a workload that exited with code 1 and waits for restart number `restart`.
+/// Returns the status reason of a workload that exited with code 1 and waits for restart number
+/// `restart`.
 pub fn restarting(restart: u64) -> StatusReason {
     let reason = ExitReason::Exited { code: 1, error: String::new() };
     let exit = Exit::new(None, std::num::NonZeroU64::new(1), reason);
     StatusReason::Restarting { exit, restart }
 }
 
-/// Returns the reason of a workload whose image is being downloaded.
+/// Returns the status reason of a workload whose image is being downloaded.
 pub fn downloading(attempt: u32) -> StatusReason {
     let stage = PullStage::Downloading { attempt, last_failure: None };
     StatusReason::Pulling(Pull { image: "nginx:1.27".into(), stage })

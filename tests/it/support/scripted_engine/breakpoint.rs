@@ -1,28 +1,30 @@
 //! Pauses the fake engine at a chosen request, so that a test can kill the agent exactly there.
 
-/// Whether the fake engine pauses before or after executing the request at the breakpoint.
+/// Whether the fake engine pauses before or after executing the request that the test chose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Side {
-    /// The request is never executed.
+    /// The fake engine pauses without executing the chosen request.
     Before,
-    /// The request is executed, but no response is sent.
+    /// The fake engine executes the chosen request, and then pauses without sending a response.
     After,
 }
 
-/// Counts requests down to a chosen one, and then pauses all connections.
+/// Counts the fake engine's requests down to one that the test chose, and then pauses all
+/// connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Breakpoint {
-    /// No breakpoint is set.
+    /// The fake engine is not set to pause at any request.
     #[default]
     None,
-    /// The breakpoint triggers after this many more requests have passed.
+    /// The fake engine pauses after this many more requests have passed.
     Set(usize, Side),
-    /// The breakpoint has triggered, and no requests or events get through.
+    /// The fake engine has paused at the chosen request, and no requests or events get through.
     Hit,
 }
 
 impl Breakpoint {
-    /// Counts an incoming request and returns how to handle it.
+    /// Counts an incoming request toward the one at which the fake engine pauses, and returns how
+    /// to handle it.
     pub fn on_request(&mut self) -> Disposition {
         match *self {
             Self::None => Disposition::Normal,
@@ -42,13 +44,13 @@ impl Breakpoint {
     }
 }
 
-/// How the fake engine handles a request, as decided by the breakpoint.
+/// How the fake engine handles a request, depending on whether the test asked it to pause there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Disposition {
-    /// The request is executed and gets a response.
+    /// The fake engine executes the request and responds.
     Normal,
-    /// The request is executed but gets no response.
+    /// The fake engine executes the request and then pauses without responding.
     ExecuteThenPause,
-    /// The request is not executed and gets no response.
+    /// The fake engine pauses without executing the request or responding.
     Pause,
 }

@@ -9,40 +9,41 @@ use super::injected_fault::Route;
 /// A way in which the fake engine deviates from Docker's behavior.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Defect {
-    /// A start is acknowledged at once, but executed only after the next inspect.
+    /// The fake engine acknowledges a container start at once, but executes it only after the next
+    /// inspect request.
     StartAcknowledgedEarly,
-    /// The container list omits the most recently created container.
+    /// The fake engine omits the most recently created container from its container list.
     IncompleteList,
-    /// A removal is acknowledged but not executed.
+    /// The fake engine acknowledges a container removal but does not execute it.
     IgnoredRemoval,
-    /// A signal request is acknowledged, but the signal is not sent.
+    /// The fake engine acknowledges a request to signal a container, but does not send the signal.
     IgnoredSignal,
-    /// A container can be created with a name that is already taken.
+    /// The fake engine creates a container even if its name is already taken.
     DuplicateName,
-    /// Inspect always reports exit code 0.
+    /// Inspecting a container always reports exit code 0.
     LostExitCode,
-    /// Inspect reports the same start time for every run.
+    /// Inspecting a container reports the same start time for every run.
     StaleStartTime,
-    /// Inspect reports the same exit time for every run.
+    /// Inspecting a container reports the same exit time for every run.
     StaleExitTime,
-    /// Inspect never reports that a container was OOM-killed.
+    /// Inspecting a container never reports that it was OOM-killed.
     UnreportedOomKill,
-    /// A bind mount of a host path that does not exist is accepted.
+    /// The fake engine accepts a bind mount of a host path that does not exist.
     MissingHostPathAccepted,
-    /// A network can be removed while a running container is attached to it.
+    /// The fake engine removes a network even if a running container is attached to it.
     NetworkRemovedInUse,
-    /// Inspect does not report a container's network aliases.
+    /// Inspecting a container does not report its network aliases.
     LostAliases,
-    /// Inspect does not report published ports.
+    /// Inspecting a container does not report its published ports.
     UnreportedPort,
-    /// The last line of each container log is missing.
+    /// The fake engine omits the last line of each container log.
     TruncatedLog,
-    /// Removing a container deletes the contents of the volumes.
+    /// Removing a container makes the fake engine delete the contents of all volumes.
     LostVolume,
 }
 
-/// Applies the engine's defect before a request is handled. Returns a response if the defect
-/// replaces the normal handling.
+/// Applies the fake engine's deliberate defect before a request is handled. Returns a response if
+/// the defect replaces the normal handling.
 pub fn intercept_request(
     state: &mut EngineState,
     route: Route,
@@ -59,8 +60,8 @@ pub fn intercept_request(
             id.map(|_| Reply::empty(204))
         }
         (Defect::DuplicateName, Route::Create) => {
-            // Append a space to the existing container's name, so that it no longer conflicts and
-            // is not found by that name.
+            // To simulate an engine that allows duplicate names, append a space to the existing
+            // container's name, so that it no longer conflicts and is not found by that name.
             state.model.find_mut(&id?)?.name.push(' ');
             None
         }
@@ -81,7 +82,7 @@ pub fn intercept_request(
     }
 }
 
-/// Modifies a response according to the engine's defect.
+/// Modifies a response according to the fake engine's deliberate defect.
 pub fn corrupt_response(state: &mut EngineState, route: Route, reply: &mut Reply) {
     let Some(defect) = state.defect else { return };
     let Ok(mut body) = serde_json::from_str::<Value>(&reply.body) else { return };

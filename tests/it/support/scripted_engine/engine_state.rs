@@ -1,4 +1,4 @@
-//! Adapts [`FakeEngine`] to the Docker API.
+//! Adapts the in-memory engine model [`FakeEngine`] to the Docker API.
 //!
 //! The model holds containers, networks and images, and decides state transitions and their errors.
 //! This module translates its errors and events, and keeps the data that only Docker reports.
@@ -33,19 +33,19 @@ pub struct Container {
     /// The container name, without Docker's leading slash.
     pub name: String,
     pub labels: BTreeMap<String, String>,
-    /// The image reference given at creation.
+    /// The image reference that the container was created with.
     pub image: String,
     /// The container state: `created`, `running`, `exited`, or any value that a test sets.
     pub status: String,
-    /// Exit code of the last run.
+    /// The exit code of the container's last run.
     pub exit_code: i64,
-    /// Process id; 0 if there is no process.
+    /// The container's process ID; 0 if there is no process.
     pub pid: u32,
-    /// Logical time of the last start, which orders all starts; 0 if the container never ran.
+    /// Logical time of the container's last start, which orders all starts; 0 if it never ran.
     pub started: u64,
-    /// Unix time of the last exit in milliseconds; 0 if the container never exited.
+    /// Unix time of the container's last exit in milliseconds; 0 if it never exited.
     pub finished_ms: u64,
-    /// The network mode given at creation.
+    /// The network mode that the container was created with.
     pub network: String,
     /// The Docker-specific data that the shared engine model does not track.
     pub details: Details,
@@ -54,15 +54,16 @@ pub struct Container {
 /// The Docker-specific data of a container.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Details {
-    /// The body of the create request.
+    /// The body of the request that created the container.
     pub request: Value,
-    /// The error of the last start, if it failed.
+    /// The error of the container's last start, if it failed.
     pub error: String,
-    /// Output lines, each with its stream number.
+    /// The container's output lines, each with its stream number (1 for stdout, 2 for stderr).
     pub log: Vec<(u8, String)>,
-    /// The last run was killed for exceeding its memory limit.
+    /// True if the container's last run was killed for exceeding its memory limit.
     pub oom_killed: bool,
-    /// Published host ports by container port, in the format of an inspection.
+    /// The container's published host ports by container port, in the format of Docker's inspect
+    /// response.
     pub published: serde_json::Map<String, Value>,
 }
 
@@ -73,7 +74,7 @@ impl Details {
         check.is_object() && check["Test"][0] != "NONE"
     }
 
-    /// Returns the command, without the entrypoint.
+    /// Returns the container's command, without the entrypoint.
     pub fn command(&self) -> Vec<&str> {
         self.request["Cmd"].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
     }
@@ -103,7 +104,7 @@ impl Container {
 /// The HTTP status and the message of a rejected request.
 pub type HttpError = (u16, String);
 
-/// Translates an error of the model to Docker's status code and message.
+/// Translates an error of the in-memory engine model to Docker's status code and message.
 pub fn to_http_error(error: EngineError) -> HttpError {
     let EngineError { kind, object, message, .. } = error;
     match kind {
@@ -118,30 +119,31 @@ pub fn to_http_error(error: EngineError) -> HttpError {
     }
 }
 
-/// The state of the scripted engine.
+/// The state of the fake Docker engine.
 #[derive(Debug, Default)]
 pub struct EngineState {
-    /// Containers, networks and images.
+    /// The fake engine's containers, networks and images.
     pub model: FakeEngine,
     /// The Docker-specific data of each container, by id.
     pub details: BTreeMap<String, Details>,
-    /// The listing entry of each network that was ever created, by name.
+    /// The `GET /networks` entry of each network that was ever created, by name.
     network_details: BTreeMap<String, Value>,
     /// The contents of each named volume.
     pub volumes: BTreeMap<String, Files>,
-    /// Images whose containers emulate their shell commands.
+    /// The images for whose containers the fake engine emulates shell commands.
     pub shell_images: BTreeSet<String>,
-    /// Images that can be pulled.
+    /// The images that the fake engine can pull.
     pub registry: BTreeSet<String>,
-    /// Every event so far: the container's labels, and the JSON that `GET /events` sends.
+    /// Every container event so far: the container's labels, and the JSON that `GET /events` sends.
     pub events: Vec<(BTreeMap<String, String>, String)>,
-    /// Event actions that are dropped from every event stream.
+    /// The event actions, such as `die`, that the fake engine drops from every event stream.
     pub dropped_actions: BTreeSet<String>,
     /// The data root that `GET /info` reports.
     pub data_root: String,
-    /// Deliberate defects of this engine, which the conformance suite must detect.
+    /// The fake engine's deliberate defect, if any, which the conformance suite must detect.
     pub defect: Option<Defect>,
-    /// Containers whose start was acknowledged but not carried out yet.
+    /// Containers whose start the fake engine has acknowledged but, as a deliberate defect, not
+    /// carried out yet.
     pub deferred_starts: Vec<String>,
     /// ID of the most recently created container.
     pub last_created: String,
@@ -182,7 +184,7 @@ impl EngineState {
         })
     }
 
-    /// Like [`Self::find`], with a 404 if there is no such container.
+    /// Returns the container with this ID or name, or a 404 error if there is none.
     pub fn get(&self, id_or_name: &str) -> Result<Container, HttpError> {
         self.find(id_or_name).ok_or_else(|| (404, format!("No such container: {id_or_name}")))
     }
@@ -192,7 +194,8 @@ impl EngineState {
         self.details.get_mut(id).expect("the container exists")
     }
 
-    /// Sends an event to the streams. Called directly for actions that the model does not have.
+    /// Sends a container event to the Docker event streams. Called directly for actions, such as
+    /// `create`, that the engine model does not report.
     pub fn emit(&mut self, container: &Container, action: &str, extra_attributes: &[(&str, &str)]) {
         if self.dropped_actions.contains(action) {
             return;
@@ -213,7 +216,8 @@ impl EngineState {
         self.events.push((labels.clone(), line.to_string()));
     }
 
-    /// Sends the model's pending events, which must all be about `container`, to the streams.
+    /// Sends the engine model's pending events, which must all be about `container`, to the Docker
+    /// event streams.
     fn forward_events(&mut self, container: &Container, exit_code: i64) {
         for (id, action) in self.model.take_unfiltered_events() {
             assert_eq!(id.as_str(), container.id);
@@ -224,13 +228,11 @@ impl EngineState {
                 }
                 ContainerAction::OutOfMemory => self.emit(container, "oom", &[]),
                 ContainerAction::Removed => self.emit(container, "destroy", &[]),
-                // A passed health check is the only such change on this engine.
+                // The fake engine's only event for a changed container is a passed health check.
                 ContainerAction::Changed => self.emit(container, "health_status: healthy", &[]),
             }
         }
     }
-
-    // --- request handlers ---
 
     /// Creates a container from the body of a `POST /containers/create` request.
     ///
@@ -283,17 +285,17 @@ impl EngineState {
         (details.oom_killed, details.error) = (false, String::new());
         let now_ns = self.tick() * NS_PER_SECOND;
         let outcome = self.model.start(id, now_ns).map_err(to_http_error)?;
-        // The first probe runs immediately and succeeds.
+        // In the fake engine, a container's first health probe runs immediately and succeeds.
         self.model.set_health(id, Health::Healthy);
         self.forward_events(&container, 0);
         self.run(&container);
         Ok(outcome)
     }
 
-    /// Sends a signal.
+    /// Sends a signal to a container.
     ///
     /// # Errors
-    /// 404: no such container. 409: it does not run.
+    /// 404: no such container. 409: it is not running.
     pub fn kill(&mut self, id_or_name: &str, signal: &str) -> Result<(), HttpError> {
         self.model.check_signal(id_or_name).map_err(to_http_error)?;
         let container = self.get(id_or_name)?;
@@ -366,8 +368,6 @@ impl EngineState {
             _ => to_http_error(fault),
         })
     }
-
-    // --- changes made outside the agent ---
 
     /// Makes the container's process exit with `code`, if it is running.
     pub fn exit(&mut self, container: &Container, code: i64) {

@@ -12,9 +12,9 @@ const MAX_BODY_BYTES: usize = 4 << 20;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
     pub method: String,
-    /// The percent-decoded path segments, without the API version.
+    /// The request's percent-decoded path segments, without the Docker API version.
     pub path: Vec<String>,
-    /// The percent-decoded query parameters.
+    /// The request's percent-decoded query parameters.
     pub query: BTreeMap<String, String>,
     pub body: Vec<u8>,
 }

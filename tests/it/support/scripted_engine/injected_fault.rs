@@ -54,55 +54,57 @@ pub enum Route {
     RemoveVolume,
     /// `GET /info`
     Info,
-    /// Any other endpoint.
+    /// Any Docker API endpoint that the fake engine does not implement.
     Other,
 }
 
 /// A way in which the fake engine mishandles a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum InjectedFault {
-    /// The request is not executed. It hangs until the test changes the injected faults, and then
-    /// the connection is closed.
+    /// The fake engine does not execute the request. The request hangs until the test changes the
+    /// injected faults, and then the connection is closed.
     Hang,
-    /// The request is executed only when the test changes the injected faults, even if the client
-    /// is gone by then. The connection is closed without a response.
+    /// The fake engine executes the request only when the test changes the injected faults, even if
+    /// the client is gone by then. The connection is closed without a response.
     Postponed,
-    /// The request is executed, but only half of the response body is sent.
+    /// The fake engine executes the request, but sends only half of the response body.
     TruncatedResponse,
-    /// The request is not executed, and the response is not valid HTTP.
+    /// The fake engine does not execute the request, and responds with data that is not valid HTTP.
     Garbage,
-    /// The request is executed, and the connection is closed without a response.
+    /// The fake engine executes the request, and closes the connection without a response.
     LostResponse,
-    /// The request is not executed, and fails with this HTTP status.
+    /// The fake engine does not execute the request, and responds with this HTTP error status.
     Status(u16),
-    /// The request is not executed, and gets status 200 with this body.
+    /// The fake engine does not execute the request, and responds with status 200 and this body.
     Body(String),
-    /// The request is not executed, and gets this status and body.
+    /// The fake engine does not execute the request, and responds with this status and body.
     Response(u16, String),
-    /// The request is executed immediately, but the response is delayed by this long.
+    /// The fake engine executes the request immediately, but delays the response by this long.
     DelayedResponse(Duration),
     /// A pull starts downloading and then only reports retries, until the client disconnects or the
     /// test changes the injected faults. The connection is then closed.
     StalledPull,
-    /// Just before a create is executed, another container is created with the same name.
+    /// Just before the fake engine executes a container create request, another container takes the
+    /// same name.
     NameConflict,
 }
 
 /// An injected fault and the requests that it applies to.
 #[derive(Clone, Debug)]
 pub struct Rule {
-    /// The affected endpoint, or `None` for all endpoints.
+    /// The Docker API endpoint that the injected fault affects, or `None` for all endpoints.
     pub route: Option<Route>,
-    /// A substring of the affected container's name. An empty string matches every request.
+    /// A substring of the name of the container that the injected fault affects. An empty string
+    /// matches every request.
     pub object: String,
     pub fault: InjectedFault,
-    /// How many more requests are affected, or `None` for no limit.
+    /// How many more requests the injected fault affects, or `None` for no limit.
     pub remaining: Option<usize>,
 }
 
 impl Rule {
-    /// Returns true if the rule applies to a request on `route` for the object `name`. An exhausted
-    /// rule applies to nothing.
+    /// Returns true if this fault injection rule applies to a request on `route` for the object
+    /// `name`. A rule whose request count is used up applies to nothing.
     pub fn matches(&self, route: Route, name: &str) -> bool {
         self.remaining != Some(0)
             && self.route.is_none_or(|rule_route| rule_route == route)

@@ -32,7 +32,7 @@ pub fn logs(
         let hidden = usize::from(state.defect == Some(Defect::TruncatedLog));
         let end = container.details.log.len().saturating_sub(hidden).max(next);
         for (number, (output, text)) in (next..).zip(&container.details.log[next..end]) {
-            // Each line gets a fake timestamp one nanosecond after the previous line.
+            // Each container log line gets a fake timestamp one nanosecond after the previous line.
             let time =
                 (query_param("timestamps") == "1").then(|| rfc3339::exact(number as u64 + 1) + " ");
             http::chunk(stream, &frame(*output, &(time.unwrap_or_default() + text)))?;

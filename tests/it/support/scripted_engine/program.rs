@@ -10,58 +10,60 @@ pub type Files = BTreeMap<String, String>;
 /// An emulated command and the settings that it was started with.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Program {
-    /// The entrypoint followed by the command.
+    /// The container's entrypoint followed by its command.
     pub args: Vec<String>,
     pub env: BTreeMap<String, String>,
-    /// The working directory.
+    /// The emulated program's working directory.
     pub directory: String,
-    /// The user as given in the create request.
+    /// The user that the container's create request asks to run as.
     pub user: String,
     /// True if the container has a memory limit.
     pub has_memory_limit: bool,
-    /// The volume mounts, as container path and volume name.
+    /// The container's volume mounts, as container path and volume name.
     pub mounts: Vec<(String, String)>,
 }
 
 /// The output and exit of an emulated program.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RunResult {
-    /// The output in order, each piece with its stream number (1 for stdout, 2 for stderr).
+    /// The emulated program's output in order, each piece with its stream number (1 for stdout, 2
+    /// for stderr).
     pub written: Vec<(u8, String)>,
-    /// How the program exited, or `None` if it keeps running.
+    /// How the emulated program exited, or `None` if it keeps running.
     pub end: Option<Termination>,
 }
 
 /// How an emulated program exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Termination {
-    /// The program exited with this code.
+    /// The emulated program exited with this code.
     Exit(i64),
-    /// The program was killed for exceeding its memory limit.
+    /// The emulated program was killed for exceeding its memory limit.
     OutOfMemory,
 }
 
 /// The next step of an emulated program after it has run one statement.
 enum Next {
-    /// Continues with the next statement. Holds the exit code of the finished one.
+    /// The emulated program continues with its next shell statement. Holds the exit code of the
+    /// finished one.
     Continue(i64),
-    /// Keeps running without executing further statements.
+    /// The emulated program keeps running without executing further shell statements.
     KeepRunning,
-    /// Exits without executing further statements.
+    /// The emulated program exits without executing further shell statements.
     Terminate(Termination),
 }
 
-/// The commands that can be emulated.
+/// The shell commands that the fake engine can emulate.
 const COMMANDS: &[&str] = &[
     "cat", "echo", "exit", "httpd", "id", "printf", "pwd", "seq", "sh", "sleep", "tail", "trap",
     "true", "while",
 ];
-/// A `sleep` of at least this many seconds is treated as running forever. Shorter ones return
-/// immediately.
+/// An emulated `sleep` of at least this many seconds is treated as running forever. Shorter ones
+/// return immediately.
 const LONG_SLEEP_SECONDS: f64 = 10.0;
 
 impl Program {
-    /// Runs the program from the beginning. Returns `None` if its command is unknown.
+    /// Runs the emulated program from the beginning. Returns `None` if its command is unknown.
     pub fn start(&self, volumes: &mut BTreeMap<String, Files>) -> Option<RunResult> {
         let (env, args) = self.command();
         let program = Self { env, ..self.clone() };
@@ -76,8 +78,8 @@ impl Program {
         }
     }
 
-    /// Runs the program's trap handler for `signal`, which is named without `SIG`. Like PID 1 in a
-    /// real container, the program ignores signals that it does not trap.
+    /// Runs the emulated program's trap handler for `signal`, which is named without `SIG`. Like
+    /// PID 1 in a real container, the program ignores signals that it does not trap.
     pub fn signal(&self, signal: &str, volumes: &mut BTreeMap<String, Files>) -> RunResult {
         let line = self.args.last().map_or("", String::as_str);
         let traps = statements(line).into_iter().filter(|args| args[0] == "trap");
@@ -201,7 +203,7 @@ impl Program {
     }
 }
 
-/// The destination of a command's output.
+/// Where an emulated shell command writes its output: a standard stream or a file.
 enum Destination<'a> {
     Output(u8),
     File(&'a str),

@@ -6,9 +6,10 @@ use super::engine_state::EngineState;
 use super::http::Reply;
 use super::validation;
 
-/// The size of the only layer of every image.
+/// The size of the only layer of every image in the fake engine.
 pub const LAYER_BYTES: u64 = 4 << 20;
-/// The number of progress messages for downloading the layer, and again for extracting it.
+/// The number of pull progress messages for downloading an image layer, and again for extracting
+/// it.
 const PROGRESS_STEPS: u64 = 4;
 
 /// Pulls an image and returns its progress messages. An image that is already present is reported

@@ -9,15 +9,16 @@ use super::engine_state::{Container, EngineState};
 use super::program::{Program, RunResult, Termination};
 
 impl EngineState {
-    /// Returns true if the container's image emulates commands. Other containers simply run until a
-    /// signal or the test stops them.
+    /// Returns true if the fake engine emulates shell commands for the container's image. Other
+    /// containers simply run until a signal or the test stops them.
     fn emulates_commands(&self, container: &Container) -> bool {
         self.shell_images.contains(&container.image)
     }
 
     /// Returns true if the container's command can be started.
     pub fn can_run(&self, container: &Container) -> bool {
-        // Use a copy of the volumes, so that this dry run does not write to them.
+        // Use a copy of the volumes, so that trying out the container's command does not write to
+        // them.
         !self.emulates_commands(container)
             || program(container).start(&mut self.volumes.clone()).is_some()
     }

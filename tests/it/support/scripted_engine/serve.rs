@@ -22,7 +22,7 @@ use super::{Shared, defect, exec, inventory, lock, logs, pull, validation};
 /// How often an idle stream checks whether its client is still connected.
 pub const STREAM_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Accepts connections until the test stops the listener.
+/// Accepts connections to the fake engine until the test stops its listener.
 pub fn accept(listener: &UnixListener, shared: &Arc<Shared>, generation: u64) {
     while let Ok((stream, _)) = listener.accept() {
         if shared.listener_generation.load(Ordering::Acquire) != generation {
@@ -33,7 +33,8 @@ pub fn accept(listener: &UnixListener, shared: &Arc<Shared>, generation: u64) {
         let number = shared.register_connection(&stream);
         let shared = Arc::clone(shared);
         let connection_loop = move || {
-            // Ignore errors: a closed connection is not a failure of the engine.
+            // Ignore I/O errors: a client that closes its connection is not a failure of the fake
+            // engine.
             let _ = serve_connection(stream, &shared);
             shared.close_connection(number);
         };
@@ -175,8 +176,8 @@ fn route(request: &Request) -> (Route, String) {
     (route, object.to_owned())
 }
 
-/// Executes a request and returns its response. Injected faults do not apply here, but the engine's
-/// defect does.
+/// Executes a request to the fake engine and returns its response. Injected per-request faults are
+/// ignored, but the engine's deliberate defect, if any, applies.
 fn handle_request(route: Route, object: &str, request: &Request, shared: &Shared) -> Reply {
     let mut state = lock(&shared.state);
     let before = state.events.len();
@@ -337,8 +338,8 @@ fn stream_events(stream: &mut UnixStream, request: &Request, shared: &Shared) ->
     let filters = request.query.get("filters");
     let mut state = lock(&shared.state);
     let mut next = state.events.len();
-    // Send the response head while holding the lock, so that no event happens between subscribing
-    // and confirming the subscription.
+    // Send the event stream's response head while holding the engine's state lock, so that no event
+    // happens between subscribing and confirming the subscription.
     http::begin_chunks(stream)?;
     let deadline = lock(&shared.script).event_stream_lifetime.map(|time| shared.now() + time);
     let ends = || shared.stream_ends.load(Ordering::Acquire);

@@ -5,8 +5,8 @@ use super::super::*;
 use super::scenario::{ExpectedState, ExpectedWorkload};
 use crate::domain::record::{Desired, WorkloadRecord};
 
-/// Returns a description of every violated invariant. The test world must match at least one of the
-/// `acceptable` end states.
+/// Returns a description of every invariant that is violated after a crash test. The simulated
+/// system must match at least one of the `acceptable` end states.
 pub fn find_violations(world: &World, acceptable: &[ExpectedState]) -> Vec<String> {
     let mut violations = Vec::new();
     let per_state: Vec<Vec<String>> =
@@ -19,7 +19,7 @@ pub fn find_violations(world: &World, acceptable: &[ExpectedState]) -> Vec<Strin
     violations
 }
 
-/// Returns the differences between the test world and one expected end state.
+/// Returns the differences between the simulated system and one expected end state of a crash test.
 fn state_mismatches(world: &World, model: &ExpectedState) -> Vec<String> {
     let rows = &world.store.durable.rows;
     let Some(workload) = &model.workload else {
@@ -73,8 +73,8 @@ pub fn leftovers(world: &World) -> Vec<String> {
     let untracked = world.engine.model.all().filter(|container| {
         let row = rows.get(&container.labels().uid);
         let current = row.and_then(|row| row.current.as_ref());
-        // A workload that was stopped during rollout verification keeps its rollback container,
-        // because verification continues at the next start.
+        // A workload that was stopped before its update proved stable keeps its old container for
+        // rollback, because the update is verified again at the next start.
         let stopped = row.filter(|row| row.desired == Desired::Stopped);
         let previous =
             stopped.and_then(|row| row.previous.as_ref()).map(|stored| &stored.container);

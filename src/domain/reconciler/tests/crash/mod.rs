@@ -25,19 +25,21 @@ const ALL_COMPLETIONS: [Completion; 4] = [
     Completion::DelayMs(1_000),
     Completion::DelayMs(10_000),
 ];
-/// A single completion delay, for tests in which trying every combination would take too long.
+/// A single delay after which the engine completes a crashed agent's call, for crash tests in which
+/// trying every timing would take too long.
 const ONE_COMPLETION: [Completion; 1] = [Completion::DelayMs(10_000)];
 
-/// Returns the crash timings worth testing for the commit or call described by `crash`, starting
-/// with `Before`. The flag says whether a deferred create reserves its container name.
+/// Returns the crash timings worth testing for the store commit or engine call described by
+/// `crash`, starting with a crash just before it. Each flag says whether a create call that
+/// completes late reserves its container name.
 fn crash_timings(crash: &str, completions: &[Completion]) -> Vec<(CrashTiming, bool)> {
     let is_call = crash.contains("call of");
     let read_only_calls = ["call of Inspect", "call of ReadOutput", "list"];
     let is_read_only = read_only_calls.iter().any(|call| crash.contains(call));
     let mut timings = vec![(CrashTiming::Before, false)];
     if !is_read_only {
-        // Crashing after a read-only call is the same as crashing before it, so only writes need
-        // this case.
+        // Crashing after a read-only engine call is the same as crashing before it, so only writes
+        // need a test that crashes afterward.
         timings.push((CrashTiming::After, false));
     }
     if is_call && !is_read_only {
@@ -50,8 +52,8 @@ fn crash_timings(crash: &str, completions: &[Completion]) -> Vec<(CrashTiming, b
     timings
 }
 
-/// Calls `each` with a trial for every crash point and crash timing that `trial` reaches. Returns
-/// the number of trials.
+/// Calls `each` with a variant of the crash test `trial` for every store commit or engine call that
+/// it reaches, and for every crash timing. Returns the number of variants.
 fn for_each_crash_point(
     trial: &Trial,
     completions: &[Completion],
@@ -92,8 +94,8 @@ fn converges_after_crash_at_any_point() {
     }
 }
 
-/// Sends a scenario's second request at every point during the first, and crashes the agent at
-/// every point.
+/// Sends a test scenario's second API request at every point while the first is in progress, and
+/// crashes the agent at every store commit and engine call.
 #[test]
 #[ignore = "test.sh crash"]
 fn converges_after_crash_during_overlapping_requests() {
@@ -113,8 +115,8 @@ fn converges_after_crash_during_overlapping_requests() {
     }
 }
 
-/// Crashes the agent at every point, then also crashes the next agent at every point of its
-/// recovery.
+/// Crashes the agent at every store commit and engine call, then also crashes the restarted agent
+/// at every point of its recovery.
 #[test]
 #[ignore = "test.sh crash"]
 fn converges_after_second_crash_during_recovery() {
@@ -125,8 +127,8 @@ fn converges_after_second_crash_during_recovery() {
     }
 }
 
-/// Calls `each` with a trial for every fault mode at every commit or engine call that the mode
-/// applies to.
+/// Calls `each` with a variant of the crash test `trial` for every fault in `modes`, injected at
+/// every store commit or engine call that the fault applies to.
 fn for_each_fault(trial: &Trial, modes: &[FaultMode], mut each: impl FnMut(&Trial)) {
     for at in 1..=trial.io_count() {
         for &mode in modes {
@@ -147,7 +149,8 @@ fn converges_after_power_cut_at_any_point() {
     }
 }
 
-/// An engine call returns an error that does not reveal whether the call took effect.
+/// Workloads must converge after an engine call returns an error that does not reveal whether the
+/// call took effect.
 #[test]
 #[ignore = "test.sh crash"]
 fn converges_after_call_with_unknown_result() {
@@ -156,8 +159,8 @@ fn converges_after_call_with_unknown_result() {
         [EngineErrorKind::Timeout, EngineErrorKind::Unreachable, EngineErrorKind::InvalidResponse]
     {
         modes.extend([FaultMode::FailWithoutEffect(kind), FaultMode::FailAfterEffect(kind)]);
-        // Skip completion after the next container list, which may come after the agent's last
-        // check for a late create.
+        // Do not test a failed call that completes only after the next container list, because that
+        // may be after the agent's last check for a container created late.
         let soon =
             ALL_COMPLETIONS.into_iter().filter(|completion| *completion != Completion::NextList);
         modes.extend(soon.map(|completion| FaultMode::FailThenExecute(kind, completion)));
@@ -204,13 +207,12 @@ fn converges_after_crash_following_store_failure() {
     }
 }
 
-// --- Tests that show why the journal is needed ---
-
-/// A convergence time too short for the orphan sweep to run, so that only the journal can clean up.
+/// A wait too short for the periodic removal of orphaned containers to run, so that only the
+/// journal can clean up after a crash.
 const BEFORE_ORPHAN_SWEEP_MS: u64 = 60_000;
 
-/// Runs all crash trials of `scenarios`, calling `damage_journal` between each crash and restart.
-/// Returns the violations of those trials that pass with an intact journal.
+/// Runs all crash tests of `scenarios`, calling `damage_journal` between each agent crash and
+/// restart. Returns the invariant violations of those tests that pass with an intact journal.
 fn violations_with_damaged_journal(
     scenarios: &[&str],
     damage_journal: fn(&mut World),
@@ -286,8 +288,9 @@ fn containers_leak_without_remove_entries() {
 }
 
 /// A container awaiting removal is also listed in its workload's record, which is committed
-/// together with the journal entry. Remove and replace entries therefore only block changes during
-/// replay and show what is in flight; the record alone is enough for recovery.
+/// together with the journal entry. Journal entries for removals and replacements therefore only
+/// block changes during replay and show what is in flight; the record alone is enough for crash
+/// recovery.
 #[test]
 #[ignore = "test.sh crash"]
 fn workload_removals_recover_from_record_alone() {

@@ -1,10 +1,11 @@
-//! The crash matrix for engines that cannot start an exited container again. On these engines the
-//! old container is removed before a new one is created, and a rollback has only the old manifest
-//! to work from.
+//! Crash recovery tests for engines that cannot start an exited container again. On these engines
+//! the old container is removed before a new one is created, and a rollback has only the old
+//! manifest to work from.
 
 use super::*;
 
-/// Returns a trial for every scenario, on an engine that needs a new container for each restart.
+/// Returns a crash test for every scenario, on an engine that needs a new container for each
+/// restart.
 fn all_trials() -> impl Iterator<Item = Trial> {
     let scenarios = SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS);
     scenarios.map(|scenario| Trial { recreate_on_restart: true, ..Trial::new(scenario) })
@@ -19,7 +20,8 @@ fn converges_after_crash_at_any_point() {
     }
 }
 
-/// Sends a scenario's second request at every point during the first.
+/// Sends a test scenario's second API request at every point while the first is in progress, and
+/// checks that the workload converges.
 #[test]
 fn converges_after_overlapping_requests() {
     for scenario in OVERLAPPING_SCENARIOS {

@@ -1,4 +1,4 @@
-//! The scenarios of the crash matrix, and a model that predicts their end state from the
+//! The scenarios of the crash recovery tests, and a model that predicts their end state from the
 //! acknowledged requests.
 
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub enum ScenarioStep {
     Exit,
     /// The workload's container is removed outside the agent.
     Vanish,
-    /// A container appears that has this store's labels but no workload record or journal entry.
+    /// A container appears that has this agent's labels but no workload record or journal entry.
     Orphan(ContainerState),
 }
 
@@ -42,7 +42,7 @@ const RESTART: ScenarioStep = ScenarioStep::Action(WorkloadAction::Restart);
 const REBUILD: ScenarioStep = ScenarioStep::Action(WorkloadAction::Rebuild);
 const REMOVE: ScenarioStep = ScenarioStep::Action(WorkloadAction::Remove);
 
-/// Scenarios of the crash matrix whose steps run one after another.
+/// The crash recovery test scenarios whose steps run one after another.
 pub const SCENARIOS: &[Scenario] = &[
     Scenario { name: "create", setup: &[], steps: &[Apply("a:1")] },
     Scenario { name: "restart after exit", setup: &[Apply("a:1")], steps: &[Exit] },
@@ -153,7 +153,7 @@ pub const OVERLAPPING_SCENARIOS: &[Scenario] = &[
 /// An acceptable state of a crash scenario's workload after the system has converged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExpectedState {
-    /// The expected workload, or `None` if it should not exist.
+    /// The workload expected at the end of a crash test, or `None` if it should not exist.
     pub workload: Option<ExpectedWorkload>,
 }
 
@@ -165,11 +165,12 @@ pub struct ExpectedWorkload {
     /// The image that should be running. After a failed update this is the previous image.
     pub running_image: &'static str,
     pub desired: Desired,
-    /// The earliest acceptable start time of the container, in milliseconds on the engine's clock.
+    /// The earliest container start time that the crash test accepts, in milliseconds on the
+    /// engine's clock.
     pub started_after_ms: u64,
 }
 
-/// Returns the name and state of a container that has this store's labels but belongs to no
+/// Returns the name and state of a fake container that has this agent's labels but belongs to no
 /// workload.
 pub fn orphan(phase: ContainerState) -> (String, FakeContainer) {
     let name = "bargee-orphan-00000001";
@@ -191,7 +192,8 @@ pub fn scenario_manifest(image: &str) -> Arc<WorkloadManifest> {
 }
 
 impl ExpectedState {
-    /// Returns the state that is expected once `step` has taken effect.
+    /// Returns the workload state that the crash test expects once the scenario step `step` has
+    /// taken effect.
     pub fn after(&self, step: &ScenarioStep, uid: &Uid, now: u64) -> Self {
         let mut workload = self.workload.clone();
         match step {
@@ -251,7 +253,7 @@ impl Scenario {
         })
     }
 
-    /// Returns true if the scenario injects no orphan container.
+    /// Returns true if the crash test scenario injects no container that belongs to no workload.
     pub fn has_no_orphans(&self) -> bool {
         !self.steps.iter().any(|step| matches!(step, Orphan(_)))
     }

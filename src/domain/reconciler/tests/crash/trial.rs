@@ -8,7 +8,8 @@ use crate::domain::ids::{RequestId, Uid};
 use crate::domain::protocol::Response;
 use world::{ConcurrentEvent, CrashPoint, CrashTiming, InjectedFault, Interleaving};
 
-/// The time allowed for convergence, long enough for every backoff, orphan sweep and late create.
+/// The time that a crash test allows for convergence, long enough for every backoff, for the
+/// removal of orphaned containers, and for create calls that complete late.
 const CONVERGENCE_MS: u64 = 400_000;
 /// Enough time for one update attempt to either fail or become stable.
 const UPDATE_ATTEMPT_MS: u64 = 60_000;
@@ -17,15 +18,15 @@ const UPDATE_ATTEMPT_MS: u64 = 60_000;
 #[derive(Clone, Debug)]
 pub struct Trial {
     pub scenario: &'static Scenario,
-    /// If true, the trial uses an engine that cannot start an exited container again.
+    /// If true, the crash test uses an engine that cannot start an exited container again.
     pub recreate_on_restart: bool,
     pub interleaving: Interleaving,
     /// One crash point per agent process: the first agent crashes at the first, its successor at
     /// the second, and so on.
     pub crash_points: Vec<CrashPoint>,
     pub injected_fault: Option<InjectedFault>,
-    /// If set, the scenario's second step is injected when the agent issues this commit or engine
-    /// call, counted from 1.
+    /// If set, the crash test sends its scenario's second step when the agent issues its nth store
+    /// commit or engine call, counted from 1.
     pub second_step_at: Option<usize>,
     pub reserves_names: bool,
     /// A hook that runs after an agent crashes and before the next one starts.
@@ -34,29 +35,31 @@ pub struct Trial {
     pub convergence_ms: u64,
 }
 
-/// The result of running one crash trial.
+/// The result of one run of a crash test scenario.
 #[derive(Debug)]
 pub struct TrialResult {
-    /// The commits or calls at which the agents crashed. Has fewer items than the trial has crash
-    /// points if one was never reached.
+    /// The store commits or engine calls at which the test crashed the agent. Shorter than the list
+    /// of planned crash points if one was never reached.
     pub crashes: Vec<String>,
-    /// True if the trial's injected fault or overlapping second step was triggered.
+    /// True if the crash test reached the point where its fault or overlapping second request is
+    /// injected.
     pub triggered: bool,
-    /// The invariants that were violated after convergence.
+    /// The invariants that were still violated at the end of the crash test.
     pub violations: Vec<String>,
-    /// The engine calls made since the end of the scenario's setup.
+    /// The engine calls made since the crash test scenario finished its setup.
     pub calls: Vec<String>,
 }
 
-/// The state of a trial after its first agent has crashed or finished the scenario.
+/// The state of a crash test after its first agent process has crashed or finished the scenario.
 struct FirstAgentRun<F> {
     world: World,
-    /// The acceptable end states of the workload.
+    /// The states in which the crash test's workload may acceptably end up.
     acceptable: Vec<ExpectedState>,
     triggered: bool,
-    /// The number of commits and engine calls that the first agent issued.
+    /// The number of store commits and engine calls that the crash test's first agent process
+    /// issued.
     io_count: usize,
-    /// The remaining crash points, for the agents that follow the first.
+    /// The remaining points at which the test crashes the agent processes that follow the first.
     crash_points: F,
 }
 
@@ -84,7 +87,7 @@ impl Trial {
         }
     }
 
-    /// Runs the trial and panics if any invariant is violated at the end.
+    /// Runs the crash test and panics if any invariant is violated at the end.
     pub fn check(&self) -> TrialResult {
         let result = self.run();
         assert!(
@@ -97,7 +100,8 @@ impl Trial {
         result
     }
 
-    /// Returns the commits or calls at which the trial's agents crash, without checking invariants.
+    /// Runs the crash test without checking invariants, and returns the store commits or engine
+    /// calls at which the agent crashed.
     pub fn crashes(&self) -> Vec<String> {
         let FirstAgentRun { mut world, mut crash_points, .. } = self.run_first_agent();
         let mut crashes = Vec::new();
@@ -113,12 +117,14 @@ impl Trial {
         crashes
     }
 
-    /// Returns the number of commits and engine calls that the first agent issues.
+    /// Returns the number of store commits and engine calls that the crash test's first agent
+    /// process issues.
     pub fn io_count(&self) -> usize {
         self.run_first_agent().io_count
     }
 
-    /// Returns true if the trial's injected fault or overlapping second step is triggered.
+    /// Returns true if the crash test reaches the point where its fault or overlapping second
+    /// request is injected.
     pub fn is_triggered(&self) -> bool {
         self.run_first_agent().triggered
     }
@@ -135,7 +141,8 @@ impl Trial {
         TrialResult { crashes, triggered, violations, calls: world.engine.calls.clone() }
     }
 
-    /// Runs the scenario's setup and steps until the first agent crashes or finishes.
+    /// Runs the crash test scenario's setup and steps until the first agent process crashes or
+    /// finishes.
     fn run_first_agent(&self) -> FirstAgentRun<impl Iterator<Item = CrashPoint>> {
         let mut world =
             if self.recreate_on_restart { World::with_recreate_on_restart() } else { World::new() };
@@ -168,8 +175,8 @@ impl Trial {
         FirstAgentRun { world, acceptable, triggered, io_count, crash_points }
     }
 
-    /// Submits the scenario's steps in order, or injects the second while the first is still in
-    /// progress.
+    /// Submits the crash test scenario's steps to the agent in order, or injects the second while
+    /// the first is still in progress.
     fn submit_steps(&self, world: &mut World) -> Vec<SubmittedStep> {
         let mut all = Vec::new();
         if let (Some(at), [first, second]) = (self.second_step_at, self.scenario.steps) {
@@ -218,8 +225,8 @@ impl Trial {
         crashes
     }
 
-    /// Returns true if the trial should count no restarts: no container exits by itself, and no
-    /// engine call is deferred or faulty.
+    /// Returns true if the crash test should end with a restart count of 0: no container exits by
+    /// itself, and no engine call is delayed or faulty.
     fn expects_no_restarts(&self) -> bool {
         let has_deferred_call = self
             .crash_points
@@ -240,13 +247,15 @@ impl Trial {
             );
         }
         if self.scenario.has_no_orphans() {
-            // Late creates must be found through the journal. The orphan sweep is only for
-            // containers that the agent has no record of.
+            // A container whose create call completed after the crash must be found through the
+            // journal. The periodic removal of orphans is only for containers that the agent has no
+            // record of.
             let swept =
                 world.logs.iter().filter(|line| line.contains("removing orphaned container"));
             violations.extend(swept.cloned());
         }
-        // One more agent crash and restart must change nothing.
+        // Once the system has converged, one more agent crash and restart must change no container
+        // and no stored record.
         let (durable, containers) =
             (world.store.durable.clone(), world.engine.model.containers.clone());
         let calls = world.engine.calls.len();

@@ -297,7 +297,8 @@ fn start_order_is_kept_after_engine_replacement_or_restart() {
     replace_engine_of(&mut world);
     world.advance(10 * MINUTE);
     assert_eq!(start_order(&world), ["z", "a"], "{:#?}", transition_log(&world));
-    // Case: the engine loses all its containers while the agent keeps running.
+    // Dependencies also start first when the engine loses all its containers while the agent keeps
+    // running.
     let mut world = running_world(&[standalone("z"), dependent("a", &[("z", Running)])]);
     kill_engine(&mut world);
     world.transitions.clear();
@@ -306,7 +307,7 @@ fn start_order_is_kept_after_engine_replacement_or_restart() {
     world.feed(world.stream_up_event());
     world.advance(10 * MINUTE);
     assert_eq!(start_order(&world), ["z", "a"], "{:#?}", transition_log(&world));
-    // Case: the engine restarts and all its containers have exited.
+    // Dependencies also start first when the engine restarts and all its containers have exited.
     let mut world = running_world(&[standalone("z"), dependent("a", &[("z", Running)])]);
     kill_engine(&mut world);
     world.transitions.clear();
@@ -432,7 +433,8 @@ fn unblocked_update_rechecks_its_dependencies() {
     );
 }
 
-/// The name of a disruption and the function that injects it into the test world.
+/// The name of a disruption, such as an agent crash or a power cut, and the function that injects
+/// it into the test.
 type Disruption = (&'static str, fn(&mut World));
 
 #[test]

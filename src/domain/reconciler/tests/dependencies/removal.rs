@@ -60,7 +60,8 @@ fn removal_proceeds_when_dependent_stops_or_drops_dependency() {
         trigger(&mut world);
         world.advance(60_000);
         assert_eq!(world.workload_statuses.len(), 1);
-        // The removal also proceeds if the dependent changes before the removal is requested.
+        // A dependency can also be removed if its dependent stops needing it before the removal is
+        // requested.
         let mut world = web_and_db();
         trigger(&mut world);
         world.request_action("db", WorkloadAction::Remove);
@@ -206,7 +207,8 @@ fn cascade_skips_finished_jobs_and_lists_affected_workloads() {
 #[test]
 fn drain_stops_dependents_first() {
     let mut world = World::new();
-    // By `schedule` alone, `x` would be stopped after `y`. The dependency must take precedence.
+    // By the manifests' start order (`schedule`) alone, workload `x` would be stopped after `y`.
+    // But `x` depends on `y`, so it must stop first.
     let first = workload("x", |spec| {
         add_dependency(spec, "y", Running);
         spec.schedule = 1;

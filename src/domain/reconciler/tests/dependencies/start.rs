@@ -43,11 +43,12 @@ fn job_that_runs_for_10ms_satisfies_dependency() {
         world.apply(&[&dependent("web", &[("job", condition)]), &job]);
         assert_eq!(world.state("web"), State::PendingWaitingToStart);
         world.advance(20);
-        // The agent observes the job's exit at the latest during the next periodic full compare
-        // with the container list.
+        // The agent observes the job's exit at the latest when it next lists all containers, which
+        // it does once a minute.
         world.advance(limits::FULL_COMPARE_MS);
         assert_eq!(world.state("web"), State::RunningOk, "{condition:?}");
-        // A workload that depends on the opposite result of the job keeps waiting.
+        // A workload that waits for the job to fail when it succeeded, or the reverse, never
+        // starts.
         let other = if condition == Failed { Succeeded } else { Failed };
         world.apply(&[&dependent("api", &[("job", other)])]);
         world.advance(600_000);
@@ -128,7 +129,7 @@ fn running_dependent_continues_and_restarts_without_dependency() {
             State::RunningOk,
             "a requested restart should not wait for the dependency"
         );
-        // Unlike a restart, a start after a stop waits for the dependency.
+        // Unlike a restart, starting a stopped workload waits for its dependency.
         world.request_action("web", WorkloadAction::Stop);
         world.request_action("web", WorkloadAction::Start);
         assert_eq!(world.state("web"), State::PendingWaitingToStart);
@@ -198,7 +199,8 @@ fn new_agent_keeps_dependent_running_without_its_dependency() {
     world.engine.calls.clear();
     let mut world = world.restart_agent(BOOT);
     assert_eq!((world.state("web"), world.call_count("start")), (State::RunningOk, 0));
-    // The new agent also restarts the dependent after a crash, although its dependency is stopped.
+    // The restarted agent also restarts the dependent workload after its container crashes,
+    // although its dependency is stopped.
     world.exit("web", 1);
     world.advance(60_000);
     assert_eq!(world.state("web"), State::RunningOk);
@@ -223,7 +225,8 @@ fn rejects_dependency_cycle_regardless_of_apply_order() {
     let cycle = "dependency cycle: default/m -> default/a -> default/m";
     assert_eq!(rejection_message(&mut world, &[&standalone("x"), &m]), cycle);
     assert!(world.workload_statuses.values().all(|view| view.manifest.key.name.as_str() != "x"));
-    // There is no cycle if the same apply removes one of its edges.
+    // An apply that would close a dependency cycle is accepted if it also removes another
+    // dependency in that cycle.
     world.apply(&[&standalone("a"), &m]);
     assert_eq!(world.running_count(), 4);
     let self_dependent = dependent("z", &[("z", Running)]);

@@ -82,7 +82,8 @@ fn dependents_run_again_after_dependency_rolls_back() {
     }
 }
 
-/// The health check of the dependency's new revision never passes.
+/// Workloads stopped for a dependency's update must restart within a minute, even if the updated
+/// dependency never becomes healthy.
 #[test]
 fn stopped_dependents_restart_after_at_most_one_minute() {
     let mut world = World::new();
@@ -239,7 +240,8 @@ fn manual_stop_cancels_automatic_restart_after_update() {
     assert_eq!(world.state("web"), State::PendingWaitingToStart);
 }
 
-/// While an update waits for a dependency, the old revision is still restarted when it crashes.
+/// While a workload's update waits for a dependency, its old version is still restarted when it
+/// crashes.
 #[test]
 fn old_revision_restarts_while_update_waits_for_dependency() {
     for world in [World::new(), World::with_recreate_on_restart()] {
@@ -257,8 +259,8 @@ fn old_revision_restarts_while_update_waits_for_dependency() {
     }
 }
 
-/// The old revision keeps running after a failed update attempt. This must not allow a retry to
-/// skip the new revision's dependencies.
+/// A workload's old version keeps running after a failed update attempt. This must not allow a
+/// retry of the update to skip the new version's dependencies.
 #[test]
 fn update_retry_also_waits_for_dependencies() {
     let mut world = World::new();
@@ -359,7 +361,8 @@ fn updated_dependent_waits_for_its_new_condition() {
             &with_image(&dependent("web", &[("db", Healthy)]), 2),
         ]);
         world.advance(10 * MINUTE);
-        // The old revision of `web` runs again, because its own dependency condition is met.
+        // The old version of workload `web` runs again, because it only requires `db` to be
+        // running, not healthy.
         let web = world.status_of("web");
         let expected = (State::RunningOk, 1);
         assert_eq!(
@@ -388,8 +391,8 @@ fn superseded_container_is_removed_while_next_update_waits() {
     assert_eq!(world.container_count(), 3, "{}", world.status_of("db").reason);
 }
 
-/// The job's old revision has already succeeded, so it cannot run in place of the new revision
-/// while that waits for a dependency.
+/// A job's old version has already succeeded, so it must not run again while the updated version
+/// waits for a dependency.
 #[test]
 fn finished_job_runs_new_revision_once_dependency_is_met() {
     for mut world in [World::new(), World::with_recreate_on_restart()] {

@@ -78,8 +78,8 @@ fn revision_becomes_stable_after_30s_healthy() {
     assert_eq!((status.rollout.failed_update.as_ref(), status.observed_generation), (None, 2));
 }
 
-/// The known health may be stale after 30 s, so the agent inspects the new container before it
-/// removes the old one.
+/// By the end of an update's 30 s verification period, the last known health may be stale, so the
+/// agent inspects the new container before it removes the old one.
 #[test]
 fn rolls_back_when_unhealthy_event_was_missed() {
     let mut world = updated_world(|_| {});
@@ -90,8 +90,8 @@ fn rolls_back_when_unhealthy_event_was_missed() {
     assert_rolled_back(&world, "the final inspect should detect the failure");
 }
 
-/// The stored health dates from before the agent's downtime, so the new agent must check it again
-/// before it marks the revision stable.
+/// The new container's stored health dates from before the agent's downtime, so the restarted agent
+/// must check it again before it accepts the update.
 #[test]
 fn health_recorded_by_previous_agent_does_not_verify_update() {
     let mut world = updated_world(|_| {});
@@ -115,8 +115,8 @@ fn unhealthy_update_rolls_back_regardless_of_policy() {
         ("never", updated_world(never)),
         ("on-failure", updated_world(on_failure)),
     ] {
-        // The process handles SIGTERM and exits with code 0, which must not count as a successful
-        // job.
+        // The unhealthy container's process handles SIGTERM and exits with code 0, which must not
+        // count as a successful job.
         world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
         world.set_health("web", Unhealthy);
         let status = world.status_of("web");
@@ -135,8 +135,8 @@ fn unhealthy_update_rolls_back_regardless_of_policy() {
     }
 }
 
-/// A health check that comes from the image, not from the manifest, does not affect rollout
-/// verification.
+/// A health check that comes from the image, not from the manifest, does not affect whether an
+/// update is accepted or rolled back.
 #[test]
 fn image_health_check_does_not_affect_verification() {
     let mut world = stable_world(600_000, 1);

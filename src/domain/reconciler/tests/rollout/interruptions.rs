@@ -20,8 +20,8 @@ fn newer_generation_replaces_unverified_and_keeps_stable_container() {
     assert_eq!(status.rollout.failed_update.as_ref().unwrap().0, 3);
 }
 
-/// Revision 3 cannot be created while revision 2 is still being verified, so revision 2 keeps
-/// running.
+/// A workload is updated twice in quick succession. The container of revision 3 cannot be created,
+/// so revision 2, which is not stable yet, keeps running.
 #[test]
 fn failed_create_of_newer_generation_keeps_unverified_one_running() {
     let mut world = stable_world(600_000, 1);
@@ -74,7 +74,8 @@ fn reapplying_previous_revision_reuses_its_container() {
     );
 }
 
-/// Revision 2 crashes during rollout verification while the image of revision 3 is being pulled.
+/// A workload's revision 2 crashes before it has become stable, while the image of revision 3 is
+/// being pulled. The workload rolls back to revision 1.
 #[test]
 fn crash_while_pulling_newer_generation_rolls_back_to_stable() {
     let mut world = stable_world(3_000, 1);
@@ -94,8 +95,6 @@ fn crash_while_pulling_newer_generation_rolls_back_to_stable() {
         (vec!["image:3"], 3)
     );
 }
-
-// --- Workload actions during rollout verification ---
 
 #[test]
 fn stop_keeps_both_containers_and_start_resumes_verification() {
@@ -138,8 +137,6 @@ fn removal_deletes_old_and_new_container() {
     assert_eq!((world.workload_statuses.len(), world.container_count()), (0, 0));
     assert!(world.store.durable.entries.is_empty());
 }
-
-// --- Engine restarts, reboots and agent crashes during rollout verification ---
 
 #[test]
 fn engine_restart_does_not_fail_update() {
@@ -272,7 +269,7 @@ fn failed_start_during_verification_rolls_back() {
     }
 }
 
-/// If the new container fails verification while still running, as with a failed health check, it
+/// If the new container of an update fails while still running, as with a failed health check, it
 /// is stopped gracefully before the old one starts.
 #[test]
 fn rollback_stops_running_container_before_starting_old_one() {

@@ -54,8 +54,8 @@ fn running_image(world: &World) -> &str {
     &container.image
 }
 
-/// Advances the clock by `within` milliseconds and returns the boot-clock times at which a
-/// container of revision 2 was created.
+/// Advances the clock by `within` milliseconds and returns the times, in milliseconds since boot,
+/// at which the update to `image:2` was attempted.
 fn update_attempt_times(world: &mut World, within: u64) -> Vec<u64> {
     let begin = world.now;
     let mut attempts = Vec::new();
@@ -71,8 +71,6 @@ fn update_attempt_times(world: &mut World, within: u64) -> Vec<u64> {
     }
     attempts
 }
-
-// --- The new revision exits ---
 
 /// When the running container's image differs from the manifest's, the status must show it, so that
 /// the user can tell which revision runs.
@@ -166,8 +164,8 @@ fn exit_after_30s_restarts_new_revision_without_rollback() {
     assert_eq!((status.rollout.failed_update.as_ref(), status.observed_generation), (None, 2));
 }
 
-/// The agent's information may be stale after 30 s, so it inspects the new container before it
-/// removes the old one.
+/// By the end of an update's 30 s verification period, the agent may have missed an exit event, so
+/// it inspects the new container before it removes the old one.
 #[test]
 fn rolls_back_when_exit_event_was_missed() {
     let mut world = stable_world(60_000, 1);
@@ -213,8 +211,6 @@ fn rolls_back_when_new_container_vanishes() {
     assert_eq!(world.status_of("web").rollout.failed_update, Some((2, cause.into())));
 }
 
-// --- Updates of jobs ---
-
 #[test]
 fn job_update_is_verified_by_successful_exit() {
     let mut world = World::new();
@@ -232,8 +228,8 @@ fn job_update_is_verified_by_successful_exit() {
     assert_eq!(world.status_of("web").observed_generation, 2);
 }
 
-/// The old job had already succeeded, so the rollback does not run it again. The new revision is
-/// retried later.
+/// When a job's update fails, the rollback does not run the old revision again, because it had
+/// already succeeded. The update is retried later.
 #[test]
 fn failed_job_update_does_not_rerun_old_job() {
     let mut world = World::new();
@@ -256,7 +252,8 @@ fn failed_job_update_does_not_rerun_old_job() {
     assert_eq!(world.status_of("web").failures.message, "");
 }
 
-/// The new job has already exited by the time its start call returns.
+/// The container of an updated job has already exited by the time its start call returns. Its exit
+/// code decides whether the update succeeded.
 #[test]
 fn job_that_exits_immediately_is_classified_by_exit_code() {
     for (code, image) in [(0, "image:2"), (1, "image:1")] {
@@ -277,8 +274,6 @@ fn job_that_exits_immediately_is_classified_by_exit_code() {
         assert_eq!(container_images(&world), [image], "exit {code}");
     }
 }
-
-// --- Updates without a rollback target ---
 
 /// The first revision crashed before it became stable, so a failing second revision is not rolled
 /// back to it.

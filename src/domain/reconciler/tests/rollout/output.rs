@@ -26,8 +26,8 @@ fn saves_last_output_before_removing_failed_container() {
         let commits = world.store.commits;
         world.advance(3_000);
         assert_eq!(relevant_calls(&world), rollback_calls);
-        // There are three commits: before the start, before the removal (with the saved output),
-        // and after the removal.
+        // The rollback makes three store commits: before the old container starts, before the
+        // failed container is removed (with its saved output), and after that removal.
         assert_eq!(world.store.commits - commits, 3);
         assert_eq!(
             (running_image(&world), failed_output(&world)),
@@ -97,7 +97,8 @@ fn next_agent_reads_output_after_crash_before_removal() {
 fn pending_output_is_not_read_after_workload_is_removed() {
     let mut world = stable_world(3_000, 1);
     world.apply(&[&web_manifest(2)]);
-    // The output is read after the rollback's start, so a hanging start keeps it pending.
+    // The failed container's output is read only after the rollback has started the old container,
+    // so a hanging start call delays the read.
     world.faults.hanging_calls.push("start");
     world.advance(3_000);
     assert_eq!(failed_output(&world), ("", true));

@@ -1,4 +1,5 @@
-//! Tests that a rebuilt container goes through rollout verification like a new revision.
+//! Tests that the new container of a rebuild, like that of an update, must run for 30 s and is
+//! rolled back if it fails.
 
 use super::*;
 
@@ -87,8 +88,8 @@ fn rebuild_retries_rejected_update_once() {
     );
 }
 
-/// A container that is still being verified is discarded when it is replaced, whether by an update
-/// or by a rebuild.
+/// A new container that has not become stable yet is discarded, not kept for rollback, when another
+/// update or a rebuild replaces it.
 #[test]
 fn rebuild_during_verification_keeps_stable_rollback_target() {
     let mut world = stable_world(20_000, 1);

@@ -151,8 +151,8 @@ fn rollback_recreates_container_of_old_revision() {
         let cause = "exitCode=1 oomKilled=false";
         assert_eq!(status.rollout.failed_update, Some((2, cause.into())));
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + 5 * MINUTE)));
-        // After the rollback, each exit recreates the old revision again, even after an agent
-        // restart.
+        // After the rollback, each container exit is followed by a new container of the old
+        // revision, even after an agent restart.
         world.exit("web", 1);
         world.advance(20_000);
         assert_eq!((running_image(&world), running_revision(&world)), ("image:1", before.clone()));
@@ -271,8 +271,8 @@ fn crashing_rebuild_rolls_back_and_is_not_retried() {
     assert_eq!((world.task_state(task), running_image(&world)), (TaskState::Failed, "image:1"));
 }
 
-/// The stable revision has crashed and has no container, because it is being recreated, when the
-/// update is applied.
+/// An update is applied while the workload has no container, because it crashed and is being
+/// recreated. If the update fails, it must still roll back to the previous revision.
 #[test]
 fn rolls_back_to_stable_revision_that_had_no_container() {
     let mut world = stable_recreating_world(3_000, 1);
@@ -320,8 +320,9 @@ fn old_manifest_is_not_kept_when_engine_restarts_in_place() {
     assert!(world.stored_record("web").containers().all(|instance| instance.manifest.is_none()));
 }
 
-/// Once its removal is in the journal, the old container is as good as gone, so its manifest must
-/// be durable by then.
+/// Once an update has recorded the old container's removal in the journal, the removal cannot be
+/// undone. The old manifest must be persisted by then so that a rollback can recreate the
+/// container.
 #[test]
 fn rollback_target_is_durable_before_old_container_is_removed() {
     let mut world = stable_recreating_world(600_000, 1);

@@ -17,8 +17,8 @@ fn b106_failed_update_retries_after_5_10_20_40_then_60_minutes() {
     }
     assert_eq!(update_attempt_times(&mut world, 256 * MINUTE), expected);
     assert_eq!(world.live_duplicates, [""; 0]);
-    // After every attempt the old container is started again, which is the only downtime and is not
-    // counted as a restart.
+    // After every failed update attempt, the old container is started again. This does not increase
+    // the workload's restart count.
     assert_eq!(running_image(&world), "image:1");
     assert_eq!(world.status_of("web").failures.restart_count, 0);
 }
@@ -70,7 +70,8 @@ fn update_retry_backoff_survives_agent_restart() {
     let mut world = world.restart_agent(BOOT);
     world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 1));
     assert_eq!(update_attempt_times(&mut world, 4 * MINUTE), [failed + 5 * MINUTE]);
-    // The number of attempts also survives an agent restart, so the next delay is 10 minutes.
+    // The number of failed update attempts survives an agent restart, so the next retry delay
+    // doubles to 10 minutes.
     let failed = failed + 5 * MINUTE + 3_000;
     world.advance(failed + MINUTE - world.now);
     let mut world = world.restart_agent(BOOT);
@@ -141,8 +142,6 @@ fn crash_new_revision_after(world: &mut World, ms: u64) {
     world.engine.exiting_images.insert("image:2".to_owned(), (ms, 1));
 }
 
-// --- Preflight checks and pulls ---
-
 #[test]
 fn port_conflict_fails_update_without_stopping_old_container() {
     let published = |ports: &[u16], tag: u32| {
@@ -198,8 +197,8 @@ fn rolls_back_when_port_conflict_appears_only_at_start() {
     );
 }
 
-/// A pull is canceled after 60 s without progress, or after longer on later attempts. The retry
-/// delay starts at the cancellation.
+/// An update's image pull is canceled after 60 s without progress, or after longer on later
+/// attempts. The delay before the update is retried starts at the cancellation.
 #[test]
 fn stalled_update_pull_is_retried_without_downtime() {
     let mut world = stable_world(600_000, 1);

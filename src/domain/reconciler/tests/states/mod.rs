@@ -30,8 +30,6 @@ fn assert_documented(name: &str, table: &str) {
     );
 }
 
-// --- Status for each desired state, restart policy and observation ---
-
 /// One row of the documented state table: the restart policies it covers, a description of the
 /// situation, and a function that reproduces it.
 type Row = (&'static [RestartPolicy], &'static str, fn(RestartPolicy) -> World);
@@ -145,7 +143,8 @@ fn probe_output_is_marked_as_sensitive_in_every_situation() {
     let mut quoted = 0;
     for (policies, description, situation) in RUNNING.iter().chain(STOPPED).chain(DELETED) {
         let mut world = situation(policies[0]);
-        // The second round captures the states that follow the initial one, such as a rollback.
+        // Check the status messages twice, 15 s apart, to also cover the states that follow the
+        // initial one, such as a rollback.
         for _ in 0..2 {
             let statuses = world.workload_statuses.values().flat_map(|status| {
                 let failed_update = status.rollout.failed_update.clone().unwrap_or_default().1;
@@ -221,10 +220,9 @@ fn insert_placeholders(info: &str) -> String {
     info
 }
 
-// --- Result of each event in each state ---
-
-/// The description of an event and a function that triggers it. The function returns false if the
-/// event cannot occur in the current state.
+/// A row of the event table in `docs/states.md`: the description of an event and a function that
+/// triggers it. The function returns false if the event cannot occur in the workload's current
+/// state.
 type EventCase = (&'static str, fn(&mut World) -> bool);
 
 const SITUATIONS: &[fn() -> World] = &[

@@ -23,7 +23,7 @@ pub type DataRoot = (BTreeMap<ContainerId, FakeContainer>, Option<EngineId>);
 #[derive(Debug, Default)]
 pub struct Engine {
     pub model: FakeEngine,
-    /// How far the wall clock is ahead of the boot clock, in milliseconds.
+    /// How far the simulated wall clock is ahead of the time since boot, in milliseconds.
     pub clock_ahead: i64,
     /// The ID that the engine reports, or `None` if it reports none.
     pub identity: Option<EngineId>,
@@ -31,7 +31,7 @@ pub struct Engine {
     pub other_data_root: DataRoot,
     /// A log of every call that reached the engine, such as `"create image:1"` or `"SIGTERM"`.
     pub calls: Vec<String>,
-    /// Queued errors. Each time the engine passes a fault point, it consumes one.
+    /// Errors that a test has queued for each kind of engine call. Each matching call consumes one.
     pub faults: BTreeMap<FaultPoint, VecDeque<EngineErrorKind>>,
     /// Images that are not present on the device and must be pulled first.
     pub missing_images: Vec<String>,
@@ -58,7 +58,7 @@ pub struct Engine {
     pub pending_events: Vec<ContainerEvent>,
     /// Operations that the engine has accepted but not executed yet.
     pub deferred: Vec<DeferredOperation>,
-    /// Results of deferred operations that have not been delivered to the reconciler yet.
+    /// Results of delayed engine operations that have not been delivered to the reconciler yet.
     pub deferred_results: Vec<Event>,
 }
 
@@ -67,7 +67,8 @@ pub struct Engine {
 pub struct Host {
     /// Published ports that inspect reports for every running container.
     pub published_ports: Vec<String>,
-    /// Host ports that are already in use, so the port check fails for them.
+    /// Host ports that are already in use, so the fake engine reports a conflict if a container
+    /// publishes them.
     pub taken_ports: Vec<u16>,
     /// Host paths that do not exist, so mounting them fails.
     pub missing_paths: Vec<&'static str>,
@@ -132,7 +133,8 @@ impl Engine {
         self.wall_ms(now) * 1_000_000
     }
 
-    /// Takes the next error queued for `point`, if there is one.
+    /// Takes the next error that a test has queued for the engine call or fault `point`, if there
+    /// is one.
     pub fn take_fault(&mut self, point: FaultPoint) -> Option<EngineError> {
         let kind = self.faults.get_mut(&point)?.pop_front()?;
         // A rejected start carries exit code 127 ("command not found"), because the engine learns
@@ -148,7 +150,8 @@ impl Engine {
         })
     }
 
-    /// Fails with the next error queued for `point`, if there is one.
+    /// Fails with the next error that a test has queued for the engine call `point`, if there is
+    /// one.
     fn fail_if_injected(&mut self, point: FaultPoint) -> Result<(), EngineError> {
         self.take_fault(point).map_or(Ok(()), Err)
     }
@@ -235,7 +238,8 @@ impl Engine {
     ) -> Result<OperationResult, EngineError> {
         self.calls.push("limit".to_owned());
         let injected = self.fail_if_injected(FaultPoint::Resize);
-        // A call with an unknown outcome takes effect, as if the engine died before answering.
+        // A resize whose injected error leaves the outcome unknown, such as a timeout, still takes
+        // effect, as if the engine died before responding.
         let result = match &injected {
             Err(error) if !error.kind.is_result_unknown() => Ok(()),
             _ => self.model.update_limits(id.as_str(), limits),
@@ -314,7 +318,8 @@ impl Engine {
         self.check_image(image).map(|()| OperationResult::PreflightOk)
     }
 
-    /// Every image is present unless a test lists it in `missing_images`.
+    /// Returns an error if `image` is not on the fake engine. Every image is present unless a test
+    /// lists it in `missing_images`.
     fn check_image(&mut self, image: &str) -> Result<(), EngineError> {
         match self.missing_images.iter().any(|missing| missing == image) {
             true => self.model.images.remove(image),
@@ -366,9 +371,11 @@ impl Engine {
             self.drop_events();
         }
         let container = self.find_mut(name);
-        // A test that ends this run by setting its phase gets an exit without a time.
+        // Clear the container's exit time, so that it is unknown if a test later sets the state to
+        // exited directly.
         container.ended_at_ns = 0;
-        // A fixed pid lets tests name the process without looking it up.
+        // Every fake container gets PID 1, so that tests can refer to its process without looking
+        // it up.
         container.last_pid = 1;
         let (image, started_at_ns) = (container.image.to_string(), container.started_at_ns);
         let lifetime = self.exiting_images.get(&image);
@@ -376,17 +383,18 @@ impl Engine {
         let running = self.details(id);
         let crashes = self.crashing_images.contains(&image);
         if crashes || self.take_fault(FaultPoint::ExitAfterStart).is_some() {
-            // Some engines record the start when the call returns, which is after a quick exit.
+            // Give the exit an earlier time than the start. Some engines record a container's start
+            // time when the start call returns, which is after a quick exit.
             self.model.exit(name, i32::from(crashes), started_at_ns - 1_000_000);
         }
         self.publish_events();
-        // With the `"exit after start"` fault, the container has already exited and its event is
+        // With the `ExitAfterStart` fault, the container has already exited and its event is
         // queued, but the start result still reports it as running.
         Ok(OperationResult::Started(if crashes { self.details(id) } else { running }))
     }
 
-    /// Delivers a signal. The process exits immediately, unless its workload is listed in
-    /// `ignores_sigterm` or an `"ignore signal"` fault is queued.
+    /// Delivers a signal to a fake container. Its process exits immediately, unless its workload is
+    /// listed in `ignores_sigterm` or an `IgnoreSignal` fault is queued.
     fn signal(
         &mut self,
         id: &ContainerId,
@@ -455,18 +463,16 @@ impl Engine {
         self.model.take_events();
     }
 
-    // --- Deferred operations ---
-
-    /// Drops undelivered events and results, because the agent that waited for them is gone.
-    /// Deferred operations still execute.
+    /// Drops the fake engine's undelivered events and results, because the agent that waited for
+    /// them is gone. Operations that the engine has accepted but delayed still execute.
     pub fn disconnect_client(&mut self) {
         self.pending_events.clear();
         self.deferred_results.clear();
         self.deferred.iter_mut().for_each(|deferred| deferred.operation_id = None);
     }
 
-    /// Discards all deferred operations, as an engine crash does. Callers that still wait get a
-    /// "connection reset" error.
+    /// Discards all operations that the fake engine has accepted but not executed, as an engine
+    /// crash does. Callers that still wait get a "connection reset" error.
     pub fn abort_deferred(&mut self) {
         let unreachable =
             || EngineError::new(EngineErrorKind::Unreachable, "call", "", "connection reset");
@@ -476,8 +482,8 @@ impl Engine {
         );
     }
 
-    /// Returns the earliest boot-clock time at which a deferred operation completes or a process
-    /// exits by itself.
+    /// Returns the earliest time, in milliseconds since boot, at which a delayed engine operation
+    /// completes or a container exits by itself.
     pub fn next_deadline(&self) -> Option<u64> {
         let times = self.deferred.iter().filter_map(|deferred| match deferred.completion {
             ScheduledCompletion::At(at) => Some(at),
@@ -499,8 +505,8 @@ impl Engine {
         self.publish_events();
     }
 
-    /// Executes the deferred operations that were waiting for `trigger`, and those whose completion
-    /// time has been reached.
+    /// Executes the delayed engine operations that were waiting for `trigger`, and those whose
+    /// completion time has been reached.
     pub fn run_deferred(&mut self, trigger: ScheduledCompletion, now: u64) {
         let is_due = |deferred: &DeferredOperation| match deferred.completion {
             ScheduledCompletion::At(at) => at <= now,
@@ -519,8 +525,6 @@ impl Engine {
         }
     }
 
-    // --- Container access ---
-
     pub fn find(&self, id_or_name: &str) -> Option<&FakeContainer> {
         self.model.find(id_or_name)
     }
@@ -537,7 +541,7 @@ impl Engine {
         Box::new(self.model.containers[id].details())
     }
 
-    /// Adds a container under `name`, without an event.
+    /// Adds a container to the fake engine under `name`, without emitting an event.
     pub fn insert(&mut self, name: &str, container: FakeContainer) {
         let container = FakeContainer { name: name.to_owned(), ..container };
         let containers = &mut self.model.containers;
@@ -545,7 +549,7 @@ impl Engine {
         assert_eq!(containers.insert(container.id.clone(), container), None, "duplicate id");
     }
 
-    /// Removes a container if it exists, without an event.
+    /// Removes a container from the fake engine if it exists, without emitting an event.
     pub fn take(&mut self, id_or_name: &str) -> Option<FakeContainer> {
         let id = self.find(id_or_name)?.id.clone();
         self.model.containers.remove(&id)
@@ -562,7 +566,8 @@ impl Engine {
         self.model.all().filter(|container| container.state == ContainerState::Running).count()
     }
 
-    /// Returns two live containers that share a workload UID or key, if such a pair exists.
+    /// Returns two containers of the same workload, by UID or name, that are both running, if such
+    /// a pair exists.
     pub fn live_duplicates(&self) -> Option<(&FakeContainer, &FakeContainer)> {
         let live: Vec<&FakeContainer> = self.model.all().filter(|m| m.state.is_live()).collect();
         let pairs =

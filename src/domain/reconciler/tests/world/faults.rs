@@ -5,7 +5,8 @@ use crate::domain::ids::OperationId;
 use crate::domain::protocol::{Event, OperationKind};
 use crate::domain::runtime::EngineErrorKind;
 
-/// Where the fake engine consumes a queued error. Most variants fail the call of that name.
+/// The point at which the fake engine consumes an error that a test has queued. Most variants fail
+/// the engine call of the same name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum FaultPoint {
     List,
@@ -19,16 +20,19 @@ pub enum FaultPoint {
     Start,
     ReadOutput,
     Remove,
-    /// Makes a process exit right after it starts. The error kind is ignored.
+    /// Makes a container's process exit right after it starts. The kind of the error queued with
+    /// this fault is ignored.
     ExitAfterStart,
-    /// Makes a process survive one signal. The error kind is ignored.
+    /// Makes a container's process survive one signal. The kind of the error queued with this fault
+    /// is ignored.
     IgnoreSignal,
-    /// Executes the next call of any kind, but returns the error.
+    /// Simulates a lost response: the fake engine executes the next call of any kind, but returns
+    /// the queued error.
     LoseResponse,
 }
 
 impl FaultPoint {
-    /// Returns the call name that appears in the injected error.
+    /// Returns the name of the engine call, as it appears in the injected error.
     pub fn name(self) -> &'static str {
         match self {
             Self::List => "list",
@@ -61,9 +65,10 @@ pub struct CrashPoint {
 /// it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CrashTiming {
-    /// The agent crashes before the commit or call reaches the store or the engine.
+    /// The agent crashes before the store commit or engine call reaches the store or the engine.
     Before,
-    /// The commit or call takes effect, but the agent crashes before it receives the result.
+    /// The store commit or engine call takes effect, but the agent crashes before it receives the
+    /// result.
     After,
     /// The engine accepts the call and executes it after the agent has crashed. A store commit is
     /// not written at all.
@@ -89,9 +94,9 @@ pub enum FaultMode {
     FailThenExecute(EngineErrorKind, Completion),
     /// The engine call is executed later and returns its result only then.
     Slow(Completion),
-    /// The store commit fails.
+    /// The injected fault makes a commit to the fake store fail.
     CommitFails,
-    /// The store commit takes this many milliseconds.
+    /// The injected fault delays a commit to the fake store by this many milliseconds.
     CommitStalls(u64),
 }
 
@@ -106,11 +111,13 @@ pub struct ConcurrentEvent {
 /// The moment at which the fake engine executes an operation that it has deferred.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Completion {
-    /// The operation executes this many milliseconds after the engine accepted it.
+    /// The delayed operation executes this many milliseconds after the fake engine accepted it.
     DelayMs(u64),
-    /// The operation executes right after the engine has served the next container list.
+    /// The delayed operation executes right after the fake engine has served the next container
+    /// list.
     NextList,
-    /// The operation executes right after the next inspect call that finds no container.
+    /// The fake engine executes the delayed operation right after the next inspect call that finds
+    /// no container.
     NextNotFound,
 }
 
@@ -119,14 +126,16 @@ pub enum Completion {
 pub struct DeferredOperation {
     pub op: OperationKind,
     pub completion: ScheduledCompletion,
-    /// The ID under which the result is reported, or `None` if the agent no longer waits for it.
+    /// The ID under which the engine operation's result is reported, or `None` if the agent no
+    /// longer waits for it.
     pub operation_id: Option<OperationId>,
-    /// If true, a deferred create already occupies its container name, although inspect does not
-    /// find the container yet.
+    /// If true, a delayed create call already occupies its container name, although inspect does
+    /// not find the container yet.
     pub reserves_name: bool,
 }
 
-/// A [`Completion`] whose relative delay has been converted to a boot-clock time in milliseconds.
+/// The moment at which the fake engine executes a delayed operation: a [`Completion`] whose
+/// relative delay has been converted to milliseconds since boot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ScheduledCompletion {
     At(u64),

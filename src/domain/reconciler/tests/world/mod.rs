@@ -41,9 +41,9 @@ pub const BOOT: &str = "boot-1";
 pub struct World {
     pub reconciler: Reconciler,
 
-    // State that survives an agent crash.
+    // The following fields of the test world survive a simulated agent crash.
     pub boot: String,
-    /// The current time on the boot clock, in milliseconds.
+    /// The simulated current time, in milliseconds since boot.
     pub now: u64,
     pub store: Store,
     pub engine: Engine,
@@ -59,14 +59,14 @@ pub struct World {
     pub status: Arc<NodeStatus>,
     pub logs: Vec<String>,
     pub transitions: Vec<Transition>,
-    /// The number of drains that have finished.
+    /// The number of times the reconciler has reported the end of a drain, which stops all
+    /// workloads.
     pub finished_drains: usize,
     pub probe_targets: BTreeMap<Uid, Option<ProbeTarget>>,
     /// Descriptions of each time the agent started a container while another container of the same
     /// workload was live.
     pub live_duplicates: Vec<String>,
 
-    // Fault injection.
     pub faults: Faults,
     /// The number of store commits and engine calls since the agent started, or since a test reset
     /// this counter. Crash points and injected faults refer to this count.
@@ -76,18 +76,20 @@ pub struct World {
     pub crashed_at: Option<String>,
 }
 
-/// Counts from which the harness derives IDs. They survive an agent crash.
+/// Counters from which the test harness derives boot IDs, request IDs and agent process tokens. The
+/// counters survive a simulated agent crash.
 #[derive(Default)]
 struct Counters {
-    /// The number of agent restarts so far. Each agent process gets its own journal token from this
-    /// count.
+    /// The number of agent restarts so far, from which each agent process gets the unique token
+    /// that marks its journal entries.
     agent_restarts: u64,
     /// The number of simulated power cuts so far.
     power_cuts: u64,
     last_id: u64,
 }
 
-/// Work in progress, which is lost when the agent crashes.
+/// The events, store commits and engine calls in progress in a test, which are lost when the agent
+/// crashes.
 #[derive(Default)]
 pub struct InFlight {
     events: VecDeque<Event>,
@@ -95,7 +97,8 @@ pub struct InFlight {
     queued_commits: VecDeque<Commit>,
     /// The boot-clock time in milliseconds before which a stalled store writes nothing.
     stalled_until: Option<u64>,
-    /// Engine operations that are sent only after the given commit is durable.
+    /// Engine operations that are held back until a store commit is durable, keyed by the ID of
+    /// that commit.
     awaiting_commit: BTreeMap<CommitId, Vec<Operation>>,
     /// Engine operations that were issued while store writes were failing, and so may have no
     /// journal entry.
@@ -104,7 +107,7 @@ pub struct InFlight {
     queued_operations: Vec<Operation>,
     /// Engine responses that the harness is holding back from the reconciler, oldest first.
     pub withheld_responses: Vec<Event>,
-    /// The last commit that was sent while `store_hangs` was set.
+    /// The last store commit that the reconciler sent while the fake store was set to hang.
     pub hung_commit: Option<CommitId>,
     /// True if the reconciler has asked for the engine's ID, which is delivered with the next
     /// container list.
@@ -118,14 +121,16 @@ pub struct Faults {
     pub crash_point: Option<CrashPoint>,
     pub injected_fault: Option<InjectedFault>,
     pub concurrent_event: Option<ConcurrentEvent>,
-    /// If true, a deferred create occupies its container name before the container exists.
+    /// If true, a create call that the fake engine has delayed occupies its container name before
+    /// the container exists.
     pub reserves_names: bool,
     /// If true, the store neither writes commits nor responds to them.
     pub store_hangs: bool,
-    /// If true, list calls are executed but their results are held back in `withheld_responses`.
+    /// If true, container list calls are executed, but their results are held back until the test
+    /// releases them.
     pub withhold_lists: bool,
-    /// Prefixes of engine calls that are executed but whose results are held back in
-    /// `withheld_responses`.
+    /// Name prefixes of engine calls that appear to hang: they are executed, but their results are
+    /// held back until the test releases them.
     pub hanging_calls: Vec<&'static str>,
 }
 
@@ -213,8 +218,6 @@ impl World {
         Now { instant: BootInstant(self.now), wall_ms: self.engine.wall_ms(self.now) }
     }
 
-    // --- Agent crashes and restarts ---
-
     /// Crashes the agent, losing all in-flight work, then starts a new agent from the durable state
     /// and connects it to the engine. Injected faults stay active.
     pub fn crash_and_restart(&mut self) {
@@ -291,8 +294,6 @@ impl World {
         self.crash_and_restart();
         self
     }
-
-    // --- Driving the reconciler ---
 
     /// Queues an event without processing it. The reconciler receives it before the next event
     /// passed to [`Self::feed`].
@@ -417,8 +418,8 @@ impl World {
             Effect::Probe(uid, target) => drop(self.probe_targets.insert(uid, target)),
             Effect::ReopenStream => self.engine.calls.push("reopen".to_owned()),
             Effect::Transition(change) => {
-                // The status must be published before its transition event, so that a client that
-                // reacts to the event reads the new state.
+                // A workload's status must be published before its state transition event, so that
+                // a client that reacts to the event reads the new state.
                 let published =
                     self.workload_statuses.get(&change.uid).map_or(State::Removed, |v| v.state);
                 assert_eq!(published, change.to, "{}", change.key);
@@ -427,8 +428,6 @@ impl World {
             _ => {}
         }
     }
-
-    // --- Store commits and engine calls ---
 
     /// Counts a commit or engine call, and triggers the crash point or concurrent event scheduled
     /// for it. Returns true if the commit or call reaches the store or engine.
@@ -448,8 +447,8 @@ impl World {
         }
     }
 
-    /// Takes the injected fault if it is scheduled for the current commit or engine call and
-    /// `applies` accepts its mode.
+    /// Takes the test's injected fault if it is scheduled for the current store commit or engine
+    /// call and `applies` accepts the kind of fault.
     fn take_injected_fault(&mut self, applies: impl Fn(FaultMode) -> bool) -> Option<FaultMode> {
         let injected_fault = self.faults.injected_fault.take_if(|injected_fault| {
             injected_fault.at == self.io_count && applies(injected_fault.mode)
@@ -658,7 +657,8 @@ impl World {
         self.in_flight.events.append(&mut mem::take(&mut self.engine.deferred_results).into());
     }
 
-    /// Delivers all withheld engine responses to the reconciler and clears `hanging_calls`.
+    /// Delivers all engine responses that the test was holding back to the reconciler, and stops
+    /// holding back new ones.
     pub fn release_responses(&mut self) {
         self.faults.hanging_calls.clear();
         mem::take(&mut self.in_flight.withheld_responses)

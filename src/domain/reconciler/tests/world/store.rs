@@ -36,9 +36,9 @@ pub struct Store {
     pub token: String,
     /// The number of commits that reached the store, including failed ones.
     pub commits: usize,
-    /// If true, every commit fails.
+    /// If true, every commit to the fake store fails.
     pub fails: bool,
-    /// If true, every commit fails unless it changes the desired state.
+    /// If true, every commit to the fake store fails unless it changes the desired state.
     pub status_writes_fail: bool,
     /// If true, a write that violates the store's contract returns an error. Otherwise it panics,
     /// because it indicates a bug in the reconciler.
@@ -46,8 +46,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// Creates an empty store that is marked complete, meaning that it knows every container it
-    /// created.
+    /// Creates an empty fake store that is marked complete, meaning that it has a record of every
+    /// container that the agent created.
     pub fn new() -> Self {
         let durable = DurableState { is_complete: true, ..DurableState::default() };
         Self { durable, ..Self::default() }
@@ -75,8 +75,8 @@ impl Store {
             if self.allows_contract_violations
                 && matches!(write, Write::JournalResolve(seq) if is_missing(seq))
             {
-                // An operator has already dropped this journal entry, which is as good as resolving
-                // it.
+                // The journal entry to resolve is already gone because an operator dropped it, so
+                // the write has nothing to do.
                 continue;
             }
             undo.save(&self.durable, write);

@@ -1,11 +1,12 @@
-//! Checks that the reconciler emits no forbidden engine calls while it is quiesced or draining.
+//! Checks that the reconciler emits no forbidden engine calls while reconciliation is paused
+//! (quiesced) or all workloads are being stopped (draining).
 
 use super::World;
 use crate::domain::protocol::{Effect, OperationKind};
 
 impl World {
-    /// Panics if `effects` contain an engine call that is forbidden while the reconciler is
-    /// quiesced or draining.
+    /// Panics if `effects` contain an engine call that is forbidden while reconciliation is paused
+    /// (quiesced) or all workloads are being stopped (draining).
     pub fn assert_suspension_respected(&self, was_quiesced: bool, effects: &[Effect]) {
         if was_quiesced && self.reconciler.mode.quiesced().is_some() {
             let forbidden = effects.iter().find(|effect| is_forbidden_while_quiesced(effect));
@@ -18,7 +19,8 @@ impl World {
     }
 }
 
-/// Returns true for a pull or any engine operation other than inspect.
+/// Returns true if the effect is forbidden while reconciliation is paused: an image pull, or any
+/// engine operation other than inspect.
 fn is_forbidden_while_quiesced(effect: &Effect) -> bool {
     match effect {
         Effect::Run(operation) => !matches!(operation.kind, OperationKind::Inspect(_)),
@@ -27,7 +29,8 @@ fn is_forbidden_while_quiesced(effect: &Effect) -> bool {
     }
 }
 
-/// Returns true for a pull or any engine operation other than inspect, signal and remove.
+/// Returns true if the effect is forbidden while the agent is stopping all workloads: an image
+/// pull, or any engine operation other than inspect, signal and remove.
 fn is_forbidden_while_draining(effect: &Effect) -> bool {
     match effect {
         Effect::Run(operation) => {

@@ -40,8 +40,9 @@ fn origin(file: &str) -> Origin {
     Origin { file: file.into(), mount: DISK.into() }
 }
 
-/// Plans a sync and summarizes the result: `+web<a.yaml` creates a workload, `=web<a.yaml` applies
-/// to an existing one, `-web` removes one, and `!a.yaml` is a rejected file.
+/// Plans a sync of the manifests directory and summarizes the result: `+web<a.yaml` creates a
+/// workload, `=web<a.yaml` applies to an existing one, `-web` removes one, and `!a.yaml` is a
+/// rejected file.
 fn sync_summary(rows: &[StoredWorkload], files: &[(&str, FileState)]) -> String {
     let rows: Vec<_> =
         rows.iter().map(|(name, file)| (key(name), Uid::new(*name), file.map(origin))).collect();
@@ -95,13 +96,14 @@ fn nothing_is_removed_while_any_file_is_changing() {
 #[test]
 fn workload_moves_to_another_file_without_being_removed() {
     let rows = [("web", Some("a.yaml")), ("db", Some("b.yaml"))];
-    // The workload's file is renamed.
+    // Renaming a workload's manifest file does not remove the workload.
     let renamed = [("b.yaml", valid(&["db"])), ("c.yaml", valid(&["web"]))];
     assert_eq!(sync_summary(&rows, &renamed), "=db<b.yaml =web<c.yaml");
-    // Two files swap their workloads.
+    // Two manifest files swap their workloads, and neither workload is removed.
     let swapped = [("a.yaml", valid(&["db"])), ("b.yaml", valid(&["web"]))];
     assert_eq!(sync_summary(&rows, &swapped), "=db<a.yaml =web<b.yaml");
-    // The workload's old file is still changing, so its new file has to wait.
+    // A workload moves between manifest files. Its old file is still being written, so the new file
+    // is not applied yet.
     let halfway = [("a.yaml", FileState::Changing), ("b.yaml", valid(&["db", "web"]))];
     assert_eq!(sync_summary(&rows, &halfway), "");
 }
@@ -111,15 +113,18 @@ fn name_in_two_files_stays_with_its_previous_file() {
     let both = [("a.yaml", valid(&["web", "x"])), ("b.yaml", valid(&["web", "y"]))];
     assert_eq!(sync_summary(&[("web", Some("b.yaml"))], &both), "=web<b.yaml +y<b.yaml !a.yaml");
     assert_eq!(sync_summary(&[("web", Some("a.yaml"))], &both), "=web<a.yaml +x<a.yaml !b.yaml");
-    // Neither file defined the workload before, so both are rejected.
+    // Two manifest files define the same workload and neither defined it before, so both are
+    // rejected.
     assert_eq!(sync_summary(&[], &both), "!a.yaml !b.yaml");
-    // The workload's original file was deleted. The workload stays as long as any file defines it.
+    // The workload's original manifest file was deleted, and two other files now conflict over it.
+    // The workload stays as long as any file defines it.
     assert_eq!(sync_summary(&[("web", Some("c.yaml"))], &both), "!a.yaml !b.yaml");
 }
 
 #[test]
 fn rejected_file_keeps_its_names_from_other_files() {
-    // `a.yaml` no longer defines `db`, but it is rejected because of `web`, so it still owns `db`.
+    // `a.yaml` no longer defines the workload `db`, but the file is rejected for a conflict over
+    // `web`, so it still owns `db`.
     let rows = [("web", Some("c.yaml")), ("db", Some("a.yaml"))];
     let files =
         [("a.yaml", valid(&["web"])), ("b.yaml", valid(&["db", "z"])), ("c.yaml", valid(&["web"]))];
@@ -147,8 +152,9 @@ fn registry(name: &str, host: &str) -> Registry {
     }
 }
 
-/// Plans a sync and summarizes the resulting registries as `name@host<file`, followed by the
-/// rejected files. In `before`, a registry without a file came from `bargee deploy`.
+/// Plans a sync of the manifests directory and summarizes the resulting registries as
+/// `name@host<file`, followed by the rejected files. In `before`, a registry without a file came
+/// from `bargee deploy`.
 fn registry_summary(before: &[(&str, &str, Option<&str>)], files: &[(&str, FileState)]) -> String {
     let before = before.iter().map(|(name, host, file)| {
         let source = if file.is_some() { Source::Directory } else { Source::Local };
@@ -192,8 +198,9 @@ fn registries_are_added_and_removed_with_their_files() {
         registry_summary(&a, &[("b.yaml", file_with_registries(&[("corp", "r:1")]))]),
         "corp@r:1<b.yaml"
     );
-    // The registry host moves to a new name in another file, while a third file that is still
-    // changing might define the old name.
+    // A registry is renamed and moved to another manifest file. The new definition replaces the old
+    // one for that host, even though a third file is still being written and might define the old
+    // name.
     let moved =
         [("b.yaml", file_with_registries(&[("new", "r:1")])), ("c.yaml", FileState::Changing)];
     assert_eq!(registry_summary(&a, &moved), "new@r:1<b.yaml");

@@ -19,15 +19,15 @@ const LONG_TIMEOUT_MS: u64 = 20_000;
 /// How the scripted gRPC server responds to a call.
 #[derive(Clone, Debug)]
 enum Reply {
-    /// Sends these body chunks, followed by trailers with this gRPC status.
+    /// The test server sends these body chunks, followed by trailers with this gRPC status.
     Body(Vec<Vec<u8>>, &'static str),
-    /// Sends a response body without trailers.
+    /// The test server sends a gRPC response body without trailers.
     NoTrailers(Vec<u8>),
-    /// Sends this gRPC status in the response headers, with no body.
+    /// The test server sends this gRPC status in the response headers, with no body.
     StatusInHeaders(&'static str),
-    /// Sends this HTTP status code, with no gRPC status.
+    /// The test server sends this HTTP status code, with no gRPC status.
     Http(u16),
-    /// Never responds to the call.
+    /// The test server never responds to the gRPC call.
     Never,
 }
 
@@ -162,7 +162,7 @@ fn call(connection: &mut Connection, timeout: u64) -> Result<CallResult, Transpo
     connection.call(request_head(), &"question".to_owned(), clock::boot_ms() + timeout)
 }
 
-/// Makes one call to a server that responds with `reply`, and returns the result.
+/// Makes one gRPC call to a test server that responds with `reply`, and returns the result.
 fn call_once(reply: Reply) -> Result<CallResult, TransportError> {
     call(&mut open(&server(&[reply]), &CancelSet::default()), LONG_TIMEOUT_MS)
 }
@@ -232,7 +232,8 @@ fn stream_stays_open_after_read_timeout() {
         assert!(matches!(stream.next(Some(0)), Err(TransportError::Timeout)));
     }
     drop(stream);
-    // The server sees the connection close, not a reset of the call.
+    // Dropping the gRPC stream closes the connection, so the server sees no HTTP/2 reset of the
+    // call.
     assert!(server.resets.try_recv().is_err());
 }
 
