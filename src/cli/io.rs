@@ -68,7 +68,11 @@ impl Io<'_> {
         let mut answer = String::new();
         BufReader::new((&mut self.stdin).take(limits::MAX_PROMPT_REPLY_BYTES))
             .read_line(&mut answer)
-            .map_err(|error| CliError::failed(format!("failed to read the answer: {error}")))?;
+            .map_err(|error| {
+                CliError::failed(format!(
+                    "failed to read the answer to the confirmation prompt: {error}"
+                ))
+            })?;
         if !answer.ends_with('\n') {
             // After Ctrl-D the cursor is still on the prompt's line.
             writeln!(self.stderr)?;

@@ -39,7 +39,8 @@ impl ConfigBuilder {
             read_token_file: self.resolve("api.readTokenFile", read_token, absolute_path),
         };
         if access.token_file.value == access.read_token_file.value {
-            self.errors.push("api.tokenFile and api.readTokenFile must be two files".to_owned());
+            self.errors
+                .push("api.tokenFile and api.readTokenFile must be two different files".to_owned());
         }
         access
     }

@@ -237,7 +237,10 @@ fn file_errors_include_line_number() {
         "node: a\n---\nnode: b\n",
         &["c.yaml:3: unexpected second YAML document; a config file must have only one"],
     );
-    assert_rejected("node: a\nnode: b\n", &["c.yaml:2: node: is already defined on line 1"]);
+    assert_rejected(
+        "node: a\nnode: b\n",
+        &["c.yaml:2: node: this key is already defined on line 1"],
+    );
 }
 
 #[test]
@@ -269,8 +272,11 @@ fn rejects_invalid_values() {
             "log.level: must be error, warn, info, debug or trace, found \"loud\"",
         ),
         ("log: {file: l}", "log.file: must be stderr or an absolute path, found \"l\""),
-        ("log: {file: /var/log/}", "log.file: must name a file, found \"/var/log/\""),
-        ("log: {maxSize: 15Ki}", "log.maxSize: must be from 16Ki to 1Gi, found \"15Ki\""),
+        ("log: {file: /var/log/}", "log.file: the log path must name a file, found \"/var/log/\""),
+        (
+            "log: {maxSize: 15Ki}",
+            "log.maxSize: the log size must be from 16Ki to 1Gi, found \"15Ki\"",
+        ),
         (
             "log: {maxSize: big}",
             "log.maxSize: must be a size such as 64Mi, 1Gi, 500k or a number of bytes, found \
@@ -301,7 +307,7 @@ fn rejects_invalid_values() {
     let long = format!("api: {{socket: /{}}}", "a".repeat(107));
     assert_rejected(
         &long,
-        &["c.yaml:1: api.socket: is 108 bytes long; a socket path can be at most 107"],
+        &["c.yaml:1: api.socket: the path is 108 bytes long; a socket path can be at most 107"],
     );
 }
 
@@ -316,8 +322,8 @@ fn reports_errors_from_every_source() {
             "c.yaml:1: workers: must be a number from 1 to 32, found \"many\"",
             "BARGEE_WORKERS: must be a number from 1 to 32, found \"\"",
             "--log-level: must be error, warn, info, debug or trace, found \"x\"",
-            "BARGEE_SENTRY_DSN: uses https, but this build has no TLS support; use a relay that \
-             accepts http",
+            "BARGEE_SENTRY_DSN: the Sentry DSN uses https, but this build has no TLS support; \
+             use a relay that accepts http",
         ]
     );
 }
@@ -364,8 +370,8 @@ fn rejects_directory_oversized_file_and_binary_file() {
     let errors = load(Some(directory.path()), std::iter::empty(), &Flags::default());
     assert_eq!(errors.unwrap_err().len(), 1);
     let long = "a".repeat(BODY_BYTES + 1);
-    assert_rejected(&long, &["c.yaml: has more than 1048576 bytes"]);
-    assert_rejected("\u{0}", &["c.yaml:1: has a NUL character; this is not a text file"]);
+    assert_rejected(&long, &["c.yaml: the file has more than 1048576 bytes"]);
+    assert_rejected("\u{0}", &["c.yaml:1: the file has a NUL character; this is not a text file"]);
 }
 
 #[test]
@@ -375,7 +381,10 @@ fn engine_url_accepts_up_to_eight_sockets() {
     assert_eq!(config.engine_sockets.value, [Path::new("/a.sock"), Path::new("/b.sock")]);
     assert_eq!(values(&config)[2], "engineUrl=unix:///a.sock, unix:///b.sock");
     let many = format!("engineUrl: {}", ["unix:///a"; 9].join(","));
-    assert_rejected(&many, &["c.yaml:1: engineUrl: lists 9 sockets; at most 8 are allowed"]);
+    assert_rejected(
+        &many,
+        &["c.yaml:1: engineUrl: the setting lists 9 sockets; at most 8 are allowed"],
+    );
 }
 
 #[test]

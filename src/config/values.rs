@@ -45,7 +45,9 @@ pub fn engine_urls(text: &str) -> Result<Vec<PathBuf>, String> {
     let urls: Vec<&str> = text.split(',').map(str::trim).collect();
     let count = urls.len();
     if count > MAX_ENGINE_SOCKETS {
-        return Err(format!("lists {count} sockets; at most {MAX_ENGINE_SOCKETS} are allowed"));
+        return Err(format!(
+            "the setting lists {count} sockets; at most {MAX_ENGINE_SOCKETS} are allowed"
+        ));
     }
     urls.into_iter().map(engine_url).collect()
 }
@@ -76,9 +78,9 @@ pub fn absolute_path(text: &str) -> Result<PathBuf, String> {
 pub fn socket(text: &str) -> Result<PathBuf, String> {
     match text.len() {
         ..=SOCKET_PATH_BYTES => absolute_path(text),
-        len => {
-            Err(format!("is {len} bytes long; a socket path can be at most {SOCKET_PATH_BYTES}"))
-        }
+        len => Err(format!(
+            "the path is {len} bytes long; a socket path can be at most {SOCKET_PATH_BYTES}"
+        )),
     }
 }
 
@@ -101,7 +103,7 @@ pub fn log_file(text: &str) -> Result<Option<PathBuf>, String> {
     }
     match absolute_path(text) {
         Ok(path) if path.file_name().is_some() && !text.ends_with('/') => Ok(Some(path)),
-        Ok(_) => Err(format!("must name a file, found {}", quoted(text))),
+        Ok(_) => Err(format!("the log path must name a file, found {}", quoted(text))),
         Err(_) => Err(must_be(&format!("{STDERR} or an absolute path"), text)),
     }
 }
@@ -113,7 +115,7 @@ pub fn log_max_size(text: &str) -> Result<u64, String> {
         return Ok(bytes);
     }
     let (min, max) = (AGENT_LOG_MIN_BYTES >> 10, format_size(AGENT_LOG_MAX_BYTES));
-    Err(format!("must be from {min}Ki to {max}, found {}", quoted(text)))
+    Err(format!("the log size must be from {min}Ki to {max}, found {}", quoted(text)))
 }
 
 /// Parses the `log.reconcileEvery` setting, the number of reconcile passes summarized in one log

@@ -31,7 +31,8 @@ fn spec(field: &Field, name: Option<DnsLabel>, engine: Option<EngineKind>) -> Op
     let ca = members.optional("ca", strings::absolute);
     let insecure = members.or("insecure", false, |field| insecure(field, engine));
     if insecure && let Some(ca) = members.get("ca") {
-        return ca.reject("has no effect with insecure: true; remove one of the two");
+        return ca
+            .reject("a CA file has no effect with insecure: true; remove either ca or insecure");
     }
     let (name, host, login) = (name?, host?, login?);
     members.if_valid(Registry {
@@ -50,7 +51,10 @@ fn host(field: &Field) -> Option<String> {
     let expected = "a registry such as registry.example:5000 or https://registry.example";
     field.parse(expected, |text| {
         if text.starts_with("http://") {
-            return Err("uses plain HTTP; remove http:// and set insecure: true instead".to_owned());
+            return Err(
+                "the registry URL uses plain HTTP; remove http:// and set insecure: true instead"
+                    .to_owned(),
+            );
         }
         let host = text.strip_prefix("https://").unwrap_or(text);
         // Docker Hub's traditional URL ends in `/v1/`.
@@ -59,7 +63,9 @@ fn host(field: &Field) -> Option<String> {
         // Do not echo a registry URL with an `@` in the error message, because it may contain a
         // password.
         if host.contains('@') {
-            return Err("must not contain credentials; use the username and password fields".into());
+            return Err("the registry URL must not contain credentials; use the username and \
+                 password fields"
+                .into());
         }
         if host.is_empty() || !host.bytes().all(plain) {
             return Err(must_be(expected, text));
@@ -96,7 +102,11 @@ fn login(members: &Members) -> Option<Option<Login>> {
 }
 
 fn username(text: &str) -> Result<String, String> {
-    if text.contains(':') { Err("must not contain a colon".to_owned()) } else { credential(text) }
+    if text.contains(':') {
+        Err("the username must not contain a colon".to_owned())
+    } else {
+        credential(text)
+    }
 }
 
 /// Parses a registry password: either inline text or `{file: /path}`.
@@ -113,7 +123,7 @@ fn credential(text: &str) -> Result<String, String> {
     match text.len() {
         0 => Err("is empty".to_owned()),
         1..=MAX_REGISTRY_CREDENTIAL_BYTES => Ok(text.to_owned()),
-        _ => Err(format!("has more than {MAX_REGISTRY_CREDENTIAL_BYTES} bytes")),
+        _ => Err(format!("the credential has more than {MAX_REGISTRY_CREDENTIAL_BYTES} bytes")),
     }
 }
 
@@ -122,8 +132,9 @@ fn credential(text: &str) -> Result<String, String> {
 fn insecure(field: &Field, engine: Option<EngineKind>) -> Option<bool> {
     let is_insecure = enums::flag(field)?;
     if is_insecure && engine == Some(EngineKind::Docker) {
-        let message = "is not supported on Docker; add the registry to insecure-registries in \
-                 /etc/docker/daemon.json, restart Docker, and remove this line";
+        let message = "an insecure registry in a manifest is not supported on Docker; add the \
+             registry to insecure-registries in /etc/docker/daemon.json, restart Docker, and \
+             remove this line";
         return field.reject(message);
     }
     Some(is_insecure)

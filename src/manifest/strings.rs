@@ -54,7 +54,7 @@ pub fn absolute(field: &Field) -> Option<String> {
 
 /// Parses `user` or `user:group`, each given by name or numeric ID.
 pub fn user(field: &Field) -> Option<String> {
-    field.parse_opt("a user or user:group, by name or number", |text| {
+    field.parse_opt("a user or user:group, by name or numeric UID and GID", |text| {
         (text.split(':').count() <= 2 && text.split(':').all(is_single_word))
             .then(|| text.to_owned())
     })
@@ -79,7 +79,8 @@ pub fn platform(field: &Field) -> Option<String> {
 pub fn entrypoint(field: &Field) -> Option<Vec<String>> {
     let parts = arguments(field)?;
     if parts.first().is_some_and(String::is_empty) {
-        return field.reject("begins with an empty string; the first part is the program");
+        return field
+            .reject("the command begins with an empty string; the first part is the program");
     }
     Some(parts)
 }
@@ -89,7 +90,7 @@ pub fn entrypoint(field: &Field) -> Option<Vec<String>> {
 pub fn arguments(field: &Field) -> Option<Vec<String>> {
     let parts = list(field, "a list of strings such as [sh, -c, \"sleep 10\"]")?;
     if parts.is_empty() {
-        return field.reject("is an empty list; omit it to use the image's default");
+        return field.reject("the argument list is empty; omit it to use the image's default");
     }
     Some(parts)
 }
@@ -116,7 +117,7 @@ pub fn labels(field: &Field) -> Option<BTreeMap<String, String>> {
 
 fn label_error(key: &str) -> Option<String> {
     if key.starts_with(label::PREFIX) {
-        return Some("uses the reserved prefix bargee.".to_owned());
+        return Some("the label uses the reserved prefix bargee.".to_owned());
     }
     name_error(key)
 }
@@ -124,10 +125,14 @@ fn label_error(key: &str) -> Option<String> {
 /// Returns an error message if `name` is not a valid label key or environment variable name.
 pub fn name_error(name: &str) -> Option<String> {
     if name.is_empty() {
-        return Some("has an empty name".to_owned());
+        return Some("the label or variable has an empty name".to_owned());
     }
     if name.len() > MANIFEST_NAME_BYTES {
-        return Some(format!("has a name of more than {MANIFEST_NAME_BYTES} bytes"));
+        return Some(format!(
+            "the label or variable has a name of more than {MANIFEST_NAME_BYTES} bytes"
+        ));
     }
-    name.chars().any(char::is_control).then(|| "has a control character in its name".to_owned())
+    name.chars()
+        .any(char::is_control)
+        .then(|| "the label or variable has a control character in its name".to_owned())
 }

@@ -121,7 +121,7 @@ impl<'a> Field<'a> {
         match &self.node.value {
             // Neither the engines nor the kernel accept strings that contain NUL.
             Value::Scalar(scalar) if scalar.text.contains('\0') => {
-                self.reject("must not contain a NUL character")
+                self.reject("the value must not contain a NUL character")
             }
             Value::Scalar(scalar) if !scalar.is_null() => Some(&scalar.text),
             _ => self.mismatch(expected),

@@ -173,5 +173,5 @@ pub(crate) fn text(bytes: Vec<u8>, bytes_max: usize) -> Result<String, Diagnosti
 }
 
 fn too_long(bytes_max: usize) -> String {
-    format!("has more than {bytes_max} bytes")
+    format!("the file has more than {bytes_max} bytes")
 }

@@ -95,10 +95,14 @@ impl<'f> Reader<'f> {
             self.diagnostics.add(
                 index + 1,
                 String::new,
-                "is indented with a tab; YAML requires spaces",
+                "the line is indented with a tab; YAML requires spaces",
             );
         } else {
-            self.diagnostics.add(line, String::new, format!("is not valid YAML: {}", error.info()));
+            self.diagnostics.add(
+                line,
+                String::new,
+                format!("the file is not valid YAML: {}", error.info()),
+            );
         }
     }
 
@@ -110,12 +114,15 @@ impl<'f> Reader<'f> {
         }
         if let Some(at) = text.find('\0') {
             let line = text[..at].bytes().filter(|byte| *byte == b'\n').count() + 1;
-            return self.fail(line, "has a NUL character; this is not a text file");
+            return self.fail(line, "the file has a NUL character; this is not a text file");
         }
         let indicators = text.bytes().filter(|byte| b",[]{}:?&*!".contains(byte)).count();
         let max = self.bounds.indicators;
         if indicators > max {
-            return self.fail(0, format!("has more than {max} of the characters ,[]{{}}:?&*!"));
+            return self.fail(
+                0,
+                format!("the file has more than {max} of the YAML syntax characters ,[]{{}}:?&*!"),
+            );
         }
         Ok(())
     }
@@ -233,7 +240,8 @@ impl<'f> Reader<'f> {
             return self.fail(line, "a key must be text, found nothing");
         }
         if scalar.text == "<<" && !scalar.quoted {
-            let message = "merge keys are not supported; write out the keys that << stands for";
+            let message =
+                "YAML merge keys are not supported; write out the keys that << stands for";
             self.diagnostics.add(line, || path(&self.open), message);
         }
         if let Some(OpenCollection { items: Items::Mapping { key, .. }, .. }) = self.open.last_mut()
@@ -251,7 +259,7 @@ impl<'f> Reader<'f> {
             if let [first, second] = pair
                 && first.key == second.key
             {
-                let message = format_args!("is already defined on line {}", first.line);
+                let message = format_args!("this key is already defined on line {}", first.line);
                 self.diagnostics.add(second.line, || join(path(&self.open), &second.key), message);
             }
         }
@@ -259,7 +267,7 @@ impl<'f> Reader<'f> {
 
     fn reject_tag(&mut self, tagged: bool, line: usize) {
         if tagged {
-            let message = "tags are not supported; quote a value that must be text";
+            let message = "YAML tags are not supported; quote a value that must be text";
             self.diagnostics.add(line, || path(&self.open), message);
         }
     }
@@ -269,18 +277,22 @@ impl<'f> Reader<'f> {
         self.size.bytes += more.bytes;
         let Bounds { bytes, nodes, .. } = self.bounds;
         if self.size.nodes > nodes {
-            return self
-                .fail(line, format_args!("has more than {nodes} values after expanding aliases"));
+            return self.fail(
+                line,
+                format_args!("the file has more than {nodes} values after expanding aliases"),
+            );
         }
         if self.size.bytes > bytes {
-            return self
-                .fail(line, format_args!("has more than {bytes} bytes after expanding aliases"));
+            return self.fail(
+                line,
+                format_args!("the file has more than {bytes} bytes after expanding aliases"),
+            );
         }
         Ok(())
     }
 
     fn fail_too_deep(&mut self, line: usize) -> Result<(), Fatal> {
-        self.fail(line, format_args!("is nested deeper than {MANIFEST_DEPTH} levels"))
+        self.fail(line, format_args!("the YAML is nested deeper than {MANIFEST_DEPTH} levels"))
     }
 
     fn fail(&mut self, line: usize, message: impl ToString) -> Result<(), Fatal> {

@@ -68,7 +68,7 @@ fn aliases_resolve_only_within_their_document() {
     assert_rejected("a: &x [*x]\n", &[&format!("1: a[0]: {beyond}")]);
     assert_rejected(
         "a: *x\n",
-        &["1: : is not valid YAML: while parsing node, found unknown anchor"],
+        &["1: : the file is not valid YAML: while parsing node, found unknown anchor"],
     );
 }
 
@@ -76,19 +76,22 @@ fn aliases_resolve_only_within_their_document() {
 fn keys_must_be_unique_strings() {
     assert_rejected(
         "a: 1\nb: {c: 1, c: 2}\na: 3\n",
-        &["2: b.c: is already defined on line 2", "3: a: is already defined on line 1"],
+        &[
+            "2: b.c: this key is already defined on line 2",
+            "3: a: this key is already defined on line 1",
+        ],
     );
     assert_rejected("? [a, b]\n: c\n", &["1: : a key must be text, found a list"]);
     assert_rejected("{a: {~: 1}}", &["1: a: a key must be text, found nothing"]);
     assert_rejected("a: {: 1}", &["1: a: a key must be text, found nothing"]);
     assert_rejected(
         "a: &x {b: 1}\nc:\n  <<: *x\n",
-        &["3: c: merge keys are not supported; write out the keys that << stands for"],
+        &["3: c: YAML merge keys are not supported; write out the keys that << stands for"],
     );
     assert_parses("\"<<\": 1", &["{<<@1: 1}"]);
     assert_rejected(
         "a: !!str 1\n",
-        &["1: a: tags are not supported; quote a value that must be text"],
+        &["1: a: YAML tags are not supported; quote a value that must be text"],
     );
 }
 
@@ -97,17 +100,19 @@ fn syntax_errors_are_reported_with_their_line() {
     let cases = [
         (
             "a: 1\nb: \"x\n",
-            "2: : is not valid YAML: while scanning a quoted scalar, found \
-         unexpected end of stream",
+            "2: : the file is not valid YAML: while scanning a quoted scalar, found unexpected \
+             end of stream",
         ),
-        ("a:\n  b: 1\n\tc: 2\n", "3: : is indented with a tab; YAML requires spaces"),
+        ("a:\n  b: 1\n\tc: 2\n", "3: : the line is indented with a tab; YAML requires spaces"),
         (
             "a: [1, 2\n",
-            "2: : is not valid YAML: while parsing a flow sequence, expected ',' or \
-         ']'",
+            "2: : the file is not valid YAML: while parsing a flow sequence, expected ',' or ']'",
         ),
-        ("a: 1\n b: 2\n", "2: : is not valid YAML: mapping values are not allowed in this context"),
-        ("a: 1\n\0\n", "2: : has a NUL character; this is not a text file"),
+        (
+            "a: 1\n b: 2\n",
+            "2: : the file is not valid YAML: mapping values are not allowed in this context",
+        ),
+        ("a: 1\n\0\n", "2: : the file has a NUL character; this is not a text file"),
     ];
     for (text, diagnostic) in cases {
         assert_rejected(text, &[diagnostic]);
@@ -127,7 +132,7 @@ fn invalid_utf8_and_oversized_input_are_reported() {
     let diagnostic = text(b"a: 1\nb: \xff\n".to_vec(), 100).unwrap_err();
     assert_eq!((diagnostic.line, diagnostic.message.as_str()), (2, "is not UTF-8 text"));
     let diagnostic = text(vec![b'a'; 11], 10).unwrap_err();
-    assert_eq!(diagnostic.message, "has more than 10 bytes");
+    assert_eq!(diagnostic.message, "the file has more than 10 bytes");
 }
 
 #[test]
@@ -137,17 +142,20 @@ fn nesting_is_bounded() {
     let index_path = |n: usize| "[0]".repeat(n);
     assert_rejected(
         &flow(33),
-        &[&format!("1: {}: is nested deeper than 32 levels", index_path(32))],
+        &[&format!("1: {}: the YAML is nested deeper than 32 levels", index_path(32))],
     );
     // The YAML parser library hits its own recursion limit before bargee checks the nesting depth.
-    assert_rejected(&"[".repeat(100_000), &["1: : is not valid YAML: recursion limit exceeded"]);
+    assert_rejected(
+        &"[".repeat(100_000),
+        &["1: : the file is not valid YAML: recursion limit exceeded"],
+    );
     assert_rejected(
         &"- ".repeat(100_000),
-        &[&format!("1: {}: is nested deeper than 32 levels", index_path(32))],
+        &[&format!("1: {}: the YAML is nested deeper than 32 levels", index_path(32))],
     );
-    assert_rejected(&"? ".repeat(100_000), &["1: : is nested deeper than 32 levels"]);
+    assert_rejected(&"? ".repeat(100_000), &["1: : the YAML is nested deeper than 32 levels"]);
     let deep = format!("a: &x {}\nb: {}*x{}\n", flow(20), "[".repeat(13), "]".repeat(13));
-    let inner = format!("2: b{}: is nested deeper than 32 levels", index_path(13));
+    let inner = format!("2: b{}: the YAML is nested deeper than 32 levels", index_path(13));
     assert_rejected(&deep, &[&inner]);
 }
 
@@ -159,18 +167,30 @@ fn alias_bombs_are_rejected_without_being_expanded() {
         let item = format!("*a{}", i - 1);
         bomb += &format!("a{i}: &a{i} [{}]\n", vec![item; 9].join(", "));
     }
-    assert_rejected(&bomb, &["5: a4[5]: has more than 50000 values after expanding aliases"]);
+    assert_rejected(
+        &bomb,
+        &["5: a4[5]: the file has more than 50000 values after expanding aliases"],
+    );
     let long = format!("a: &a {}\nb: [{}]\n", "x".repeat(600_000), ["*a"; 9].join(", "));
-    assert_rejected(&long, &["2: b[0]: has more than 1048576 bytes after expanding aliases"]);
+    assert_rejected(
+        &long,
+        &["2: b[0]: the file has more than 1048576 bytes after expanding aliases"],
+    );
 }
 
 #[test]
 fn size_is_bounded() {
-    assert_rejected(&"a".repeat(10 << 20), &["0: : has more than 1048576 bytes"]);
+    assert_rejected(&"a".repeat(10 << 20), &["0: : the file has more than 1048576 bytes"]);
     let many = format!("a: {}\n", "x: ".repeat(200_001));
-    assert_rejected(&many, &["0: : has more than 200000 of the characters ,[]{}:?&*!"]);
+    assert_rejected(
+        &many,
+        &["0: : the file has more than 200000 of the YAML syntax characters ,[]{}:?&*!"],
+    );
     let list = "- a\n".repeat(50_000);
-    assert_rejected(&list, &["50000: [49999]: has more than 50000 values after expanding aliases"]);
+    assert_rejected(
+        &list,
+        &["50000: [49999]: the file has more than 50000 values after expanding aliases"],
+    );
 }
 
 #[test]

@@ -102,8 +102,8 @@ pub fn values(spec: &Spec) -> EngineResult<BTreeMap<String, String>> {
     for (name, file) in &spec.env_files {
         let value = read(&file.path).map_err(|error| {
             let text = format!(
-                "failed to read the file for variable {name}: {error}; the workload starts once \
-                 the file is usable"
+                "failed to read the file for environment variable {name}: {error}; the \
+                 workload starts once the file is usable"
             );
             EngineError::new(EngineErrorKind::HostPath, "env file", file.path.as_str(), text)
         })?;
@@ -119,9 +119,9 @@ pub enum SecretFileError {
     Io(#[from] io::Error),
     #[error("not a regular file")]
     NotRegular,
-    #[error("file is larger than {} KiB", SECRET_BYTES >> 10)]
+    #[error("secret file is larger than {} KiB", SECRET_BYTES >> 10)]
     TooLarge,
-    #[error("file must be UTF-8 text without NUL characters")]
+    #[error("secret file must be UTF-8 text without NUL characters")]
     NotText,
 }
 
@@ -197,7 +197,7 @@ mod tests {
             assert_eq!(error.kind, EngineErrorKind::HostPath);
             assert!(error.to_string().contains(part), "{error}");
         };
-        assert_error("failed to read the file for variable PW: No such file");
+        assert_error("failed to read the file for environment variable PW: No such file");
         for (text, value) in [("a b\r\n", "a b"), ("\n\n", "\n"), ("", "")] {
             write(&file, text);
             assert_eq!(values(&spec).unwrap()["PW"], value);

@@ -155,7 +155,9 @@ impl EngineDetector {
                 Err(error) => first_error.get_or_insert(error),
             };
         }
-        Err(first_error.unwrap_or_else(|| unreachable_error("no engine kind was probed")))
+        Err(first_error.unwrap_or_else(|| {
+            unreachable_error("failed to detect a container engine: no engine kind was probed")
+        }))
     }
 
     /// Lists the containers on `engine` that are labeled with this agent's node name and store ID.

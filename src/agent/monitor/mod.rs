@@ -181,7 +181,7 @@ impl Monitor {
         self.apply(effects);
         let elapsed_ms = clock::boot_us().saturating_sub(started_at) / 1_000;
         if elapsed_ms >= limits::SLOW_BATCH_WARN_MS {
-            log::warn!("handling one event took {elapsed_ms} ms");
+            log::warn!("the agent's main loop is slow: handling one event took {elapsed_ms} ms");
         }
     }
 
@@ -336,6 +336,8 @@ impl PendingWork {
 fn hand_over<T>(channel: &Sender<T>, work: T) -> bool {
     let result = channel.try_send(work);
     result
-        .inspect_err(|error| log::error!("bug: failed to send a {}: {error}", type_name::<T>()))
+        .inspect_err(|error| {
+            log::error!("bug: failed to send a {} to another thread: {error}", type_name::<T>())
+        })
         .is_ok()
 }

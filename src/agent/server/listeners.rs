@@ -52,8 +52,8 @@ fn bind_unix_socket(path: &Path, group: Option<u32>) -> Result<UnixListener, Age
         fs::create_dir_all(dir).map_err(failed_with_hint)?;
     }
     if std::os::unix::net::UnixStream::connect(path).is_ok() {
-        let text =
-            "another agent is already listening there; stop it or set a different `api.socket`";
+        let text = "another agent is already listening on this socket; stop it or set a different \
+             `api.socket`";
         return Err(failed_with(text.to_owned()));
     }
     let _ = fs::remove_file(path);

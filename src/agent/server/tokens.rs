@@ -61,8 +61,8 @@ impl Tokens {
     pub fn rotate(&self, role: Role) -> Result<String, BackendError> {
         let files = self.files.lock();
         let Some((_, path)) = files.iter().find(|(file_role, _)| *file_role == role) else {
-            let text = "tokens are only used for TCP, which is disabled; set api.listen and \
-                        restart the agent";
+            let text = "API tokens are only used for TCP, which is disabled; set api.listen \
+                 and restart the agent";
             return Err(Rejection::Conflict(text.to_owned()).into());
         };
         let token = generate_token_file(path).map_err(|error| {
@@ -86,10 +86,13 @@ fn read(file: File) -> io::Result<Vec<String>> {
     let metadata = file.metadata()?;
     let mode = metadata.permissions().mode() & 0o777;
     if !metadata.is_file() || metadata.len() > TOKEN_FILE_BYTES {
-        let text = format!("must be a regular file of at most {TOKEN_FILE_BYTES} bytes");
+        let text =
+            format!("the token file must be a regular file of at most {TOKEN_FILE_BYTES} bytes");
         return Err(io::Error::other(text));
     } else if mode & 0o077 != 0 {
-        let text = format!("has mode {mode:o}, so other users can access it; run chmod 600 on it");
+        let text = format!(
+            "the token file has mode {mode:o}, so other users can access it; run chmod 600 on it"
+        );
         return Err(io::Error::other(text));
     }
     let mut text = String::new();

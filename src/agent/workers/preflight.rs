@@ -25,8 +25,8 @@ fn check_mount(path: &str, must_be_mounted: bool) -> Result<(), String> {
         format!("mount source is not available: {error}; the workload starts once it exists")
     })?;
     if must_be_mounted && meta.dev() == fs::metadata("/").map_err(|e| e.to_string())?.dev() {
-        let text = "nothing is mounted there (the path is on the root file system); the workload \
-                    starts once a disk is mounted";
+        let text = "nothing is mounted at the volume's host path (the path is on the root file \
+             system); the workload starts once a disk is mounted";
         return Err(text.to_owned());
     }
     Ok(())

@@ -16,8 +16,8 @@ pub fn send(context: &RequestContext, events: EventsQuery) -> ApiResult<()> {
     let (since, last) = (events.since, context.backend().last_transition());
     if since > last {
         let text = format!(
-            "since={since}: the latest event is {last}, so this number comes from another store; \
-             retry without it"
+            "since={since}: the latest event is {last}, so this number comes from another \
+             agent or an earlier database; retry without it"
         );
         return Err(ApiError::conflict(text));
     }

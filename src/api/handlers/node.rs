@@ -47,7 +47,7 @@ fn inspect(backend: &dyn Backend) -> ApiResult<(NodeResources, Vec<Uid>)> {
     for workload in &workloads {
         let mut found = limit_drift(workload, &capacity.cpus, engine).unwrap_or_default();
         if damaged.contains(&workload.uid) {
-            found.push("row in the store is damaged or missing".to_owned());
+            found.push("the workload's row in the store is damaged or missing".to_owned());
         }
         if !found.is_empty() {
             drifted.push(workload.uid.clone());
@@ -117,7 +117,7 @@ fn compare_limits(expected: &Resources, actual: &CgroupLimits, all_cpus: &[u32])
         let expected = expected.cpuset.as_deref().map_or_else(|| all_cpus.to_vec(), cpuset::parse);
         if cpuset::parse(set) != expected {
             let expected = cpuset::format_cpuset(&expected);
-            found.push(format!("runs on CPUs {set}, expected {expected}"));
+            found.push(format!("container runs on CPUs {set}, expected {expected}"));
         }
     }
     found
@@ -165,7 +165,7 @@ mod tests {
                 "memory and swap limit is none, expected 2000002",
                 "CPU limit is 1.5, expected 0.25",
                 "PID limit is none, expected 9",
-                "runs on CPUs 0, expected 0-1"
+                "container runs on CPUs 0, expected 0-1"
             ]
         );
     }

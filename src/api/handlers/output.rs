@@ -40,7 +40,9 @@ fn follow(body: &BodyWriter, uid: &Uid, one_off_only: bool) -> io::Result<()> {
         body.check_not_canceled()?;
         let Some(workload) = backend.workload(uid) else { return fail("the workload was removed") };
         if one_off_only && !workload.is_one_off {
-            return fail("a deploy turned it into a regular workload, which is not removed");
+            return fail(
+                "a deploy turned the one-off run into a regular workload, which is not removed",
+            );
         }
         let (run, end) = (current_run(&workload), exit_event(&workload));
         if let Some(Run { container, .. }) = run.as_ref().filter(|_| run != sent) {
@@ -127,7 +129,7 @@ fn exit_event(workload: &WorkloadStatus) -> Option<OutputEvent> {
     let (exit_code, mut error) =
         (workload.container.exit_code, workload.container.exit_error.clone());
     if exit_code.is_none() && error.is_empty() {
-        error = "its container was removed or never started".to_owned();
+        error = "the workload's container was removed or never started".to_owned();
     }
     workload.has_ended().then(|| OutputEvent { exit_code, error, ..Default::default() })
 }

@@ -59,7 +59,7 @@ pub fn change(
 
 pub fn task(backend: &dyn StatusReader, id: TaskId, role: Role) -> ApiResult<Reply> {
     let Some(task) = backend.task(id) else {
-        let reason = "it finished long ago or before the agent restarted";
+        let reason = "the task finished long ago or before the agent restarted";
         return Err(ApiError::not_found(format!("task {} not found: {reason}", id.0)));
     };
     Ok(Reply::ok(&task::task(backend, &task, role)))

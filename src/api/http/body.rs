@@ -99,17 +99,22 @@ impl<R: Read> BodyReader<R> {
 
     fn begin_chunk(&mut self) -> io::Result<()> {
         if !std::mem::take(&mut self.is_first_chunk) && !self.read_line()?.is_empty() {
-            return Err(invalid_data("chunk is longer than its declared size"));
+            return Err(invalid_data(
+                "invalid chunked encoding: a chunk is longer than its declared size",
+            ));
         }
         let size_line = self.read_line()?;
         let is_hex = size_line.iter().all(u8::is_ascii_hexdigit);
         let size = std::str::from_utf8(&size_line).ok().filter(|_| is_hex);
         let size = size.and_then(|size| u64::from_str_radix(size, 16).ok());
-        self.remaining =
-            size.ok_or_else(|| invalid_data("chunk size must contain only hex digits"))?;
+        self.remaining = size.ok_or_else(|| {
+            invalid_data("invalid chunked encoding: chunk size must contain only hex digits")
+        })?;
         if self.remaining == 0 {
             if !self.read_line()?.is_empty() {
-                return Err(invalid_data("trailers after the last chunk are not allowed"));
+                return Err(invalid_data(
+                    "invalid chunked encoding: trailers after the last chunk are not allowed",
+                ));
             }
             self.has_more_chunks = false;
         }
@@ -123,8 +128,12 @@ impl<R: Read> BodyReader<R> {
             bytes.extend(byte);
         }
         let content = bytes.strip_suffix(b"\r\n").map(<[u8]>::to_vec);
-        content
-            .ok_or_else(|| invalid_data("chunk delimiter line is too long or does not end in CRLF"))
+        content.ok_or_else(|| {
+            invalid_data(
+                "invalid chunked encoding: chunk delimiter line is too \
+                 long or does not end in CRLF",
+            )
+        })
     }
 }
 

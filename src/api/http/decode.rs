@@ -56,11 +56,11 @@ pub fn parse_exec_command(body: &[u8]) -> ApiResult<wire::ExecBody> {
         serde_json::from_slice(body).map_err(|error| invalid(&error.to_string()))?;
     match body.command.first().map(String::as_str) {
         None | Some("") => Err(invalid("no program specified")),
-        _ if body.command.len() > MAX_EXEC_ARGS => {
-            Err(invalid(&format!("at most {MAX_EXEC_ARGS} arguments are allowed")))
-        }
+        _ if body.command.len() > MAX_EXEC_ARGS => Err(invalid(&format!(
+            "at most {MAX_EXEC_ARGS} arguments are allowed in an exec command"
+        ))),
         _ if body.command.iter().any(|argument| argument.contains('\0')) => {
-            Err(invalid("an argument contains a NUL byte"))
+            Err(invalid("an argument contains a NUL byte, which exec does not allow"))
         }
         Some(_) => Ok(body),
     }
@@ -72,7 +72,7 @@ fn parse_file_list(body: &[u8]) -> ApiResult<Vec<ManifestFile>> {
         ApiError::invalid(format!("the body must be {shape}: {error}"))
     })?;
     if body.files.is_empty() {
-        return Err(ApiError::invalid("request body contains no files"));
+        return Err(ApiError::invalid("request body contains no manifest files"));
     }
     let file = |file: wire::ApplyFile| ManifestFile { name: file.name, text: file.text };
     Ok(body.files.into_iter().map(file).collect())

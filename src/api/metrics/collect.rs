@@ -102,7 +102,7 @@ fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<
         float("node_cpu_reserved_cores", "CPUs reserved exclusively.", Some(used.bound_cpus)),
         integer("journal_entries", "Unresolved journal entries.", status.journal.entries as u64),
         integer("journal_replayed_total", "Entries resolved by a replay.", counters.replayed),
-        float("journal_oldest_entry_age_seconds", "Age of the oldest entry.", Some(oldest)),
+        float("journal_oldest_entry_age_seconds", "Age of the oldest journal entry.", Some(oldest)),
         integer("task_queue_length", "Unfinished tasks.", status.tasks as u64),
         integer("engine_up", "1 if the container engine is reachable.", status.engine_up.into()),
         histogram("engine_call_duration_seconds", "Time per engine call.", counters.engine_calls),

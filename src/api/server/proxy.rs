@@ -51,7 +51,7 @@ fn replace_head(mut response: Vec<u8>, next: Phase) -> io::Result<Vec<u8>> {
     let (Ok(Status::Complete(end)), Some(status), Some(_)) =
         (parsed, head.code, find("Content-Type"))
     else {
-        return Err(io::Error::other("it is shutting down or out of file descriptors"));
+        return Err(io::Error::other("the API server is shutting down or out of file descriptors"));
     };
     let mut forwarded: Vec<_> = FORWARDED_HEADERS.into_iter().filter_map(find).collect();
     if next != Phase::Idle {

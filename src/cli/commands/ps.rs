@@ -38,7 +38,9 @@ impl Args {
         let rows = list.items.iter().map(|workload| row(cx, workload)).collect();
         cx.print_table(header, rows)?;
         if list.items.is_empty() && total > 0 {
-            cx.io.note(&format!("{total} stopped or succeeded; run `bargee ps -a` to list them"));
+            cx.io.note(&format!(
+                "{total} stopped or succeeded workload(s) hidden; run `bargee ps -a` to list them"
+            ));
         }
         Ok(())
     }

@@ -51,7 +51,7 @@ impl Command {
 fn parse_pause(text: &str) -> Result<Millis, String> {
     let duration = parse_duration(text)?;
     if duration > MAX_DURATION {
-        return Err(format!("the maximum is {}", MAX_DURATION.to_compact_string()));
+        return Err(format!("the maximum pause is {}", MAX_DURATION.to_compact_string()));
     }
     Ok(duration)
 }

@@ -17,9 +17,13 @@ impl Condition {
         }
         let key = &status.manifest.key;
         match status.desired {
-            Desired::Deleted => return Some("it is being removed; deploy it again".to_owned()),
+            Desired::Deleted => {
+                return Some("the dependency is being removed; deploy it again".to_owned());
+            }
             Desired::Stopped => {
-                return Some(format!("it was stopped; run `bargee start {key}` to start it"));
+                return Some(format!(
+                    "the dependency was stopped; run `bargee start {key}` to start it"
+                ));
             }
             Desired::Running => {}
         }
@@ -41,10 +45,11 @@ impl Condition {
         let spec = &status.manifest.spec;
         match self {
             Self::Succeeded if spec.restart.policy == RestartPolicy::Always => Some(
-                "it is restarted after every exit; set its restart.policy to on-failure or never",
+                "the dependency is restarted after every exit; set its restart.policy to \
+                 on-failure or never",
             ),
             Self::Healthy if has_no_check(status) => {
-                Some("it has no health check; add one, or use the condition running")
+                Some("the dependency has no health check; add one, or use the condition running")
             }
             _ => None,
         }
@@ -64,30 +69,33 @@ fn has_no_check(status: &WorkloadStatus) -> bool {
 /// subcommand that retries it.
 fn terminal_reason(status: &WorkloadStatus) -> Option<(&'static str, &'static str)> {
     if status.rollout.failed_update.is_some() {
-        let reason = ("its update failed and will not be retried", "rebuild");
+        let reason = ("the dependency's update failed and will not be retried", "rebuild");
         return (!status.rollout.will_retry).then_some(reason);
     }
     let gives_up_on_crash_loop =
         status.manifest.spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;
     match (status.state, status.runtime_state) {
-        (State::SucceededOk, _) => Some(("it succeeded and will not be restarted", "start")),
+        (State::SucceededOk, _) => {
+            Some(("the dependency succeeded and will not be restarted", "start"))
+        }
         (State::FailedExecFailed, RuntimeState::StuckInRestart) if gives_up_on_crash_loop => {
-            Some(("it is in a crash loop and will not be restarted", "start"))
+            Some(("the dependency is in a crash loop and will not be restarted", "start"))
         }
         (State::FailedExecFailed, RuntimeState::Failed) => {
-            Some(("it failed and will not be restarted", "start"))
+            Some(("the dependency failed and will not be restarted", "start"))
         }
         (State::FailedLost, _) => {
-            Some(("its container is gone and will not be recreated", "start"))
+            Some(("the dependency's container is gone and will not be recreated", "start"))
         }
         (State::PendingStartingFailed, RuntimeState::Failed) => {
-            Some(("the engine rejected it and it will not be retried", "rebuild"))
+            Some(("the engine rejected the dependency and it will not be retried", "rebuild"))
         }
         // A dependency in the `Unknown` runtime state, such as a paused container, needs the user's
         // help. One that the engine is restarting recovers on its own.
-        (State::FailedUnknown, RuntimeState::Unknown) => {
-            Some(("it is paused or in another state that bargee does not manage", "restart"))
-        }
+        (State::FailedUnknown, RuntimeState::Unknown) => Some((
+            "the dependency is paused or in another state that bargee does not manage",
+            "restart",
+        )),
         _ => None,
     }
 }
@@ -169,17 +177,21 @@ pub(crate) mod tests {
                 state: State::StoppedOk,
                 ..new_status()
             };
-            let text = "it was stopped; run `bargee start shop/db` to start it";
+            let text = "the dependency was stopped; run `bargee start shop/db` to start it";
             assert_unsatisfiable(*condition, &stopped, text);
             let state = State::StoppingRequestedAtRuntime;
             let removed = WorkloadStatus { desired: Desired::Deleted, state, ..new_status() };
-            assert_unsatisfiable(*condition, &removed, "it is being removed; deploy it again");
+            assert_unsatisfiable(
+                *condition,
+                &removed,
+                "the dependency is being removed; deploy it again",
+            );
         }
     }
 
     #[test]
     fn healthy_is_unsatisfiable_without_a_health_check() {
-        let text = "it has no health check; add one, or use the condition running";
+        let text = "the dependency has no health check; add one, or use the condition running";
         let off = status_with_spec(|spec| spec.health_check = Some(HealthCheck::Off));
         assert_unsatisfiable(Condition::Healthy, &off, text);
         // The manifest has no health check, but the image may define one.
@@ -196,8 +208,8 @@ pub(crate) mod tests {
 
     #[test]
     fn succeeded_is_unsatisfiable_with_restart_policy_always() {
-        let text =
-            "it is restarted after every exit; set its restart.policy to on-failure or never";
+        let text = "the dependency is restarted after every exit; set its restart.policy to \
+             on-failure or never";
         assert_unsatisfiable(Condition::Succeeded, &new_status(), text);
         let on_failure = status_with_spec(|spec| spec.restart.policy = RestartPolicy::OnFailure);
         assert_eq!(Condition::Succeeded.unsatisfiable_reason(Some(&on_failure)), None);
@@ -207,12 +219,13 @@ pub(crate) mod tests {
     fn terminal_state_makes_other_conditions_unsatisfiable() {
         use Condition::{Failed, Running, Succeeded};
         let failed = job(State::FailedExecFailed, RuntimeState::Failed);
-        let text = "it failed and will not be restarted; run `bargee start shop/db` to try again";
+        let text = "the dependency failed and will not be restarted; run `bargee start \
+             shop/db` to try again";
         assert_unsatisfiable(Running, &failed, text);
         assert_unsatisfiable(Succeeded, &failed, text);
         let done = job(State::SucceededOk, RuntimeState::Stopped);
-        let text =
-            "it succeeded and will not be restarted; run `bargee start shop/db` to try again";
+        let text = "the dependency succeeded and will not be restarted; run `bargee start shop/db` \
+             to try again";
         assert_unsatisfiable(Running, &done, text);
         assert_unsatisfiable(Failed, &done, text);
         for (state, runtime, command) in [
@@ -245,6 +258,10 @@ pub(crate) mod tests {
             }))
         };
         assert_eq!(stuck(CrashLoopPolicy::Retry), None);
-        assert!(stuck(CrashLoopPolicy::GiveUp).unwrap().starts_with("it is in a crash loop"));
+        assert!(
+            stuck(CrashLoopPolicy::GiveUp)
+                .unwrap()
+                .starts_with("the dependency is in a crash loop")
+        );
     }
 }

@@ -65,7 +65,10 @@ impl EngineMonitor {
         }
         let (name, id) = (container.name.clone(), found.id.clone());
         self.unclaimed.remove(&key);
-        let text = format!("{key}: adopting container {name} from another store");
+        let text = format!(
+            "{key}: adopting container {name}, which was created by an agent \
+             with a different database"
+        );
         workload.adopt_foreign(container);
         cx.workloads.index_container(&id, uid);
         cx.out.info(text);
@@ -114,9 +117,10 @@ impl EngineMonitor {
         if !cx.store.is_complete() && !self.unclaimed.is_empty() {
             let names = self.unclaimed.values().map(|found| found.labels.container_name.as_str());
             let text = format!(
-                "the store is new or has lost data, and these containers are unknown to it: {}; \
-                 they are left untouched until you deploy a workload with the same name and \
-                 spec, adopt them with `bargee adopt`, or remove them directly on the engine",
+                "the agent's database is new or has lost data, and these containers are \
+                 unknown to it: {}; they are left untouched until you deploy a workload with \
+                 the same name and spec, adopt them with `bargee adopt`, or remove them \
+                 directly on the engine",
                 names.collect::<Vec<_>>().join(", ")
             );
             cx.set_condition(ConditionType::ForeignContainers, text);

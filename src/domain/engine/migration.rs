@@ -145,7 +145,7 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
         return MigrationDecision::AwaitConfirmation(text, volumes);
     }
     if status.recovering.is_some() || status.conditions.contains(ConditionType::StoreWriteFailed) {
-        return Wait("the store is recovering or cannot be written".to_owned());
+        return Wait("the agent's database is recovering or cannot be written".to_owned());
     }
     match status.unreachable_since {
         None if inputs.retry_at.is_some_and(|at| at > inputs.now) => {

@@ -213,8 +213,8 @@ impl Journal {
                 continue;
             }
             let text = format!(
-                "removing orphaned container {name}: it was created by this store but belongs to \
-                 no workload"
+                "removing orphaned container {name}: it was created by this agent but belongs \
+                 to no workload"
             );
             cx.out.warn(text);
             let (uid, id) = (candidate.labels.uid.clone(), candidate.id.clone());

@@ -74,7 +74,8 @@ impl NodeMode {
             (Some(quiesce), Ok(())) => Response::Done(self.begin_quiesce(cx, tasks, quiesce)),
             (None, result) => {
                 self.end_quiesce(cx, "requested by a user");
-                let done = "reconciliation resumed, starting with a full compare".to_owned();
+                let done = "reconciliation resumed, starting with a full resync of all containers"
+                    .to_owned();
                 match result {
                     Ok(()) => Response::Done(done),
                     Err(text) => Response::Rejected(Rejection::Store(format!(

@@ -135,7 +135,10 @@ fn describe_search(candidates: &[Candidate], known: Option<EngineKind>) -> Strin
         } else if known.is_some() {
             format!("{answers}; set `engine: {}` to migrate to it", name.as_str())
         } else {
-            format!("{answers}, but is skipped because Docker is installed and ships its own")
+            format!(
+                "{answers}, but is skipped because Docker is installed and ships its own \
+                 containerd"
+            )
         }
     });
     format!("{prefix}: {}", lines.collect::<Vec<_>>().join("; "))
@@ -261,8 +264,8 @@ mod tests {
         assert_eq!(
             message(INITIAL),
             "looking for an engine: no docker; podman responds on /podman and will be used \
-             unless another engine appears within 60 s; containerd responds on /containerd, but \
-             is skipped because Docker is installed and ships its own"
+             unless another engine appears within 60 s; containerd responds on /containerd, \
+             but is skipped because Docker is installed and ships its own containerd"
         );
         assert_eq!(
             message(DetectionContext { known: Some(Docker), ..TIMED_OUT }),

@@ -247,8 +247,8 @@ impl StatusReason {
                 "the previous workload with this name is still being removed".into()
             }
             Self::ForeignContainer(name) => Message::from(format!(
-                "container {name} was created with a different store; restore that store, or \
-                 adopt the container with `bargee adopt`"
+                "container {name} was created by an agent with a different database; restore \
+                 that database, or adopt the container with `bargee adopt`"
             )),
             Self::EngineLost { volumes } => engine_lost(volumes, &when),
             Self::Pulling(pull) => pull.to_string().into(),
@@ -296,7 +296,7 @@ impl StatusReason {
             Self::RemovalFailed(error) => {
                 format!("failed to remove the container: {error}; retrying{when}").into()
             }
-            Self::EngineStopping => "the engine is stopping it".into(),
+            Self::EngineStopping => "the engine is stopping the container".into(),
             Self::EngineRestarting => Message::from(
                 "the engine is restarting the container on its own, which bargee did not request",
             ),

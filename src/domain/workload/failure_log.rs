@@ -78,7 +78,9 @@ impl Workload {
             CrashLoopPolicy::Retry => {
                 format!("waiting {} before each further restart", restart.max_delay)
             }
-            CrashLoopPolicy::GiveUp => "it will not be restarted after its next exit".to_owned(),
+            CrashLoopPolicy::GiveUp => {
+                "the container will not be restarted after its next exit".to_owned()
+            }
         };
         format!("{key}: STUCK_IN_RESTART, {}; {next}", crash_loop_description())
     }

@@ -109,7 +109,7 @@ pub(super) fn container_details(
     sandbox: Option<cri::PodSandboxStatus>,
 ) -> Result<ContainerDetails, String> {
     let info = info(&response);
-    let status = response.status.ok_or("the response has no container status")?;
+    let status = response.status.ok_or("containerd's response has no container status")?;
     let started_at_ns = u64::try_from(status.started_at)
         .map_err(|_| format!("invalid start time {}", status.started_at))?;
     let is_ready = sandbox.as_ref().is_none_or(|item| item.state == cri::sandbox_state::READY);

@@ -131,7 +131,9 @@ impl ArchiveLoader<'_> {
             Ok(())
         })?;
         let manifests = manifests.ok_or_else(|| {
-            self.invalid_archive("manifest.json is missing; create the archive with `docker save`")
+            self.invalid_archive(
+                "manifest.json is missing; create the image archive with `docker save`",
+            )
         })?;
         let find = |name: &str| files.get(links.get(name).map_or(name, String::as_str)).cloned();
         let mut names = Vec::new();

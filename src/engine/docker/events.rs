@@ -27,7 +27,11 @@ impl EventStream for Events {
                 Ok(Some(Some(event))) => return Ok(event),
                 Ok(Some(None)) => {}
                 Ok(None) => break "the engine closed the event stream".to_owned(),
-                Err(error) => break format!("the connection was lost: {error}"),
+                Err(error) => {
+                    break format!(
+                        "the connection was lost while waiting for engine events: {error}"
+                    );
+                }
             }
         };
         Err(EngineError::new(EngineErrorKind::Unreachable, "read engine events", "", message))

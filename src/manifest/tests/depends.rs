@@ -74,22 +74,27 @@ fn invalid_dependency_is_reported_with_its_field() {
         (
             "{My_db: running}",
             ".My_db",
-            &format!("is not a workload name such as db or shop/db: \"My_db\" {label}"),
+            &format!(
+                "the dependency is not a workload name such as db or shop/db: \"My_db\" {label}"
+            ),
         ),
         (
             "{shop/: running}",
             ".shop/",
-            "is not a workload name such as db or shop/db: \"\" must have 1 to 63 characters",
+            "the dependency is not a workload name such as db or shop/db: \"\" must have 1 to \
+             63 characters",
         ),
         (
             "{a/b/c: running}",
             ".a/b/c",
-            &format!("is not a workload name such as db or shop/db: \"b/c\" {label}"),
+            &format!(
+                "the dependency is not a workload name such as db or shop/db: \"b/c\" {label}"
+            ),
         ),
         (
             "{db: running, default/db: healthy}",
             ".default/db",
-            "is default/db, which is already listed; remove the duplicate",
+            "this dependency is default/db, which is already listed; remove the duplicate",
         ),
     ];
     for (line, field, message) in cases {
@@ -113,7 +118,8 @@ fn number_of_dependencies_is_limited() {
         workload(&format!("  dependsOn: {{{}}}\n", names.join(", ")))
     };
     assert_eq!(accepted(&many(MAX_DEPENDENCIES)).spec.depends_on.len(), MAX_DEPENDENCIES);
-    let error = "f.yaml:7: spec.dependsOn: lists 65 workloads; at most 64 are allowed";
+    let error = "f.yaml:7: spec.dependsOn: the manifest lists 65 workloads as dependencies; at \
+         most 64 are allowed";
     assert_rejected(&many(MAX_DEPENDENCIES + 1), &[error]);
 }
 

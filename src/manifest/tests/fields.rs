@@ -118,7 +118,7 @@ fn validates_names_and_labels() {
         ("{name: }", "metadata.name: must be a DNS label such as web-1, found nothing"),
         (
             "{name: a, labels: {bargee.uid: 1}}",
-            "metadata.labels.\"bargee.uid\": uses the reserved prefix bargee.",
+            "metadata.labels.\"bargee.uid\": the label uses the reserved prefix bargee.",
         ),
         (
             "{name: a, labels: {a: ~}}",
@@ -189,10 +189,14 @@ fn validates_string_fields() {
         ("  workingDir: srv\n", "7: spec.workingDir: must be an absolute path, found \"srv\""),
         (
             "  user: a:b:c\n",
-            "7: spec.user: must be a user or user:group, by name or number, found \"a:b:c\"",
+            "7: spec.user: must be a user or user:group, by name or numeric UID and GID, found \
+             \"a:b:c\"",
         ),
         ("  pull: Always\n", "7: spec.pull: must be missing, always or never, found \"Always\""),
-        ("  command: [\"a\\0\"]\n", "7: spec.command[0]: must not contain a NUL character"),
+        (
+            "  command: [\"a\\0\"]\n",
+            "7: spec.command[0]: the value must not contain a NUL character",
+        ),
         (
             "  command: sleep 10\n",
             "7: spec.command: must be a list of strings such as [sh, -c, \"sleep 10\"], found \
@@ -200,11 +204,12 @@ fn validates_string_fields() {
         ),
         (
             "  entrypoint: []\n",
-            "7: spec.entrypoint: is an empty list; omit it to use the image's default",
+            "7: spec.entrypoint: the argument list is empty; omit it to use the image's default",
         ),
         (
             "  entrypoint: [\"\"]\n",
-            "7: spec.entrypoint: begins with an empty string; the first part is the program",
+            "7: spec.entrypoint: the command begins with an empty string; the first part is \
+             the program",
         ),
         ("  command:\n    - a\n    - [b]\n", "9: spec.command[1]: must be a string, found a list"),
     ]);
@@ -224,15 +229,25 @@ fn validates_env() {
         ("  env: [A=b]\n", "7: spec.env: must be a mapping such as {NAME: value}, found a list"),
         (
             "  env: {BARGEE_UID: x}\n",
-            "7: spec.env.BARGEE_UID: is set by bargee itself; use another name",
+            "7: spec.env.BARGEE_UID: this environment variable is set by bargee itself; use \
+             another name",
         ),
-        ("  env: {\"A=B\": x}\n", "7: spec.env.\"A=B\": must not contain '=' in its name"),
-        ("  env: {\"\": x}\n", "7: spec.env.\"\": has an empty name"),
-        ("  env: {\"a\\0\": x}\n", "7: spec.env.\"a\\0\": has a control character in its name"),
+        (
+            "  env: {\"A=B\": x}\n",
+            "7: spec.env.\"A=B\": an environment variable must not contain '=' in its name",
+        ),
+        ("  env: {\"\": x}\n", "7: spec.env.\"\": the label or variable has an empty name"),
+        (
+            "  env: {\"a\\0\": x}\n",
+            "7: spec.env.\"a\\0\": the label or variable has a control character in its name",
+        ),
     ]);
     assert_eq!(accepted(&workload("  env: {BARGEE_MINE: x}\n")).spec.env["BARGEE_MINE"], "x");
     let name = "A".repeat(129);
-    let error = format!("7: spec.env.{:?}...: has a name of more than 128 bytes", &name[..60]);
+    let error = format!(
+        "7: spec.env.{:?}...: the label or variable has a name of more than 128 bytes",
+        &name[..60]
+    );
     assert_each_rejected(&[(&format!("  env: {{{name}: x}}\n"), &error)]);
 }
 
@@ -265,8 +280,8 @@ fn validates_ports() {
         ("  ports:\n    - 80: 80\n", &format!("8: spec.ports[0]: must be {port}, found a mapping")),
         (
             "  network: host\n  ports: [80:80]\n",
-            "8: spec.ports: has no effect with network host, which shares all ports with the \
-             host; remove it",
+            "8: spec.ports: publishing a port has no effect with network host, which shares \
+             all ports with the host; remove it",
         ),
     ]);
 }
@@ -438,8 +453,8 @@ fn rerun_boot_is_only_allowed_for_jobs() {
         assert_eq!(accepted(&workload(&text)).spec.rerun, Rerun::Boot);
     }
     assert_eq!(accepted(&workload("  rerun: never")).spec.rerun, Rerun::Never);
-    let always = "f.yaml:7: spec.rerun: only applies to jobs, but restart.policy is always; set \
-             the policy to on-failure or never";
+    let always = "f.yaml:7: spec.rerun: rerunning at boot only applies to jobs, but \
+         restart.policy is always; set the policy to on-failure or never";
     assert_rejected(&workload("  rerun: boot"), &[always]);
     let unknown_value = "f.yaml:7: spec.rerun: must be never or boot, found \"reboot\"";
     assert_rejected(&workload("  rerun: reboot"), &[unknown_value]);

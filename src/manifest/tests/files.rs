@@ -66,14 +66,15 @@ fn reports_all_errors_in_all_files() {
             "1.yaml:4: metadata.name: may only contain lowercase letters, digits and '-', found \
              \"Web\"",
             "1.yaml:7: spec.pull: must be missing, always or never, found \"x\"",
-            "1.yaml:8: spec.user: must be a user or user:group, by name or number, found \"\"",
+            "1.yaml:8: spec.user: must be a user or user:group, by name or numeric UID and \
+             GID, found \"\"",
             "1.yaml:9: spec.pid: must be host, or \"\" for a private namespace, found \"own\"",
             "1.yaml:10: spec.stop.signal: must be a signal such as SIGTERM or a number from 1 to \
              64, found \"x\"",
             "2.yaml:7: spec.network: must be bridge, host, none or the name of a network, found \
              \"-\"",
-            "2.yaml:10: is not valid YAML: while parsing a node, did not find expected node \
-             content",
+            "2.yaml:10: the file is not valid YAML: while parsing a node, did not find \
+             expected node content",
         ]
     );
 }
@@ -92,17 +93,24 @@ fn errors_beyond_the_limit_are_only_counted() {
 
 #[test]
 fn malformed_files_are_rejected() {
-    assert_rejected(&"a".repeat(10 << 20), &["f.yaml: has more than 1048576 bytes"]);
-    assert_rejected("\0\u{1}\u{2}", &["f.yaml:1: has a NUL character; this is not a text file"]);
-    assert_rejected("a:\n\tb: 1\n", &["f.yaml:2: is indented with a tab; YAML requires spaces"]);
+    assert_rejected(&"a".repeat(10 << 20), &["f.yaml: the file has more than 1048576 bytes"]);
+    assert_rejected(
+        "\0\u{1}\u{2}",
+        &["f.yaml:1: the file has a NUL character; this is not a text file"],
+    );
+    assert_rejected(
+        "a:\n\tb: 1\n",
+        &["f.yaml:2: the line is indented with a tab; YAML requires spaces"],
+    );
     assert_rejected(
         &workload("  image: b\n"),
-        &["f.yaml:7: spec.image: is already defined on line 6"],
+        &["f.yaml:7: spec.image: this key is already defined on line 6"],
     );
     assert_rejected(
         &workload("  <<: {pull: never}\n"),
         &[
-            "f.yaml:7: spec: merge keys are not supported; write out the keys that << stands for",
+            "f.yaml:7: spec: YAML merge keys are not supported; write out the keys that << \
+             stands for",
             "f.yaml:7: spec.\"<<\": is unknown; allowed keys: image, pull, platform, entrypoint, \
              command, workingDir, user, groupAdd, env, ports, volumes, tmpfs, devices, network, \
              hostname, extraHosts, dns, privileged, readOnly, capAdd, capDrop, securityOpt, \

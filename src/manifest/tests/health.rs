@@ -67,8 +67,8 @@ fn restart_policy_never_disallows_restart_on_unhealthy() {
     assert!(rendered(&with(", onUnhealthy: none")).ends_with("\"onUnhealthy\":\"none\"}"));
     assert_each_rejected(&[(
         &with(", onUnhealthy: restart"),
-        "7: spec.healthCheck.onUnhealthy: is restart, but restart.policy is never; use none or \
-         change the policy",
+        "7: spec.healthCheck.onUnhealthy: onUnhealthy is restart, but restart.policy is never; \
+         use none or change the policy",
     )]);
 }
 
@@ -78,9 +78,9 @@ fn restart_policy_never_disallows_restart_on_unhealthy() {
 fn dockerfile_keywords_are_rejected_in_shell_command() {
     for (line, word) in [("NONE", "NONE"), ("CMD wget -q localhost", "CMD")] {
         let error = format!(
-            "f.yaml:7: spec.healthCheck.test: has {word} at the start of a shell command; use a \
-             command such as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or [NONE], or \
-             a shell command string"
+            "f.yaml:7: spec.healthCheck.test: the health check has {word} at the start of a \
+             shell command; use a command such as [CMD, /bin/probe], [CMD-SHELL, \"wget -q \
+             localhost\"] or [NONE], or a shell command string"
         );
         assert_rejected(&workload(&format!("  healthCheck: {{test: {line}}}\n")), &[&error]);
     }
@@ -103,31 +103,46 @@ fn validates_health_check_fields() {
         ("{test: []}", format!("spec.healthCheck.test: must be {test}, found an empty list")),
         (
             "{test: [curl, localhost]}",
-            "spec.healthCheck.test: must begin with CMD, CMD-SHELL or NONE, found \"curl\"".into(),
+            "spec.healthCheck.test: the health check must begin with CMD, CMD-SHELL or NONE, \
+             found \"curl\""
+                .into(),
         ),
-        ("{test: [CMD]}", "spec.healthCheck.test: has no program after CMD".into()),
-        ("{test: [CMD, \"\", x]}", "spec.healthCheck.test: has no program after CMD".into()),
+        (
+            "{test: [CMD]}",
+            "spec.healthCheck.test: the health check has no program after CMD".into(),
+        ),
+        (
+            "{test: [CMD, \"\", x]}",
+            "spec.healthCheck.test: the health check has no program after CMD".into(),
+        ),
         (
             "{test: [CMD-SHELL, a, b]}",
-            "spec.healthCheck.test: must have exactly one string after CMD-SHELL, found 2; use \
-             CMD to pass arguments"
+            "spec.healthCheck.test: the health check must have exactly one string after \
+             CMD-SHELL, found 2; use CMD to pass arguments"
                 .into(),
         ),
         (
             "{test: [CMD-SHELL]}",
-            "spec.healthCheck.test: must have exactly one string after CMD-SHELL, found 0; use \
-             CMD to pass arguments"
+            "spec.healthCheck.test: the health check must have exactly one string after \
+             CMD-SHELL, found 0; use CMD to pass arguments"
                 .into(),
         ),
         (
             "{test: \" \"}",
-            "spec.healthCheck.test: is an empty shell command, which would always succeed".into(),
+            "spec.healthCheck.test: the health check is an empty shell command, which would \
+             always succeed"
+                .into(),
         ),
-        ("{test: [NONE, x]}", "spec.healthCheck.test: must not have arguments after NONE".into()),
+        (
+            "{test: [NONE, x]}",
+            "spec.healthCheck.test: the health check must not have arguments after NONE".into(),
+        ),
         ("{test: [CMD, [a]]}", "spec.healthCheck.test[1]: must be a string, found a list".into()),
         (
             "{test: [NONE], retries: 3}",
-            "spec.healthCheck.retries: has no effect when test is NONE; remove it".into(),
+            "spec.healthCheck.retries: this health check setting has no effect when test is \
+             NONE; remove it"
+                .into(),
         ),
         (
             "{test: a, intervall: 3s}",

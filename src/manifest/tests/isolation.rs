@@ -167,12 +167,12 @@ fn validates_privileges() {
         ("  capAdd: [KILL, CAP_KILL]\n", "7: spec.capAdd[1]: is a duplicate"),
         (
             "  capAdd: [KILL]\n  capDrop: [kill]\n",
-            "8: spec.capDrop: drops KILL, which capAdd adds; remove one of them",
+            "8: spec.capDrop: capDrop drops KILL, which capAdd adds; remove one of them",
         ),
         (
             "  privileged: true\n  capDrop: [ALL]\n",
-            "8: spec.capDrop: has no effect with privileged, which grants all capabilities; \
-             remove one of them",
+            "8: spec.capDrop: capDrop has no effect with privileged, which grants all \
+             capabilities; remove one of them",
         ),
         ("  securityOpt: [x]\n", &format!("7: spec.securityOpt[0]: {option} \"x\"")),
         (
@@ -185,7 +185,7 @@ fn validates_privileges() {
         ),
         (
             "  groupAdd: [a b]\n",
-            "7: spec.groupAdd[0]: must be a group by name or number, found \"a b\"",
+            "7: spec.groupAdd[0]: must be a Unix group name or GID, found \"a b\"",
         ),
         ("  groupAdd: [a, a]\n", "7: spec.groupAdd[1]: is a duplicate"),
     ]);
@@ -193,8 +193,8 @@ fn validates_privileges() {
 
 #[test]
 fn validates_sysctls_ulimits_and_namespaces() {
-    let sysctl = "is not a namespaced sysctl; allowed: net.*, fs.mqueue.*, kernel.msg*, kernel.sem \
-             and kernel.shm*";
+    let sysctl = "the key is not a namespaced sysctl; allowed: net.*, fs.mqueue.*, \
+         kernel.msg*, kernel.sem and kernel.shm*";
     let limits = "core, cpu, data, fsize, locks, memlock, msgqueue, nice, nofile, nproc, rss, \
                   rtprio, rttime, sigpending, stack";
     assert_each_rejected(&[
@@ -208,17 +208,19 @@ fn validates_sysctls_ulimits_and_namespaces() {
         ),
         (
             "  network: host\n  sysctls: {net.a: 1}\n",
-            "8: spec.sysctls: net.a would change the host's setting with network host; remove it",
+            "8: spec.sysctls: sysctl net.a would change the host's setting with network host; \
+             remove it",
         ),
         (
             "  ipc: host\n  sysctls: {kernel.sem: 1}\n",
-            "8: spec.sysctls: kernel.sem would change the host's setting with ipc host; remove it",
+            "8: spec.sysctls: sysctl kernel.sem would change the host's setting with ipc host; \
+             remove it",
         ),
         (
             "  ulimits: {nofiles: 1}\n",
             &format!(
-                "7: spec.ulimits.nofiles: is not a known ulimit (allowed: {limits}); did you \
-                 mean nofile?"
+                "7: spec.ulimits.nofiles: the key is not a known ulimit (allowed: {limits}); \
+                 did you mean nofile?"
             ),
         ),
         (
@@ -228,11 +230,13 @@ fn validates_sysctls_ulimits_and_namespaces() {
         ("  ulimits: {core: {soft: 1}}\n", "7: spec.ulimits.core.hard: is missing"),
         (
             "  ulimits: {core: {soft: 2, hard: 1}}\n",
-            "7: spec.ulimits.core: soft (2) is greater than hard (1); raise hard or lower soft",
+            "7: spec.ulimits.core: ulimit soft (2) is greater than hard (1); raise hard or \
+             lower soft",
         ),
         (
             "  ulimits: {core: {soft: -1, hard: 1}}\n",
-            "7: spec.ulimits.core: soft (-1) is greater than hard (1); raise hard or lower soft",
+            "7: spec.ulimits.core: ulimit soft (-1) is greater than hard (1); raise hard or \
+             lower soft",
         ),
         (
             "  pid: private\n",
@@ -240,13 +244,14 @@ fn validates_sysctls_ulimits_and_namespaces() {
         ),
         (
             "  pid: host\n  init: true\n",
-            "8: spec.init: has no effect with pid host, where PID 1 is the host's init; remove it",
+            "8: spec.init: init has no effect with pid host, where PID 1 is the host's init; \
+             remove it",
         ),
         ("  shmSize: 0\n", "7: spec.shmSize: must be greater than zero"),
         (
             "  ipc: host\n  shmSize: 1Mi\n",
-            "8: spec.shmSize: has no effect with ipc host, which uses the host's /dev/shm; \
-             remove it",
+            "8: spec.shmSize: shmSize has no effect with ipc host, which uses the host's \
+             /dev/shm; remove it",
         ),
     ]);
 }
@@ -262,22 +267,25 @@ fn validates_host_names_networks_and_platform() {
         ),
         (
             &format!("  hostname: {long}\n"),
-            &format!("7: spec.hostname: has more than 63 bytes, found {:?}...", &long[..60]),
+            &format!(
+                "7: spec.hostname: the host name has more than 63 bytes, found {:?}...",
+                &long[..60]
+            ),
         ),
         ("  extraHosts: {a: b}\n", "7: spec.extraHosts.a: must be an IP address, found \"b\""),
         (
             "  extraHosts: {\"a b\": ::1}\n",
-            "7: spec.extraHosts.\"a b\": is not a valid host name; use only letters, digits, \
-             '-', '_' and '.'",
+            "7: spec.extraHosts.\"a b\": the key is not a valid host name; use only letters, \
+             digits, '-', '_' and '.'",
         ),
         ("  dns: [8.8.8]\n", "7: spec.dns[0]: must be an IP address, found \"8.8.8\""),
         (
             "  network: none\n  dns: [10.0.0.1]\n",
-            "8: spec.dns: has no effect with network none; remove it",
+            "8: spec.dns: dns has no effect with network none; remove it",
         ),
         (
             "  network: none\n  ports: [80]\n",
-            "8: spec.ports: has no effect with network none; remove it",
+            "8: spec.ports: publishing a port has no effect with network none; remove it",
         ),
         ("  network: container:a\n", &format!("7: spec.network: {network} \"container:a\"")),
         ("  network: \"\"\n", &format!("7: spec.network: {network} \"\"")),

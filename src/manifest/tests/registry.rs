@@ -53,10 +53,14 @@ fn url_is_normalized_to_image_reference_host() {
 #[test]
 fn errors_never_include_the_password() {
     for (spec, error) in [
-        ("url: http://r:80", "url: uses plain HTTP; remove http:// and set insecure: true instead"),
+        (
+            "url: http://r:80",
+            "url: the registry URL uses plain HTTP; remove http:// and set insecure: true instead",
+        ),
         (
             "url: 'https://me:hunter2@r:80'",
-            "url: must not contain credentials; use the username and password fields",
+            "url: the registry URL must not contain credentials; use the username and password \
+             fields",
         ),
         (
             "url: r",
@@ -102,5 +106,5 @@ fn registry_accepts_either_ca_or_insecure() {
         }
     }
     let both = parse_trust("ca: /ca.pem\n  insecure: true", EngineKind::Podman).unwrap_err();
-    assert!(both[0].starts_with("f.yaml:6: spec.ca: has no effect with"), "{both:?}");
+    assert!(both[0].starts_with("f.yaml:6: spec.ca: a CA file has no effect with"), "{both:?}");
 }

@@ -73,7 +73,7 @@ pub fn list<T: PartialEq + Clone>(
 
 /// Parses `spec.groupAdd`, the supplementary groups.
 pub fn groups(field: &Field) -> Option<Vec<String>> {
-    let expected = "a group by name or number";
+    let expected = "a Unix group name or GID";
     list(field, ("a list of groups such as [dialout, 20]", expected), |text| {
         let invalid = || must_be(expected, text);
         (is_single_word(text) && !text.contains(':')).then(|| text.to_owned()).ok_or_else(invalid)
@@ -85,7 +85,9 @@ pub fn groups(field: &Field) -> Option<Vec<String>> {
 pub fn dropped(field: &Field, added: &[String]) -> Option<Vec<String>> {
     let dropped = capability_list(field)?;
     match dropped.iter().find(|name| added.contains(name)) {
-        Some(both) => field.reject(format!("drops {both}, which capAdd adds; remove one of them")),
+        Some(both) => {
+            field.reject(format!("capDrop drops {both}, which capAdd adds; remove one of them"))
+        }
         None => Some(dropped),
     }
 }

@@ -156,8 +156,8 @@ fn restart(field: &Field) -> Option<RestartSpec> {
 fn rerun(field: &Field, policy: Option<RestartPolicy>) -> Option<Rerun> {
     let rerun = choice(enums::RERUN)(field)?;
     if rerun == Rerun::Boot && policy == Some(RestartPolicy::Always) {
-        let message = "only applies to jobs, but restart.policy is always; set the policy to \
-                 on-failure or never";
+        let message = "rerunning at boot only applies to jobs, but restart.policy is always; \
+             set the policy to on-failure or never";
         return field.reject(message);
     }
     Some(rerun)

@@ -29,8 +29,10 @@ pub fn depends_on(
     let members = field.mapping("a mapping such as {db: running}")?;
     let count = members.all().count();
     if count > MAX_DEPENDENCIES {
-        return field
-            .reject(format!("lists {count} workloads; at most {MAX_DEPENDENCIES} are allowed"));
+        return field.reject(format!(
+            "the manifest lists {count} workloads as dependencies; at most \
+                 {MAX_DEPENDENCIES} are allowed"
+        ));
     }
     let (mut all, mut all_valid) = (BTreeMap::new(), true);
     for (name, value) in members.all() {
@@ -40,7 +42,9 @@ pub fn depends_on(
             continue;
         };
         if all.contains_key(&key) {
-            value.report(format_args!("is {key}, which is already listed; remove the duplicate"));
+            value.report(format_args!(
+                "this dependency is {key}, which is already listed; remove the duplicate"
+            ));
             all_valid = false;
         }
         all.insert(key, dependency);
@@ -51,7 +55,10 @@ pub fn depends_on(
 fn key(name: &str, own_application: &DnsLabel) -> Result<WorkloadKey, String> {
     let part = |text: &str| {
         DnsLabel::parse(text).map_err(|rule| {
-            format!("is not a workload name such as db or shop/db: {} {rule}", quoted(text))
+            format!(
+                "the dependency is not a workload name such as db or shop/db: {} {rule}",
+                quoted(text)
+            )
         })
     };
     let (application, name) = match name.split_once('/') {

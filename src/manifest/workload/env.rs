@@ -66,10 +66,12 @@ fn value_text<'a>(value: &Field<'a>) -> Option<&'a str> {
 
 fn env_name_error(name: &str) -> Option<String> {
     if INJECTED.contains(&name) {
-        return Some("is set by bargee itself; use another name".to_owned());
+        return Some(
+            "this environment variable is set by bargee itself; use another name".to_owned(),
+        );
     }
     if name.contains('=') {
-        return Some("must not contain '=' in its name".to_owned());
+        return Some("an environment variable must not contain '=' in its name".to_owned());
     }
     name_error(name)
 }

@@ -44,7 +44,7 @@ fn reject_other_keys(members: &Members) -> bool {
         only_test = false;
         // Skip unknown `healthCheck` keys, which have already been reported as errors.
         if schema::HEALTH_CHECK.keys.contains(&key) {
-            field.report("has no effect when test is NONE; remove it");
+            field.report("this health check setting has no effect when test is NONE; remove it");
         }
     }
     only_test
@@ -58,7 +58,8 @@ fn test(field: &Field) -> Option<Option<Test>> {
         // Passed to a shell, they would make every probe fail.
         let word = line.split_whitespace().next().unwrap_or_default();
         if matches!(word, "NONE" | "CMD" | "CMD-SHELL") {
-            let message = format!("has {word} at the start of a shell command; use {TEST}");
+            let message =
+                format!("the health check has {word} at the start of a shell command; use {TEST}");
             return field.reject(message);
         }
         return shell(field, line).map(Some);
@@ -72,17 +73,20 @@ fn test(field: &Field) -> Option<Option<Test>> {
             return Some(Some(Test::Exec(rest)));
         }
         (Some("CMD-SHELL"), [line]) => return shell(field, line).map(Some),
-        (Some("NONE"), _) => "must not have arguments after NONE".to_owned(),
-        (Some("CMD"), _) => "has no program after CMD".to_owned(),
+        (Some("NONE"), _) => "the health check must not have arguments after NONE".to_owned(),
+        (Some("CMD"), _) => "the health check has no program after CMD".to_owned(),
         (Some("CMD-SHELL"), _) => {
             let found = rest.len();
             format!(
-                "must have exactly one string after CMD-SHELL, found {found}; use CMD to pass \
-                 arguments"
+                "the health check must have exactly one string after CMD-SHELL, found {found}; \
+                 use CMD to pass arguments"
             )
         }
         (Some(other), _) => {
-            format!("must begin with CMD, CMD-SHELL or NONE, found {}", quoted(other))
+            format!(
+                "the health check must begin with CMD, CMD-SHELL or NONE, found {}",
+                quoted(other)
+            )
         }
         (None, _) => format!("must be {TEST}, found an empty list"),
     };
@@ -91,7 +95,8 @@ fn test(field: &Field) -> Option<Option<Test>> {
 
 fn shell(field: &Field, line: &str) -> Option<Test> {
     if line.trim().is_empty() {
-        return field.reject("is an empty shell command, which would always succeed");
+        return field
+            .reject("the health check is an empty shell command, which would always succeed");
     }
     Some(Test::Shell(line.to_owned()))
 }
@@ -104,7 +109,8 @@ fn on_unhealthy(members: &Members, policy: Option<RestartPolicy>) -> OnUnhealthy
     members.or("onUnhealthy", default, |field| {
         let action = choice(ON_UNHEALTHY)(field)?;
         if never && action == OnUnhealthy::Restart {
-            let message = "is restart, but restart.policy is never; use none or change the policy";
+            let message = "onUnhealthy is restart, but restart.policy is never; use none or \
+                 change the policy";
             return field.reject(message);
         }
         Some(action)

@@ -17,7 +17,10 @@ pub fn hostname(field: &Field) -> Option<String> {
     let expected = "a host name such as web or web.example";
     field.parse(expected, |text| {
         if text.len() > HOSTNAME_BYTES {
-            return Err(format!("has more than {HOSTNAME_BYTES} bytes, found {}", quoted(text)));
+            return Err(format!(
+                "the host name has more than {HOSTNAME_BYTES} bytes, found {}",
+                quoted(text)
+            ));
         }
         let invalid = || must_be(expected, text);
         is_host_name(text).then(|| text.to_owned()).ok_or_else(invalid)
@@ -28,7 +31,8 @@ pub fn hostname(field: &Field) -> Option<String> {
 pub fn extra_hosts(field: &Field) -> Option<BTreeMap<String, IpAddr>> {
     let expected = "a mapping such as {plc1: 10.20.0.11}";
     let name_error = |name: &str| {
-        let message = "is not a valid host name; use only letters, digits, '-', '_' and '.'";
+        let message =
+            "the key is not a valid host name; use only letters, digits, '-', '_' and '.'";
         (name.len() > MANIFEST_NAME_BYTES || !is_host_name(name)).then(|| message.to_owned())
     };
     field.map_of(expected, name_error, |value| value.parse("an IP address", address))

@@ -65,7 +65,7 @@ fn sysctl_name_error(name: &str) -> Option<String> {
     let is_known = (is_network_sysctl(name) || is_ipc_sysctl(name))
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-/".contains(c));
     let allowed = "net.*, fs.mqueue.*, kernel.msg*, kernel.sem and kernel.shm*";
-    (!is_known).then(|| format!("is not a namespaced sysctl; allowed: {allowed}"))
+    (!is_known).then(|| format!("the key is not a namespaced sysctl; allowed: {allowed}"))
 }
 
 /// Parses `spec.ulimits`.
@@ -74,7 +74,7 @@ pub fn ulimits(field: &Field) -> Option<BTreeMap<String, Ulimit>> {
     let name_error = |name: &str| {
         (!ULIMITS.contains(&name)).then(|| {
             let hint = did_you_mean(name, ULIMITS.iter().copied());
-            format!("is not a known ulimit (allowed: {}){hint}", ULIMITS.join(", "))
+            format!("the key is not a known ulimit (allowed: {}){hint}", ULIMITS.join(", "))
         })
     };
     field.map_of(expected, name_error, ulimit)
@@ -93,8 +93,9 @@ fn ulimit(field: &Field) -> Option<Ulimit> {
     let above = |soft: Option<u64>, hard: u64| soft.is_none_or(|soft| soft > hard);
     if hard.is_some_and(|hard| above(soft, hard)) {
         let (soft, hard) = (limit_value(soft), limit_value(hard));
-        let message =
-            format_args!("soft ({soft}) is greater than hard ({hard}); raise hard or lower soft");
+        let message = format_args!(
+            "ulimit soft ({soft}) is greater than hard ({hard}); raise hard or lower soft"
+        );
         return field.reject(message);
     }
     Some(Ulimit { soft, hard })

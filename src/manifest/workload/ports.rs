@@ -16,9 +16,12 @@ const EXPECTED: &str = "a port such as 8080:80, 127.0.0.1:5353:53/udp, [::1]:80:
 pub fn ports(field: &Field, network: &Network, context: &mut ParseContext) -> Option<Vec<Port>> {
     match network {
         Network::Host => field.reject(
-            "has no effect with network host, which shares all ports with the host; remove it",
+            "publishing a port has no effect with network host, which shares all ports with \
+             the host; remove it",
         ),
-        Network::None => field.reject("has no effect with network none; remove it"),
+        Network::None => {
+            field.reject("publishing a port has no effect with network none; remove it")
+        }
         _ => field.list_of(r#"a list of ports such as ["8080:80"]"#, |_, item| {
             item.parse(EXPECTED, port).filter(|port| context.claim_port(item, port))
         }),

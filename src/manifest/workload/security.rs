@@ -45,22 +45,28 @@ pub fn check_conflicts(members: &Members, spec: &Spec) -> Option<()> {
         }
     };
     if security.privileged && !security.cap_drop.is_empty() {
-        let message =
-            "has no effect with privileged, which grants all capabilities; remove one of them";
+        let message = "capDrop has no effect with privileged, which grants all capabilities; \
+             remove one of them";
         reject("capDrop", message);
     }
     if security.init && security.host_pid {
-        reject("init", "has no effect with pid host, where PID 1 is the host's init; remove it");
+        reject(
+            "init",
+            "init has no effect with pid host, where PID 1 is the host's init; remove it",
+        );
     }
     if security.host_ipc && security.shm_bytes.is_some() {
-        reject("shmSize", "has no effect with ipc host, which uses the host's /dev/shm; remove it");
+        reject(
+            "shmSize",
+            "shmSize has no effect with ipc host, which uses the host's /dev/shm; remove it",
+        );
     }
     if *network == Network::None && !security.dns.is_empty() {
-        reject("dns", "has no effect with network none; remove it");
+        reject("dns", "dns has no effect with network none; remove it");
     }
     for name in security.sysctls.keys() {
         let message =
-            |with| format!("{name} would change the host's setting with {with}; remove it");
+            |with| format!("sysctl {name} would change the host's setting with {with}; remove it");
         if *network == Network::Host && kernel::is_network_sysctl(name) {
             reject("sysctls", &message("network host"));
         }

@@ -65,7 +65,7 @@ impl<R: Read> Frames<R> {
                 return Ok(None);
             }
             let [_, 0, 0, 0, length @ ..] = self.header else {
-                let message = "invalid stream frame header";
+                let message = "invalid stream frame header in the container's output";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, message));
             };
             (self.remaining, self.filled) = (u32::from_be_bytes(length), 0);
@@ -161,7 +161,10 @@ impl<R: Read> Read for MergedOutput<R> {
 }
 
 fn truncated_frame_error() -> io::Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "stream ended in the middle of a frame")
+    io::Error::new(
+        io::ErrorKind::UnexpectedEof,
+        "the container's output stream ended in the middle of a frame",
+    )
 }
 
 #[cfg(test)]

@@ -102,7 +102,8 @@ impl Files {
             let free = |suffix: &&str| !self.directory.join(format!("{name}{suffix}")).exists();
             free(&"") && suffixes.iter().all(free)
         });
-        let name = name.ok_or_else(|| io::Error::other("no unused file name is available"))?;
+        let name = name
+            .ok_or_else(|| io::Error::other("no unused file name is available for the backup"))?;
         let aside = self.directory.join(&name);
         let existed = ignore_not_found(fs::rename(file, &aside))?;
         for suffix in suffixes {

@@ -307,9 +307,9 @@ impl Opener<'_> {
         let file = self.files.id.display().to_string();
         match &self.sidecars.id {
             IdFile::Valid(found) if found == id => return,
-            IdFile::Valid(_) => {
-                self.notices.push(format!("{file} belonged to another store and was rewritten"))
-            }
+            IdFile::Valid(_) => self
+                .notices
+                .push(format!("{file} belonged to a different bargee database and was rewritten")),
             IdFile::Damaged => self.notices.push(format!("{file} was damaged and was rewritten")),
             IdFile::Missing => {}
         }
@@ -333,7 +333,7 @@ impl Opener<'_> {
                 self.notices.push(format!("{file} was missing and was recreated"));
                 return true;
             }
-            SnapshotFile::Valid(_) => "belongs to another store".to_owned(),
+            SnapshotFile::Valid(_) => "belongs to a different bargee database".to_owned(),
             SnapshotFile::Damaged(reason) => reason.clone(),
         };
         let notice = match self.files.set_snapshot_aside(self.wall_ms) {

@@ -38,7 +38,7 @@ pub struct EncodedRow {
 /// Encodes a workload's record as a database row.
 pub fn encode(record: &WorkloadRecord) -> Result<EncodedRow, String> {
     let generation = i64::try_from(record.generation)
-        .map_err(|_| format!("generation {} is too large", record.generation))?;
+        .map_err(|_| format!("workload generation {} is too large", record.generation))?;
     let body = RecordRow::from_domain(record)?;
     let body = serde_json::to_string(&body).map_err(|error| error.to_string())?;
     let sum = sum(record.uid.as_str(), record.generation, &body);
@@ -48,7 +48,7 @@ pub fn encode(record: &WorkloadRecord) -> Result<EncodedRow, String> {
 /// Verifies a database row and decodes it into a workload's record. The error says why the row is
 /// invalid.
 pub fn decode(row: &RawRow, parse: StoredManifestParser<'_>) -> Result<WorkloadRecord, String> {
-    let generation = row.generation.ok_or("generation is not a valid number")?;
+    let generation = row.generation.ok_or("workload generation is not a valid number")?;
     if !has_valid_checksum(row) {
         return Err("checksum mismatch".to_owned());
     }

@@ -180,7 +180,7 @@ fn snapshot_of_another_store_is_set_aside() {
     let opened = test_dir.open();
     assert_eq!(opened.records, [full_record(1)]);
     assert_eq!(test_dir.damaged_files().len(), 1);
-    assert!(opened.notices[0].contains("another store"), "{:?}", opened.notices);
+    assert!(opened.notices[0].contains("a different bargee database"), "{:?}", opened.notices);
 }
 
 #[test]

@@ -98,7 +98,8 @@ fn open(path: &Path) -> io::Result<File> {
     }
     if !fs::symlink_metadata(path)?.is_file() {
         return Err(io::Error::other(
-            "not a regular file; use a path where a regular file exists or can be created",
+            "the log path is not a regular file; use a path where a regular file exists or can \
+             be created",
         ));
     }
     options.open(path)

@@ -17,7 +17,9 @@ impl Dsn {
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.starts_with("https://") {
             let hint = "use a relay that accepts http";
-            return Err(format!("uses https, but this build has no TLS support; {hint}"));
+            return Err(format!(
+                "the Sentry DSN uses https, but this build has no TLS support; {hint}"
+            ));
         }
         let parts = || {
             let (login, rest) = text.strip_prefix("http://")?.split_once('@')?;
@@ -30,7 +32,9 @@ impl Dsn {
             parts.iter().all(is_word).then_some(Self { key, server, project })
         };
         let dsn = parts().filter(|dsn| dsn.url().parse::<ureq::http::Uri>().is_ok());
-        dsn.ok_or_else(|| "must be http://KEY@HOST[:PORT]/PROJECT, or none".to_owned())
+        dsn.ok_or_else(|| {
+            "the Sentry DSN must be http://KEY@HOST[:PORT]/PROJECT, or none".to_owned()
+        })
     }
 
     pub(super) fn url(&self) -> String {

@@ -90,7 +90,9 @@ fn tokens_are_created_persisted_rotated_and_never_leaked() {
     fs::set_permissions(agent.device.data("token"), fs::Permissions::from_mode(0o644)).unwrap();
     let output = agent.device.fail_to_start();
     assert!(
-        output.err.contains("token: has mode 644, so other users can access it; run chmod 600"),
+        output.err.contains(
+            "token: the token file has mode 644, so other users can access it; run chmod 600"
+        ),
         "{output:?}"
     );
 }

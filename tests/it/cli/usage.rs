@@ -106,7 +106,7 @@ fn invalid_command_lines_exit_with_code_2() {
         ("set web", "required arguments"),
         ("set web db --pids 1", "unexpected argument 'db'"),
         ("set web --pids", "a value is required"),
-        ("quiesce --for 25h", "the maximum is 24h"),
+        ("quiesce --for 25h", "the maximum pause is 24h"),
         ("adopt", "required arguments"),
         ("adopt web --all", "cannot be used with"),
         ("journal", "Usage: bargee journal"),

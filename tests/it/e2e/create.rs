@@ -153,7 +153,11 @@ fn volume_with_mounted_option_waits_for_mount_point() {
     agent.deploy(&all);
     agent.until_running(&["mounted"]);
     let bare = agent.until_state("bare", "Pending(WaitingToStart)");
-    assert!(bare.state_info.contains("nothing is mounted there"), "{}", bare.state_info);
+    assert!(
+        bare.state_info.contains("nothing is mounted at the volume's host path"),
+        "{}",
+        bare.state_info
+    );
     assert_eq!(agent.containers().len(), 1);
 }
 

@@ -366,8 +366,8 @@ fn deploy_wait_fails_early_on_unsatisfiable_dependency() {
     let output = agent.deploy_with(&["--wait"], &all);
     assert_eq!(output.code, 1, "{output:?}");
     for message in [
-        "default/web: blocked by dependency default/db: it was stopped; \
-         run `bargee start default/db` to start it\n",
+        "default/web: blocked by dependency default/db: the dependency was stopped; run \
+         `bargee start default/db` to start it\n",
         "default/api: blocked by dependency default/gone: the workload does not exist",
     ] {
         assert!(output.err.contains(message), "{output:?}");

@@ -47,7 +47,7 @@ fn b118_secret_file_is_reread_and_its_value_never_stored() {
     };
     agent.deploy(&[manifest()]);
     let waiting = agent.until_state("web", "Pending(WaitingToStart)");
-    assert!(waiting.state_info.contains("the file for variable PW"), "{waiting:?}");
+    assert!(waiting.state_info.contains("the file for environment variable PW"), "{waiting:?}");
     write_file(&file, b"hunter2-first\n");
     let first = agent.until_state("web", "Running(Ok)");
     assert_eq!(password_in(&first.container_id), "hunter2-first");

@@ -185,7 +185,7 @@ fn externally_changed_store_row_is_reported_and_fixed() {
         "UPDATE workloads SET generation = 99",
         "DELETE FROM workloads",
     ] {
-        let text = "default/web: row in the store is damaged or missing";
+        let text = "default/web: the workload's row in the store is damaged or missing";
         until(sql, || {
             store.execute(sql, []).unwrap();
             (node_resources(&agent).differences == [text]).then_some(())

@@ -221,7 +221,7 @@ impl Reader {
                 None => ignored.push(text),
             }
             if fingerprints.len() > MANIFEST_FILES {
-                let text = format!("it contains more than {MANIFEST_FILES} manifests");
+                let text = format!("the directory contains more than {MANIFEST_FILES} manifests");
                 return Err(io::Error::other(text));
             }
         }

@@ -133,8 +133,8 @@ fn give_up_policy_stops_after_tenth_restart() {
     assert_eq!(crash_until(&mut world, begin, 3_600), [181]);
     assert!(is_stuck(&world));
     assert_eq!(world.status_of("web").failures.restart_count, 10);
-    let line = "default/web: STUCK_IN_RESTART, restarted 10 times in 10 minutes; it will not be \
-             restarted after its next exit";
+    let line = "default/web: STUCK_IN_RESTART, restarted 10 times in 10 minutes; the container \
+         will not be restarted after its next exit";
     assert_eq!(crash_loop_logs(&world), [line]);
 }
 

@@ -283,7 +283,8 @@ impl ActiveCall {
                     let trailers =
                         connection.drive(deadline_ms, |context| body.poll_trailers(context))?;
                     let status = status::parse(&trailers?.unwrap_or_default());
-                    let missing = || TransportError::Protocol("the response has no status".into());
+                    let missing =
+                        || TransportError::Protocol("the gRPC response has no status".into());
                     CallState::Finished(status.ok_or_else(missing)?)
                 }
                 CallState::ReadingBody { body, is_complete } => {
@@ -301,7 +302,7 @@ impl ActiveCall {
                     return Ok(result.clone().map(|()| None));
                 }
                 CallState::Finished(_) => {
-                    return Err(TransportError::Protocol("the response is truncated".into()));
+                    return Err(TransportError::Protocol("the gRPC response is truncated".into()));
                 }
             };
         }
@@ -315,13 +316,15 @@ impl ActiveCall {
     ) -> Result<CallResult, TransportError> {
         let first = match self.next(connection, Some(deadline_ms))? {
             Ok(Some(first)) => first,
-            Ok(None) => return Err(TransportError::Protocol("the response has no message".into())),
+            Ok(None) => {
+                return Err(TransportError::Protocol("the gRPC response has no message".into()));
+            }
             Err(status) => return Ok(Err(status)),
         };
         match self.next(connection, Some(deadline_ms))? {
             Ok(None) => Ok(Ok(first)),
             Ok(Some(_)) => {
-                Err(TransportError::Protocol("the response has more than one message".into()))
+                Err(TransportError::Protocol("the gRPC response has more than one message".into()))
             }
             Err(status) => Ok(Err(status)),
         }
@@ -372,7 +375,9 @@ impl Stream {
         self.call.request.send_data(frame(message), false)?;
         match self.next(Some(deadline_ms))? {
             Ok(Some(response)) => Ok(Ok(response)),
-            Ok(None) => Err(TransportError::Protocol("the call ended without a response".into())),
+            Ok(None) => {
+                Err(TransportError::Protocol("the gRPC call ended without a response".into()))
+            }
             Err(status) => Ok(Err(status)),
         }
     }
