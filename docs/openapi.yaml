@@ -1074,7 +1074,7 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/system/adopt:
     post:
-      description: Adopts containers that were created with another store.
+      description: Adopts containers created by an agent with a different database.
       parameters:
         - name: name
           in: query
@@ -1246,7 +1246,7 @@ components:
             - `WaitingForDependents`: A stop, removal or update waits for dependent workloads.
             - `WaitingForRemoval`: A previous workload with this name is still being removed.
             - `HostPathUnavailable`: A mount source, device or secret file is missing on the host.
-            - `ForeignContainer`: The workload's container was created with another store.
+            - `ForeignContainer`: The workload's container was created by an agent with a different database.
             - `EngineReplaced`: The engine was replaced and does not have the workload's container.
             - `ImagePullQueued`: The pull waits for other pulls to finish.
             - `PullingImage`: The image is being pulled.

@@ -22,7 +22,7 @@ fn image_error(text: &str) -> Option<&'static str> {
         return Some("which is empty");
     }
     if text.chars().any(|c| c.is_whitespace() || c.is_control()) {
-        return Some("which has a space or control character");
+        return Some("but an image name cannot contain a space or control character");
     }
     if text.contains("://") {
         return Some("which is a URL");
@@ -36,13 +36,13 @@ fn image_error(text: &str) -> Option<&'static str> {
         None => (name, "latest"),
     };
     if name.split('/').any(str::is_empty) || tag.is_empty() || !digest.contains(':') {
-        return Some("which has an empty part");
+        return Some("but an image name cannot have an empty part");
     }
     // The first component of an image reference may be a registry host name, which may contain
     // uppercase letters, unlike the repository.
     let repository = name.split_once('/').map_or(name, |(_, rest)| rest);
     if repository.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        return Some("which has uppercase letters in the repository");
+        return Some("but an image repository must be lowercase");
     }
     None
 }

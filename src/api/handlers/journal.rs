@@ -15,7 +15,7 @@ pub fn list(backend: &dyn StatusReader) -> Reply {
 /// it could not be parsed.
 pub fn show(backend: &dyn StatusReader, seq: Seq) -> ApiResult<Reply> {
     let Some(entry) = backend.journal().into_iter().find(|entry| entry.seq == seq) else {
-        let reason = "its operation has finished, or the entry never existed";
+        let reason = "the journaled operation has finished, or the entry never existed";
         return Err(ApiError::not_found(format!("journal entry {} not found: {reason}", seq.0)));
     };
     let mut shown = to_wire(backend, &entry);

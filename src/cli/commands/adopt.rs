@@ -12,7 +12,7 @@ Use this when the agent's store was lost and 'bargee status' shows the condition
 ForeignContainers. A container is adopted even if it differs from its manifest, and is then \
 updated to match.";
 
-/// Take over containers that were created from another store
+/// Take over containers created by an agent with a different database
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 #[group(required = true, multiple = false)]

@@ -59,8 +59,8 @@ impl EngineMonitor {
         }
         let (key, mut container) = (key.clone(), ContainerRecord::from_summary(found));
         if force {
-            // In a forced adoption the user wants the current manifest to win, even if the adopted
-            // container is labeled with a higher generation.
+            // `bargee adopt` updates the container to the current manifest. Cap the container's
+            // generation, because a higher one from its label would prevent that update.
             container.generation = container.generation.min(workload.record().generation);
         }
         let (name, id) = (container.name.clone(), found.id.clone());

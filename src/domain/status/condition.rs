@@ -34,7 +34,8 @@ pub enum ConditionType {
 }
 
 impl ConditionType {
-    /// The conditions that block reconciliation until the user acknowledges them with `bargee confirm`.
+    /// The conditions that block reconciliation until the user acknowledges them with
+    /// `bargee confirm`.
     pub(crate) const CONFIRMABLE: [Self; 4] = [
         Self::ManifestSyncSuspended,
         Self::EngineReplaced,

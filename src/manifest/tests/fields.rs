@@ -170,13 +170,13 @@ fn validates_string_fields() {
     };
     for (input, found, detail) in [
         ("\"\"", "\"\"", "which is empty"),
-        ("a b", "\"a b\"", "which has a space or control character"),
+        ("a b", "\"a b\"", "but an image name cannot contain a space or control character"),
         ("http://a/b", "\"http://a/b\"", "which is a URL"),
-        ("Nginx", "\"Nginx\"", "which has uppercase letters in the repository"),
-        ("a/B:1", "\"a/B:1\"", "which has uppercase letters in the repository"),
-        ("\"a:\"", "\"a:\"", "which has an empty part"),
-        ("a//b", "\"a//b\"", "which has an empty part"),
-        ("a@b", "\"a@b\"", "which has an empty part"),
+        ("Nginx", "\"Nginx\"", "but an image repository must be lowercase"),
+        ("a/B:1", "\"a/B:1\"", "but an image repository must be lowercase"),
+        ("\"a:\"", "\"a:\"", "but an image name cannot have an empty part"),
+        ("a//b", "\"a//b\"", "but an image name cannot have an empty part"),
+        ("a@b", "\"a@b\"", "but an image name cannot have an empty part"),
     ] {
         let text = workload("").replace("image: a", &format!("image: {input}"));
         assert_rejected(&text, &[&format!("f.yaml:6: spec.image: {}", image(found, detail))]);
@@ -261,10 +261,10 @@ fn validates_ports() {
         ("+80:80", "; a port is a number from 1 to 65535"),
         (":80", "; a port is a number from 1 to 65535"),
         ("", "; a port is a number from 1 to 65535"),
-        ("80:80/sctp", ", whose protocol is not tcp or udp"),
+        ("80:80/sctp", "; a port's protocol must be tcp or udp"),
         ("80-90:80-90", "; ranges are not supported, list each port"),
-        ("localhost:80:80", ", whose address is not an IP address"),
-        ("[x]:80:80", ", whose address is not an IPv6 address"),
+        ("localhost:80:80", "; the host address must be an IP address"),
+        ("[x]:80:80", "; an address in brackets must be an IPv6 address"),
         ("::1:80:80", "; write an IPv6 address in brackets"),
         ("[::1]:80", ""),
         ("[::1]", ""),
@@ -323,18 +323,18 @@ fn validates_volumes() {
     for (input, detail) in [
         ("/data", ""),
         ("a:/b:ro:x", ""),
-        ("a:b", ", whose target is not an absolute path"),
-        ("a:/", ", whose target is the root of the container"),
-        ("a:/b:xx", ", whose options \"xx\" are not a valid combination of ro, rw and mounted"),
+        ("a:b", "; a mount target must be an absolute path"),
+        ("a:/", "; a mount target must not be /"),
+        ("a:/b:xx", "; the mount options \"xx\" are not a valid combination of ro, rw and mounted"),
         (
             "a:/b:ro,rw",
-            ", whose options \"ro,rw\" are not a valid combination of ro, rw and mounted",
+            "; the mount options \"ro,rw\" are not a valid combination of ro, rw and mounted",
         ),
-        ("a:/b:mounted", ", but mounted is only allowed for host paths"),
-        ("./a:/b", ", whose source is neither an absolute path nor the name of a volume"),
+        ("a:/b:mounted", "; the option mounted is only allowed for host paths"),
+        ("./a:/b", "; a mount source must be an absolute path or a volume name"),
         (
             "a/b:/c",
-            ", whose volume name must have 1 to 128 letters, digits, '_', '.' or '-' and begin \
+            "; a volume name must have 1 to 128 letters, digits, '_', '.' or '-' and begin \
              with a letter or digit",
         ),
     ] {

@@ -310,19 +310,19 @@ fn validates_host_names_networks_and_platform() {
 fn validates_tmpfs_and_devices() {
     let device = "must be a device such as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw, found";
     for (input, detail) in [
-        ("ttyUSB0", ", whose path on the host is not absolute"),
-        ("/dev/a:b", ", whose path in the container is not absolute"),
+        ("ttyUSB0", "; the device path on the host must be absolute"),
+        ("/dev/a:b", "; the device path in the container must be absolute"),
         (
             "/dev/a:/dev/b:x",
-            ", whose permissions must be a combination of r, w and m without repeats",
+            "; device permissions must be a combination of r, w and m without repeats",
         ),
         (
             "/dev/a:/dev/b:rr",
-            ", whose permissions must be a combination of r, w and m without repeats",
+            "; device permissions must be a combination of r, w and m without repeats",
         ),
         (
             "/dev/a:/dev/b:",
-            ", whose permissions must be a combination of r, w and m without repeats",
+            "; device permissions must be a combination of r, w and m without repeats",
         ),
         ("/dev/a:/b:r:w", ""),
     ] {
@@ -331,12 +331,12 @@ fn validates_tmpfs_and_devices() {
     }
     let tmpfs = "must be a tmpfs mount such as /tmp or /tmp:size=8Mi,mode=1777, found";
     for (input, detail) in [
-        ("tmp", ", whose path is not absolute or is the root of the container"),
-        ("/", ", whose path is not absolute or is the root of the container"),
-        ("/tmp:", ", whose option \"\" is repeated or is not size, mode or exec"),
-        ("/tmp:ro", ", whose option \"ro\" is repeated or is not size, mode or exec"),
-        ("/tmp:mode=9", ", whose mode is not an octal number such as 1777"),
-        ("/tmp:mode=+7", ", whose mode is not an octal number such as 1777"),
+        ("tmp", "; a tmpfs path must be absolute and must not be /"),
+        ("/", "; a tmpfs path must be absolute and must not be /"),
+        ("/tmp:", "; the option \"\" is repeated or is not size, mode or exec"),
+        ("/tmp:ro", "; the option \"ro\" is repeated or is not size, mode or exec"),
+        ("/tmp:mode=9", "; a tmpfs mode must be an octal number such as 1777"),
+        ("/tmp:mode=+7", "; a tmpfs mode must be an octal number such as 1777"),
     ] {
         let error = format!("7: spec.tmpfs[0]: {tmpfs} {input:?}{detail}");
         assert_each_rejected(&[(&format!("  tmpfs: [\"{input}\"]\n"), &error)]);

@@ -53,15 +53,15 @@ fn device(text: &str) -> Result<Device, String> {
         _ => return Err(invalid("")),
     };
     if !path.starts_with('/') {
-        return Err(invalid(", whose path on the host is not absolute"));
+        return Err(invalid("; the device path on the host must be absolute"));
     }
     if !is_target(target) {
-        return Err(invalid(", whose path in the container is not absolute"));
+        return Err(invalid("; the device path in the container must be absolute"));
     }
     let in_order: String = "rwm".chars().filter(|right| permissions.contains(*right)).collect();
     if in_order.is_empty() || in_order.len() != permissions.len() {
         return Err(invalid(
-            ", whose permissions must be a combination of r, w and m without repeats",
+            "; device permissions must be a combination of r, w and m without repeats",
         ));
     }
     let (path, target) = (path.to_owned(), target.to_owned());
@@ -78,7 +78,7 @@ fn parse_tmpfs(text: &str) -> Result<Tmpfs, String> {
     let (target, options) = text.split_once(':').unzip();
     let target = target.unwrap_or(text);
     if !is_target(target) {
-        return Err(invalid(", whose path is not absolute or is the root of the container"));
+        return Err(invalid("; a tmpfs path must be absolute and must not be /"));
     }
     let mut tmpfs = Tmpfs { target: target.to_owned(), size_bytes: None, mode: None, exec: false };
     for option in options.into_iter().flat_map(|options| options.split(',')) {
@@ -89,13 +89,13 @@ fn parse_tmpfs(text: &str) -> Result<Tmpfs, String> {
             Some(("mode", text)) if tmpfs.mode.is_none() => {
                 let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
                 let plain = text.bytes().all(|byte| byte.is_ascii_digit());
-                let error = || invalid(", whose mode is not an octal number such as 1777");
+                let error = || invalid("; a tmpfs mode must be an octal number such as 1777");
                 tmpfs.mode = Some(mode.filter(|_| plain).ok_or_else(error)?);
             }
             None if option == "exec" && !tmpfs.exec => tmpfs.exec = true,
             _ => {
                 let detail = "is repeated or is not size, mode or exec";
-                return Err(invalid(&format!(", whose option {} {detail}", quoted(option))));
+                return Err(invalid(&format!("; the option {} {detail}", quoted(option))));
             }
         }
     }

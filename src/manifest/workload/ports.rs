@@ -50,7 +50,7 @@ fn port(text: &str) -> Result<Port, String> {
     let protocol = match protocol {
         "tcp" => Protocol::Tcp,
         "udp" => Protocol::Udp,
-        _ => return Err(invalid(", whose protocol is not tcp or udp")),
+        _ => return Err(invalid("; a port's protocol must be tcp or udp")),
     };
     let (host_ip, rest) = address(binding).map_err(invalid)?;
     if rest.contains('-') {
@@ -77,14 +77,16 @@ fn port(text: &str) -> Result<Port, String> {
 fn address(binding: &str) -> Result<(Option<IpAddr>, &str), &'static str> {
     if let Some(after) = binding.strip_prefix('[') {
         let (ip, rest) = after.split_once("]:").ok_or("")?;
-        let ip: Ipv6Addr = ip.parse().map_err(|_| ", whose address is not an IPv6 address")?;
+        let ip: Ipv6Addr =
+            ip.parse().map_err(|_| "; an address in brackets must be an IPv6 address")?;
         return Ok((Some(IpAddr::V6(ip)), rest));
     }
     match binding.bytes().filter(|byte| *byte == b':').count() {
         0 | 1 => Ok((None, binding)),
         2 => {
             let (ip, rest) = binding.split_once(':').ok_or("")?;
-            let ip: Ipv4Addr = ip.parse().map_err(|_| ", whose address is not an IP address")?;
+            let ip: Ipv4Addr =
+                ip.parse().map_err(|_| "; the host address must be an IP address")?;
             Ok((Some(IpAddr::V4(ip)), rest))
         }
         _ => Err("; write an IPv6 address in brackets"),

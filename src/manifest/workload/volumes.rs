@@ -40,19 +40,19 @@ fn mount(text: &str) -> Result<Mount, String> {
         _ => return Err(invalid("")),
     };
     if !target.starts_with('/') {
-        return Err(invalid(", whose target is not an absolute path"));
+        return Err(invalid("; a mount target must be an absolute path"));
     }
     if normalize_path(target).is_empty() {
-        return Err(invalid(", whose target is the root of the container"));
+        return Err(invalid("; a mount target must not be /"));
     }
     let (read_only, mounted) = flags(options).ok_or_else(|| {
         let detail = "are not a valid combination of ro, rw and mounted";
-        invalid(&format!(", whose options {} {detail}", quoted(options)))
+        invalid(&format!("; the mount options {} {detail}", quoted(options)))
     })?;
     let source = if source.starts_with('/') {
         MountSource::Host { path: source.to_owned(), mounted }
     } else if mounted {
-        return Err(invalid(", but mounted is only allowed for host paths"));
+        return Err(invalid("; the option mounted is only allowed for host paths"));
     } else {
         volume(source).map(MountSource::Volume).map_err(|detail| invalid(&detail))?
     };
@@ -75,11 +75,11 @@ fn flags(options: &str) -> Option<(bool, bool)> {
 
 fn volume(name: &str) -> Result<String, String> {
     if name.starts_with(['.', '~']) {
-        return Err(", whose source is neither an absolute path nor the name of a volume".into());
+        return Err("; a mount source must be an absolute path or a volume name".into());
     }
     if !is_object_name(name) {
         return Err(format!(
-            ", whose volume name must have 1 to {MANIFEST_NAME_BYTES} letters, digits, '_', '.' \
+            "; a volume name must have 1 to {MANIFEST_NAME_BYTES} letters, digits, '_', '.' \
              or '-' and begin with a letter or digit"
         ));
     }

@@ -390,7 +390,7 @@ fn lost_workload_notices(plan: &RepairPlan) -> Vec<String> {
     let mut notices = Vec::new();
     for DamagedRow { uid, reason, .. } in &plan.quarantine {
         if !plan.put.iter().any(|record| record.uid.as_str() == uid) {
-            let hint = "its raw data is kept in the damaged_rows table";
+            let hint = "the row's raw data is kept in the damaged_rows table";
             notices.push(format!("workload {uid:?} is lost: {reason}; {hint}"));
         }
     }
