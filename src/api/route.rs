@@ -232,7 +232,8 @@ pub fn parse_route(method: &str, url: &str) -> ApiResult<Route> {
         ["v1", "system", "config"] => ("GET", Unary(Config)),
         ["v1", "system", "confirm"] => {
             let parse = |name: &str| serde_json::from_value(name.into()).ok();
-            let condition = query.parse("condition", "the type of a node condition", parse)?;
+            let condition =
+                query.parse("condition", "a node condition such as EngineReplaced", parse)?;
             ("POST", submit(Request::Confirm(condition)))
         }
         ["v1", "system", "quiesce"] => ("POST", submit(quiesce(query)?)),

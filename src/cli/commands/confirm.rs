@@ -34,5 +34,6 @@ impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let query = self.condition.map(|condition| format!("?condition={}", encode(&condition)));
         cx.post_and_print(&format!("/v1/system/confirm{}", query.unwrap_or_default()))
+            .map_err(|error| error.with_hint("run `bargee status` to see the current conditions"))
     }
 }

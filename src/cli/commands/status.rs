@@ -27,15 +27,16 @@ fn rows(status: &Status) -> Vec<(&'static str, String)> {
     let mut rows = vec![
         ("node", status.node.clone()),
         ("version", status.version.clone()),
-        ("store", status.store_id.clone()),
+        ("store ID", status.store_id.clone()),
         ("ready", if status.ready { "yes" } else { "no" }.to_owned()),
         ("engine", describe_engine(&status.engine)),
         ("event stream", status.event_stream.clone()),
         ("workloads", describe_workloads(status)),
-        ("tasks", format!("{} of at most {}", status.queue.tasks, status.queue.limit)),
+        ("tasks", format!("{} queued (limit {})", status.queue.tasks, status.queue.limit)),
     ];
     if !status.deploying.is_empty() {
-        let counts = status.deploying.iter().map(|(name, count)| format!("{count} in {name}"));
+        let counts =
+            status.deploying.iter().map(|(name, count)| format!("{count} in application {name}"));
         rows.push(("deploying", counts.collect::<Vec<_>>().join(", ")));
     }
     if status.journal.entries > 0 {

@@ -115,10 +115,10 @@ fn print_changes(io: &mut Io, watches: &[RolloutWatch], printed: &mut [String]) 
 }
 
 fn report_failures(cx: &mut Context, watches: &[RolloutWatch]) -> Result {
-    let mut any_failed = false;
+    let mut first_failed = None;
     for watch in watches {
         let WaitState::Failed(message) = watch.state() else { continue };
-        any_failed = true;
+        first_failed.get_or_insert(watch);
         CliError::failed(message).report(cx.io.stderr);
         if !watch.failed_output.is_empty() {
             cx.io.note("last output:");
@@ -127,16 +127,14 @@ fn report_failures(cx: &mut Context, watches: &[RolloutWatch]) -> Result {
             cx.io.note(&format!("  {line}"));
         }
     }
-    if !any_failed {
-        return Ok(());
-    }
+    let Some(failed) = first_failed else { return Ok(()) };
+    let name = &failed.key;
     let hint = if cx.status().is_ok_and(|status| !status.engine.up) {
-        "the container engine is unreachable; run `bargee status` for details"
-    } else if watches.iter().any(RolloutWatch::update_failed) {
-        "run `bargee inspect NAME` for details; after a failed update, `bargee logs NAME` shows \
-         the previous revision"
+        "the container engine is unreachable; run `bargee status` for details".to_owned()
+    } else if failed.update_failed() {
+        format!("run `bargee inspect {name}` for details")
     } else {
-        "run `bargee inspect NAME` or `bargee logs NAME` for details"
+        format!("run `bargee inspect {name}` or `bargee logs {name}` for details")
     };
     Err(CliError::silent(Exit::Failure).with_hint(hint))
 }

@@ -171,14 +171,15 @@ impl RolloutWatch {
     /// container's output.
     fn evaluate_failed_update(&mut self, update: &FailedUpdate, now_ms: u64) -> WaitState {
         let retry = if update.will_retry { " (will be retried)" } else { "" };
-        let reason =
-            format!("update to generation {} failed: {}{retry}", update.generation, update.message);
+        let FailedUpdate { generation, message, .. } = update;
         let failed_at_ms = *self.update_failed_at_ms.get_or_insert(now_ms);
         self.failed_output.clone_from(&update.output);
         if update.output_pending && now_ms - failed_at_ms < limits::DEPLOY_OUTPUT_MS {
-            return WaitState::waiting(reason);
+            return WaitState::waiting("the update failed, rolling back".to_owned());
         }
-        self.failure(&reason)
+        self.failure(&format!(
+            "update to generation {generation} failed and was rolled back: {message}{retry}"
+        ))
     }
 
     fn evaluate_running(
@@ -441,14 +442,18 @@ mod tests {
     fn ignores_failed_updates_of_earlier_generations() {
         let watch =
             poll(&[(0, &with_failed_update(update(1))), (1, &with_failed_update(update(2)))]);
-        assert_eq!(watch.state, failed("update to generation 2 failed: no image"));
+        assert_eq!(
+            watch.state,
+            failed("update to generation 2 failed and was rolled back: no image")
+        );
     }
 
     #[test]
     fn failed_update_mentions_the_retry() {
         let watch =
             poll(&[(0, &with_failed_update(FailedUpdate { will_retry: true, ..update(2) }))]);
-        let reason = "update to generation 2 failed: no image (will be retried)";
+        let reason =
+            "update to generation 2 failed and was rolled back: no image (will be retried)";
         assert_eq!(watch.state, failed(reason));
     }
 
@@ -460,7 +465,10 @@ mod tests {
         let limit = limits::DEPLOY_OUTPUT_MS;
         for (last, output) in [(&complete, &["boom"][..]), (&pending, &[])] {
             let watch = poll(&[(7, &pending), (6 + limit, &pending), (7 + limit, last)]);
-            assert_eq!(watch.state, failed("update to generation 2 failed: no image"));
+            assert_eq!(
+                watch.state,
+                failed("update to generation 2 failed and was rolled back: no image")
+            );
             assert_eq!(watch.failed_output, output);
         }
     }

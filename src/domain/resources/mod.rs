@@ -83,7 +83,7 @@ impl ResourceManager {
             requested.iter().map(|request| after[&request.key].key.to_string()).collect();
         Err(Rejection::Conflict(format!(
             "workloads with cpuBind ({}) would take {total} of {available} CPUs exclusively; a \
-             partly bound CPU cannot be shared, and one CPU must remain for other workloads; \
+             CPU with a bound workload is closed to unbound ones, which need at least one CPU; \
              lower their cpus, or use cpuBind on fewer workloads",
             names.join(", ")
         )))

@@ -49,7 +49,7 @@ impl Workload {
     pub(super) fn override_if_timed_out(&self, exit: Exit) -> Exit {
         let one_off = self.record.one_off.filter(|one_off| one_off.timed_out);
         let Some(timeout) = one_off.and_then(|one_off| one_off.timeout) else { return exit };
-        let error = format!("timed out after {timeout} and was stopped");
+        let error = format!("the command timed out after {timeout} and was stopped");
         let reason = ExitReason::Exited { code: EXIT_TIMED_OUT, error };
         Exit { reason, interrupted: false, ..exit }
     }

@@ -226,7 +226,7 @@ fn rolls_back_when_new_container_turns_unhealthy() {
     let output = agent.deploy_with(&["--wait"], &[bad]);
     assert_eq!(output.code, 1, "{output:?}");
     let message = "unhealthy: exitCode=1 output=bad version";
-    let expected_error = format!("update to generation 2 failed: {message}");
+    let expected_error = format!("update to generation 2 failed and was rolled back: {message}");
     assert!(output.err.contains(&expected_error), "{}", output.err);
     let web = agent.until("web", "healthy after the rollback", |workload| {
         workload.health == Some(wire::Health::Healthy)

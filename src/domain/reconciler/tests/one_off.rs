@@ -125,7 +125,7 @@ fn run_exceeding_timeout_is_stopped_with_exit_code_124() {
     assert_eq!(world.state("job"), State::FailedExecFailed);
     let status = world.status_of("job");
     assert_eq!(status.container.exit_code, Some(124));
-    assert_eq!(status.container.exit_error, "timed out after 60s and was stopped");
+    assert_eq!(status.container.exit_error, "the command timed out after 60s and was stopped");
     world.advance(600_000);
     assert_eq!(world.call_count("start"), 1);
     // Starting a timed-out `bargee run` job again gives it the full timeout.
