@@ -128,6 +128,7 @@ fn deploy_wait_redraws_progress_on_a_terminal() {
     write_file(&file, Manifest::to_yaml(&[Manifest::service("web")]).as_bytes());
     let mut pty = Pty::run(agent.program().args(["deploy", "--wait=120s", "-f"]).arg(&file));
     assert_eq!(pty.wait_for_exit_code(), 0);
-    let screen = pty.until("1 of 1 done");
+    let screen = pty.until("default/web: ready");
+    assert!(screen.contains("0 of 1 done"), "{screen:?}");
     assert!(screen.contains("default/web created") && screen.contains('\x1b'), "{screen:?}");
 }

@@ -132,7 +132,7 @@ fn run_is_stopped_after_timeout() {
     let line = "trap 'echo told; exit 9' TERM; echo ready; while :; do sleep 0.1; done";
     let output = run(&agent, &["--rm", "--timeout", "2s"], line);
     assert_eq!((output.code, output.out.as_str()), (124, "ready\ntold\n"));
-    assert!(output.err.contains("longer than 2s"), "{}", output.err);
+    assert!(output.err.contains("timed out after 2s"), "{}", output.err);
     wait_until_all_removed(&agent);
 }
 

@@ -272,6 +272,10 @@ impl Model {
             } else {
                 workload.runnable_generations = generations;
             }
+            // A workload that was stopped before it had a container gets one at its next start.
+            if !workload.has_missing_image {
+                workload.runnable_generations.insert(workload.generation);
+            }
         }
     }
 }
