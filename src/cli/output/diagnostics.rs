@@ -11,6 +11,33 @@ use crate::cli::text::{self, sanitize};
 /// minified or generated, so showing them would not help.
 const MAX_SOURCE_LINE_BYTES: usize = 200;
 
+/// The manifest fields whose lines may be quoted in validation errors, which end up in CI logs. Any
+/// other line could hold a secret: an environment value, a command argument or a misplaced key.
+const QUOTABLE_FIELDS: &[&str] = &[
+    "apiVersion",
+    "application",
+    "capAdd",
+    "capDrop",
+    "dependsOn",
+    "devices",
+    "image",
+    "kind",
+    "name",
+    "network",
+    "platform",
+    "ports",
+    "pull",
+    "rerun",
+    "resources",
+    "restart",
+    "schedule",
+    "stop",
+    "tmpfs",
+    "user",
+    "volumes",
+    "workingDir",
+];
+
 /// Prints each manifest validation error in the agent's HTTP 422 response, and returns a summary
 /// error. `files` supplies the manifest lines to quote.
 pub(crate) fn report(detail: &ErrorDetail, files: &[ApplyFile], io: &mut Io) -> CliError {
@@ -42,14 +69,19 @@ fn render(problem: &ManifestError, source_line: Option<&str>) -> String {
 fn source_line<'a>(problem: &ManifestError, source: &'a str) -> Option<&'a str> {
     let line = source.lines().nth(problem.line.checked_sub(1)?)?;
     let is_useful = !sanitize(line).trim().is_empty() && line.len() <= MAX_SOURCE_LINE_BYTES;
-    (is_useful && !may_contain_secret(problem, line, source)).then_some(line)
+    (is_useful && is_quotable(&problem.field, line)).then_some(line)
 }
 
-/// Returns true if a manifest line may contain registry credentials or environment values. Such
-/// lines are never quoted in errors, which end up in CI logs.
-fn may_contain_secret(problem: &ManifestError, line: &str, source: &str) -> bool {
-    // A YAML syntax error names no field, so check the whole manifest file for signs of secrets.
-    let context = if problem.field.is_empty() { source } else { &problem.field };
-    source.contains("Registry")
-        || [line, context].iter().any(|text| text.contains("env") || text.contains("password"))
+/// Returns true if a manifest line holds nothing but a field from `QUOTABLE_FIELDS`.
+fn is_quotable(field: &str, line: &str) -> bool {
+    let path: Vec<&str> = field.split(['.', '[']).collect();
+    let keys = path.strip_prefix(&["spec"]).or(path.strip_prefix(&["metadata"])).unwrap_or(&path);
+    let line = line.trim_start();
+    // In flow style, other fields can follow on the same line.
+    let has_other_fields = line.split(',').skip(1).any(|part| part.contains(": "));
+    let starts_with_field =
+        line.starts_with("- ") || line.split_once(':').is_some_and(|(key, _)| keys.contains(&key));
+    keys.first().is_some_and(|key| QUOTABLE_FIELDS.contains(key))
+        && starts_with_field
+        && !has_other_fields
 }

@@ -140,6 +140,15 @@ fn validation_errors_hide_lines_that_may_contain_secrets() {
         ("spec:\n  env:\n    TOKEN: [hunter2]", "spec.env.TOKEN"),
         ("spec:\n  env:\n    TOKEN: hunter2: x", ""),
         ("\n\nspec: {image: 1, env: {TOKEN: hunter2}}", "spec.image"),
+        ("spec:\n  env:\n  TOKEN: hunter2", "spec.TOKEN"),
+        ("\n\nAPI_TOKEN: hunter2", "API_TOKEN"),
+        ("\nspec:\n  command: [app, --token=hunter2, null]", "spec.command[2]"),
+        (
+            "\nspec:\n  healthCheck: {test: [CMD, hunter2], interval: 1ms}",
+            "spec.healthCheck.interval",
+        ),
+        ("\n{\"spec\": {\"env\": {\n\"T\":\"hunter2\"},\"ports\":[\"x\"]}}", "spec.ports[0]"),
+        ("\nspec: {\n  image: 1, command: [hunter2]}", "spec.image"),
     ] {
         let output = deploy_invalid(manifest, &[(3, field)]);
         assert!(output.contains("standard input:3") && !output.contains("hunter2"), "{output}");
