@@ -6,7 +6,7 @@ pub(crate) mod progress;
 use std::{fmt, io};
 
 use clap::ValueEnum;
-use comfy_table::{Cell, ColumnConstraint, ContentArrangement, Table, Width, presets};
+use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
 use serde::Serialize;
 use serde_transcode::Transcoder;
 
@@ -15,6 +15,9 @@ use super::io::Io;
 use super::text::sanitize;
 
 const COLUMN_GAP: u16 = 2;
+
+/// The narrowest width, in characters, to which the last column of a table is wrapped.
+const MIN_WRAPPED_WIDTH: usize = 24;
 
 /// The output format selected with `--output`. Only `bargee graph` supports `Tree` and `Dot`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -59,7 +62,7 @@ pub(crate) fn reformat_json(json: &str, format: Format) -> io::Result<String> {
     serde_saphyr::to_string_with_options(&data, options).map_err(io::Error::other)
 }
 
-/// Prints a borderless table like `docker ps`. Cells wrap to fit a terminal, but never in a pipe.
+/// Prints a borderless table like `docker ps`. Nothing is wrapped in a pipe.
 pub(crate) fn print_table<const N: usize>(
     io: &mut Io,
     header: [&str; N],
@@ -77,21 +80,17 @@ pub(crate) fn print_table<const N: usize>(
     io.print(&(table.trim_fmt() + "\n"))
 }
 
-/// Fits a table to the terminal by wrapping cells, between words if possible. The first column is
-/// never wrapped, because it has the names that users copy into the next command.
+/// Fits a table to the terminal by wrapping its last column, which holds free text. The other
+/// columns hold names and values that users copy, so a table that still does not fit stays as it is.
 fn fit_to_width(table: &mut Table, width: u16) {
-    table.set_width(width).set_content_arrangement(ContentArrangement::Dynamic);
-    let longest_word = |column| {
-        let cells = table.column_cells_with_header_iter(column).flatten().map(Cell::content);
-        let longest = cells.filter_map(|cell| cell.split(' ').map(str::len).max()).max();
-        u16::try_from(longest.unwrap_or(0)).unwrap_or(u16::MAX).saturating_add(COLUMN_GAP)
-    };
-    let minimums: Vec<u16> = (0..table.column_iter().count()).map(longest_word).collect();
-    if minimums.iter().map(|minimum| u32::from(*minimum)).sum::<u32>() <= width.into() {
-        let bounds = minimums.into_iter().map(Width::Fixed).map(ColumnConstraint::LowerBoundary);
-        table.set_constraints(bounds);
+    let mut widths = table.column_max_content_widths();
+    widths.pop();
+    let used: usize =
+        widths.iter().map(|width| usize::from(*width) + usize::from(COLUMN_GAP)).sum();
+    if used + MIN_WRAPPED_WIDTH <= width.into() {
+        table.set_width(width).set_content_arrangement(ContentArrangement::Dynamic);
+        table.set_constraints(widths.iter().map(|_| ColumnConstraint::ContentWidth));
     }
-    table.set_constraints([ColumnConstraint::ContentWidth]);
 }
 
 #[cfg(test)]

@@ -38,14 +38,14 @@ fn mentions_hidden_workloads_when_the_list_is_empty() {
 }
 
 #[test]
-fn table_wraps_to_the_terminal() {
+fn only_the_message_wraps_to_the_terminal() {
     let server = agent();
-    let tables = [110, 80].map(|width| {
-        let table = Terminal { stdout_width: Some(width), ..Terminal::of(&server) }.run("ps").out;
-        assert!(table.lines().all(|line| line.len() <= width.into()), "{table}");
-        table
-    });
-    assert_snapshot!(tables.join("\n"));
+    let tables = [Some(125), Some(80), None]
+        .map(|stdout_width| Terminal { stdout_width, ..Terminal::of(&server) }.run("ps").out);
+    let [wide, narrow, piped] = tables;
+    assert!(wide.lines().all(|line| line.len() <= 125), "{wide}");
+    assert_eq!(narrow, piped);
+    assert_snapshot!(wide);
 }
 
 #[test]
