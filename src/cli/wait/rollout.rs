@@ -54,6 +54,8 @@ pub(crate) struct RolloutWatch {
     /// True if `deploy --prune` is removing the workload, so the wait ends when the workload is
     /// gone.
     pruned: bool,
+    /// True if the deploy replaced the container of an existing workload.
+    is_update: bool,
     run: Option<Run>,
     update_failed_at_ms: Option<u64>,
     failed_in_last_poll: bool,
@@ -81,6 +83,7 @@ impl RolloutWatch {
             generation: applied.generation,
             wait_for,
             pruned: applied.change == Change::Removed,
+            is_update: applied.change == Change::Replaced,
             run: None,
             update_failed_at_ms: None,
             failed_in_last_poll: false,
@@ -141,6 +144,10 @@ impl RolloutWatch {
     fn evaluate(&mut self, workload: &Workload, now_ms: u64) -> WaitState {
         self.pull = workload.pull_progress;
         let previous_run = self.run.take();
+        if self.is_update && workload.generation > self.generation {
+            let (own, newer) = (self.generation, workload.generation);
+            return self.failure(&format!("generation {own} was superseded by generation {newer}"));
+        }
         if let Some(update) = &workload.failed_update
             && workload.rollout.phase == RolloutPhase::RolledBack
             && workload.rollout.generation >= self.generation
@@ -194,8 +201,9 @@ impl RolloutWatch {
             .map_or(now_ms, |run| run.first_seen_ms);
         let has_check = workload.has_health_check;
         let awaiting_health = has_check && workload.health != Some(Health::Healthy);
-        let awaiting_rollout =
-            self.wait_for == WaitFor::Complete && workload.rollout.phase != RolloutPhase::Complete;
+        // An older agent, still running after an upgrade of the binary, reports no rollout phase.
+        let awaiting_rollout = self.wait_for == WaitFor::Complete
+            && !matches!(workload.rollout.phase, RolloutPhase::Complete | RolloutPhase::Unknown);
         let awaiting_uptime = !awaiting_health && !awaiting_rollout;
         self.run = Some(Run { container_id, started_at, first_seen_ms, awaiting_uptime });
 
@@ -446,6 +454,19 @@ mod tests {
             watch.state,
             failed("update to generation 2 failed and was rolled back: no image")
         );
+    }
+
+    #[test]
+    fn superseded_update_fails() {
+        let watch = poll(&[(0, &Workload { generation: 3, ..running() })]);
+        assert_eq!(watch.state, failed("generation 2 was superseded by generation 3"));
+    }
+
+    #[test]
+    fn agent_without_rollout_phases_needs_only_the_minimum_uptime() {
+        let workload = Workload { rollout: Rollout::default(), ..running() };
+        let watch = poll(&[(0, &workload), (limits::DEPLOY_MIN_RUNNING_MS, &workload)]);
+        assert_eq!(watch.state, WaitState::Ready("ready"));
     }
 
     #[test]
