@@ -3,7 +3,7 @@
 use crate::api::wire::{self, Reason, Substate};
 use crate::domain::record::{Exit, ExitReason};
 use crate::domain::status::{
-    Pull, PullStage, State, StatusReason, StopCause, UpdateStep, WorkloadStatus,
+    Pull, PullStage, RolloutPhase, State, StatusReason, StopCause, UpdateStep, WorkloadStatus,
 };
 
 /// Splits a state into the API's `state` and `substate`.
@@ -64,6 +64,7 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         Detail::Restarting { exit, .. } => exit_reason(exit).unwrap_or(Reason::Restarting),
         Detail::CrashLoop { restart: Some(_), .. } => Reason::CrashLoopBackOff,
         Detail::CrashLoop { restart: None, .. } => Reason::BackoffLimitExceeded,
+        Detail::Completed if status.rollout.phase == RolloutPhase::RolledBack => Reason::RolledBack,
         Detail::Completed => Reason::Completed,
         Detail::Failed(exit) => exit_reason(exit).unwrap_or(Reason::Error),
         Detail::StopRequested
@@ -129,6 +130,13 @@ mod tests {
             status.pull.failed = pull_failed;
             assert_eq!(reason(&status).to_string(), expected);
         }
+    }
+
+    #[test]
+    fn job_whose_update_failed_is_not_reported_as_completed() {
+        let mut status = WorkloadStatus { reason: StatusReason::Completed, ..new_status() };
+        status.rollout.phase = RolloutPhase::RolledBack;
+        assert_eq!(reason(&status), Reason::RolledBack);
     }
 
     #[test]
