@@ -15,7 +15,8 @@ pub struct Memory {
     pub pss: u64,
     /// Peak resident set size.
     pub peak: u64,
-    /// Address space that counts under strict overcommit: the heap and stacks, whether used or not.
+    /// The process's private writable memory (heap and stacks), whether used or not. The kernel
+    /// counts all of it when overcommit is disabled.
     pub data: u64,
 }
 
@@ -50,8 +51,8 @@ pub fn usage(pid: u32) -> Result<Usage> {
         let thread = entry?.path();
         let name = fs::read_to_string(thread.join("comm"))?.trim().to_owned();
         let status = fs::read_to_string(thread.join("status"))?;
-        // `schedstat` is more precise than `utime` and `stime`, whose 10 ms tick is a third of the
-        // goal for idle CPU time.
+        // Read CPU time from `schedstat`. `utime` and `stime` count in steps of 10 ms, which is too
+        // coarse: one step is a third of the benchmark's goal for idle CPU time.
         let schedule = fs::read_to_string(thread.join("schedstat"))?;
         let cpu: u64 = schedule.split(' ').next().unwrap_or_default().parse()?;
         *total.cpu_ns.entry(name.clone()).or_default() += cpu;

@@ -98,8 +98,8 @@ impl Proxy {
 }
 
 impl Recording {
-    /// Records a new request from the agent and stores its number in `current`, which tracks the
-    /// latest request of the connection.
+    /// Records a new request from the agent in the proxy. Stores the request's sequence number in
+    /// `current`, which identifies the latest request on the same connection.
     fn begin(&self, line: String, current: &AtomicU64) {
         let number = self.last.fetch_add(1, Ordering::SeqCst) + 1;
         current.store(number, Ordering::SeqCst);

@@ -50,8 +50,8 @@ pub fn measure(report: &mut Report, program: &Path) -> Result<()> {
     let inspects = (calls("GET json") - EVENTS as f64).max(0.0);
     report.figure(&name("inspects of running ones"), inspects, "calls", Some(0.0));
     report.figure(&name("starts"), calls("POST start"), "calls", Some(0.0));
-    // Before measuring memory, wait until the agent has sampled resource usage and made one more
-    // pass over the stored workload records.
+    // Before measuring the agent's memory, wait until the agent has sampled the workloads' resource
+    // usage and read its stored workload records once more.
     pause(Duration::from_secs(12));
     report_memory(report, "1000 workloads, after agent restart", &agent)
 }
@@ -66,8 +66,8 @@ fn report_memory(report: &mut Report, what: &str, agent: &Agent) -> Result<()> {
     Ok(())
 }
 
-/// Measures the time from when the fake engine sends an exit event until the API shows the new
-/// state, including the agent's inspect call.
+/// Measures the time from when the fake engine sends a container exit event until the API shows the
+/// workload's new state. This includes the agent's inspect call.
 fn measure_event_latency(
     report: &mut Report,
     engine: &ScriptedEngine,

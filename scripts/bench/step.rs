@@ -128,8 +128,8 @@ struct Cost {
     inspect_result: f64,
     exit: f64,
     compare: f64,
-    /// The lower bound, per workload, for checking all workloads against the engine's container
-    /// list: only looking up the workload's container in a hash map.
+    /// The benchmark's baseline cost per workload: one hash map lookup of the workload's container.
+    /// Checking workloads against the engine's container list cannot be cheaper.
     baseline: f64,
 }
 

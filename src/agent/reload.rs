@@ -27,8 +27,8 @@ fn apply(
     let before = backend.config.lock().clone();
     let mut next = before.clone();
     (next.log_level, next.manifests_dir) = (new.log_level.clone(), new.manifests_dir.clone());
-    // Token files default to the data directory, which cannot change at run time. Ignore a new
-    // default path that only results from a changed `dataDir`.
+    // API token files are in the data directory by default, and a reload cannot move that
+    // directory. If a token file's path changed only because `dataDir` changed, keep the old path.
     let is_reloadable =
         |origin| origin != &Origin::Default || new.data_dir.value == before.data_dir.value;
     if is_reloadable(&new.access.token_file.origin) {

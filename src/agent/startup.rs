@@ -90,14 +90,14 @@ pub fn start(
     context.credentials.set_registries(opened.registries.clone());
     let _liveness = announce_store_in_use(&context.store);
 
-    // The engine detector and the pending migration read the stored workload records, so they are
-    // created before the reconciler takes those records.
+    // Create the engine detector and the pending engine migration first. Both read the stored
+    // workload records, which are then moved into the reconciler.
     let detector = EngineDetector::new(config, &opened, plan.active);
     let migration =
         plan.switch.map(|switch| PendingMigration::new(config, &opened, switch, timing));
     let (reconciler, effects) = create_reconciler(config, timing, plan.active, &mut opened)?;
-    // Publish the stored workloads, and the progress of replaying the journal of unfinished
-    // container operations, to the status cache before the API serves any request.
+    // Fill the status cache before the API serves any request. Clients then see the stored
+    // workloads, and how far the agent is in replaying unfinished container operations.
     let effects =
         effects.into_iter().filter_map(|e| context.status_cache.apply_effect(e)).collect();
     // Workloads loaded from the store at startup do not count toward the deploys metric.
@@ -188,8 +188,8 @@ fn timing() -> Result<Timing, String> {
     Ok(Timing::DEFAULT)
 }
 
-/// Opens a liveness socket that shows other agents on this host that this agent's state store is in
-/// use, so that they leave its containers alone.
+/// Opens a socket whose presence tells other agents on this host that this agent is running. The
+/// other agents then leave this agent's containers alone.
 fn announce_store_in_use(store: &StoreId) -> Option<LivenessSocket> {
     let log_failure = |error: io::Error| {
         log::warn!(

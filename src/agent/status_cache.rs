@@ -125,17 +125,17 @@ impl StatusCache {
         change(&mut self.counters.lock());
     }
 
-    /// Publishes the store's revision, which counts the committed changes to the desired state. The
-    /// revision is set before the change is published, which happens before the API responds. A
-    /// read after the response therefore sees at least this revision.
+    /// Publishes the store's revision, which is the number of committed changes to the desired
+    /// state. The agent sets the revision before it responds to the API request that made the
+    /// change, so the client's next read sees at least this revision.
     pub fn set_revision(&self, revision: u64) {
         self.revision.store(revision, Ordering::Release);
     }
 
     /// Marks the agent as stopping, so that streaming responses end and blocking reads return.
     pub fn begin_shutdown(&self) {
-        // Hold the lock on the state transitions while setting the shutdown flag, so that no reader
-        // is between checking the flag and starting to wait.
+        // Set the shutdown flag while the buffer of state transitions is locked. Otherwise a reader
+        // could check the flag, miss the wake-up, and then start to wait.
         let _ring = self.transitions.lock();
         self.stopping.store(true, Ordering::Release);
         self.transition_added.notify_all();
@@ -158,7 +158,7 @@ impl StatusCache {
         Counters { oldest_entry, ..self.counters.lock().clone() }
     }
 
-    /// Returns the highest sequence number that may have been assigned to a state transition.
+    /// Returns an upper bound on the sequence numbers given to workload state transitions so far.
     pub fn last_transition(&self) -> u64 {
         self.transitions.lock().last
     }
@@ -197,8 +197,9 @@ impl StatusCache {
     /// `wait` for the first.
     pub fn transitions(&self, since: u64, wait: Duration) -> Vec<NumberedTransition> {
         let mut ring = self.transitions.lock();
-        // Check for new state transitions against the newest buffered one instead of the `last`
-        // counter, which is ahead of the buffer after a crash.
+        // To see whether the reader has every workload state transition, compare `since` with the
+        // number of the newest buffered transition. The `last` counter cannot be used, because it
+        // skips ahead after a crash.
         let is_caught_up = ring.items.back().is_none_or(|(number, _)| *number <= since);
         if is_caught_up && !wait.is_zero() && !self.is_stopping() {
             let _ = self.transition_added.wait_for(&mut ring, wait);

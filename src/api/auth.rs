@@ -67,8 +67,8 @@ impl AccessControl {
         Self { hosts, public, state: Mutex::default() }
     }
 
-    /// Replaces all tokens of `role` with `tokens`, and cancels requests whose token is no longer
-    /// valid.
+    /// Replaces all API tokens of the access level `role` with `tokens`, and cancels requests whose
+    /// token is no longer valid.
     pub fn set_tokens(&self, role: Role, tokens: &[String]) {
         let mut state = self.state.lock();
         state.tokens.retain(|(_, known)| *known != role);
@@ -178,8 +178,8 @@ impl AccessControl {
         Ok(Principal { listener, role, token: Some(digest) })
     }
 
-    /// Returns the lowest role that may use `route`. Unlisted routes require the admin role, so a
-    /// new route is protected by default.
+    /// Returns the lowest access level that a client needs for `route`. Routes that are not listed
+    /// require admin access, so a new route is protected by default.
     fn required_role(&self, route: &Route) -> Role {
         use {InventoryRoute::*, Route::*, StreamingRoute::*, UnaryRoute::*};
         match route {
@@ -195,8 +195,8 @@ impl AccessControl {
 }
 
 impl State {
-    /// Returns the role of the token with this hash. Compares every byte of every known token, so
-    /// timing reveals nothing. A token listed as both admin and read-only is read-only.
+    /// Returns the access level of the API token with this hash. Compares every byte of every known
+    /// token, so timing reveals nothing. A token listed as both admin and read-only is read-only.
     fn role_of(&self, digest: &Digest) -> Option<Role> {
         let matching = self.tokens.iter().filter(|(known, _)| known.ct_eq(digest).into());
         matching.map(|(_, role)| *role).min()

@@ -73,7 +73,7 @@ pub fn streaming(
         Threads => debug::threads(context)?,
         Profile { seconds } => debug::profile(context, seconds)?,
     };
-    // A failure to send the API response means that the client is gone and needs none.
+    // Ignore a failure to send the API response, because it means that the client has disconnected.
     let _ = context.connection.send(&reply.into_final_bytes());
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Limits the number of concurrent API requests for each role, so that less privileged clients
-//! cannot starve more privileged ones.
+//! Limits the number of concurrent API requests for each access level (anonymous, read-only,
+//! admin), so that less privileged clients cannot starve more privileged ones.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -24,12 +24,13 @@ struct Quota {
     hint: &'static str,
 }
 
-/// One slot of a concurrency quota, released when dropped.
+/// A permit that counts one API request against a limit on concurrent requests, until the permit is
+/// dropped.
 #[derive(Debug)]
 pub struct Permit(Arc<AtomicUsize>);
 
-/// The concurrency quota permits of one API request. Every thread spawned for the request holds a
-/// reference, so they are released when the last thread exits.
+/// The permits that count one API request against the limits on concurrent requests. All threads of
+/// the request share the permits, which are released when the last of those threads exits.
 pub type Permits = Arc<[Permit]>;
 
 impl Quota {
@@ -49,7 +50,8 @@ impl Drop for Permit {
     }
 }
 
-/// The concurrency quotas of the API. Each permit accounts for one request thread.
+/// The API's limits on concurrent requests, by kind of client and request. Each request needs a
+/// thread, so these also limit the number of threads.
 #[derive(Debug)]
 pub struct Quotas {
     unix_admin: Quota,

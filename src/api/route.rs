@@ -21,7 +21,8 @@ pub enum Route {
     Streaming(StreamingRoute),
 }
 
-/// A route with one prompt, buffered response. Served by a tiny_http worker.
+/// An API route that responds quickly with a single buffered response. Served by a tiny_http worker
+/// thread.
 #[derive(Clone, PartialEq, Debug)]
 pub enum UnaryRoute {
     Live,
@@ -61,8 +62,8 @@ pub enum UnaryRoute {
     Status,
     Version,
     Config,
-    /// Take over containers that are labeled with another store's ID, for one workload or, if
-    /// `None`, for all.
+    /// `bargee adopt`: make the agent manage existing containers that are labeled with another
+    /// store's ID. Applies to the named workload or, if `None`, to all workloads.
     Adopt(Option<String>),
     RotateToken(Role),
     /// An API request that is passed to the reconciler unchanged, such as pausing or resuming

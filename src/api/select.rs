@@ -18,8 +18,8 @@ pub fn find(backend: &dyn StatusReader, name: &str) -> ApiResult<Arc<WorkloadSta
 }
 
 /// Finds the workload that `name` refers to: a UID, `application/name`, `application.name`, a
-/// unique bare name, or a UID prefix. An exact match wins over a prefix. A workload that is being
-/// removed is ignored if a new one has the same `application/name`.
+/// unique bare name, or a UID prefix. An exact match is preferred to a prefix match. A workload
+/// that is being removed is ignored if a new one has the same `application/name`.
 ///
 /// # Errors
 /// Fails if no workload matches, or if several do; the error details then list them.

@@ -23,9 +23,10 @@ pub(crate) struct ApiState {
     pub sessions: Sessions,
 }
 
-/// Held by each API thread while it runs, so that shutdown can wait for the thread. Field order
-/// matters: the shared state is released before the exit is signaled, so the server holds the
-/// last reference once all threads have exited.
+/// A guard that each API thread owns while it runs, so that shutdown can wait for the thread.
+///
+/// `state` must be declared first: it is then dropped before the thread's exit is signaled, which
+/// leaves the server with the last reference to the shared state.
 #[derive(Clone)]
 pub(crate) struct ThreadGuard {
     pub state: Arc<ApiState>,

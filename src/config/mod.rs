@@ -89,7 +89,8 @@ pub struct Config {
     pub engine_sockets: Setting<Vec<PathBuf>>,
     /// The directory that holds the agent's state database.
     pub data_dir: Setting<PathBuf>,
-    /// A directory of manifests that the agent keeps applied for as long as their files exist.
+    /// The manifests directory. The agent deploys each manifest in it, and removes a workload when
+    /// its file is deleted.
     pub manifests_dir: Setting<PathBuf>,
     /// The Unix socket on which the API is served.
     pub api_socket: Setting<PathBuf>,

@@ -158,8 +158,9 @@ impl Source {
         }
     }
 
-    /// Returns the position of this manifest source's workloads within a reconcile pass, lowest
-    /// first. A remote controller would come before the local sources.
+    /// Returns the order in which workloads from this manifest source are reconciled, lowest first.
+    /// Both sources, the API and the manifests directory, have the same priority. A future remote
+    /// controller would come before them.
     pub fn reconcile_order(self) -> u8 {
         match self {
             Self::Local | Self::Directory => 0,

@@ -34,7 +34,8 @@ pub struct Timing {
     pub stats: Millis,
     /// Interval between two sends of the metrics to statsd.
     pub statsd: Millis,
-    /// How long an image pull may make no progress before it is canceled for the first time.
+    /// How long an image pull may make no progress before the agent cancels it, if no earlier
+    /// attempt has stalled.
     pub pull_stall: Millis,
     /// How long an engine migration waits for the old engine when that is unreachable.
     pub old_engine_wait: Millis,
@@ -62,8 +63,9 @@ impl Timing {
         monitor_stall: Millis(limits::MONITOR_STALL_MS),
     };
 
-    /// Returns how long state transitions wait for another commit before they are written alone.
-    /// This is longer than `row_write`, so they usually share a sync with the observed state.
+    /// Returns how long the agent buffers a workload's state transitions before it writes them in a
+    /// commit of their own. This is longer than `row_write`, the interval for writing observed
+    /// state, so that both usually share one disk sync.
     pub const fn transition_write(&self) -> Millis {
         Millis(self.row_write.0 + self.row_write.0 / 5)
     }

@@ -37,8 +37,8 @@ pub trait Exec: Send {
     /// Fails if the process cannot be killed, or the engine cannot report the command's state.
     fn kill(&mut self) -> EngineResult<()>;
 
-    /// Takes the writer for the exec command's stdin and terminal size. Call this only once.
-    /// Returns `None` if the command has neither stdin nor a terminal.
+    /// Returns the handle for writing to the exec command's stdin and resizing its terminal. Call
+    /// this only once. Returns `None` if the command has neither stdin nor a terminal.
     fn take_input(&mut self) -> Option<ExecInput> {
         None
     }

@@ -227,8 +227,8 @@ impl Engine {
     }
 
     /// Sets the resource limits for a container's next start. The start must follow directly, or
-    /// the engine may forget the limits. Does nothing on containerd, where each run is a new
-    /// container that is created with its limits.
+    /// the engine may forget the limits. Does nothing on containerd, where every start creates a
+    /// new container with the current limits.
     ///
     /// Fails like [`Engine::update_resources`] and [`Engine::start`].
     pub fn update_resources_for_next_start(

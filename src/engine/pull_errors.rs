@@ -8,7 +8,8 @@
 use crate::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::image_ref::{host_of, path_of};
 
-/// Substrings of pull error messages and the cause that each indicates. The first match wins.
+/// Substrings of image pull error messages, each with the cause that it indicates. If several
+/// match, the earliest entry is used.
 const PATTERNS: &[(&str, PullErrorReason)] = &[
     ("no space left on device", PullErrorReason::DiskFull),
     ("disk quota exceeded", PullErrorReason::DiskFull),
@@ -48,8 +49,9 @@ const PATTERNS: &[(&str, PullErrorReason)] = &[
     ("EOF", PullErrorReason::Connect),
 ];
 
-/// The start and end of the prefixes that engines put before the cause of a pull error. They only
-/// repeat the image name, which the error already includes.
+/// The prefixes that engines put before the cause of a pull error, each given as the text before
+/// and after the image name. The prefixes add nothing, because bargee's error already names the
+/// image.
 const WRAPPER_PREFIXES: &[(&str, &str)] = &[
     ("failed to pull and unpack image \"", "\": "),
     ("failed to resolve reference \"", "\": "),

@@ -8,8 +8,8 @@ use super::FULL_COMPARE_MS;
 pub const THREAD_STACK_BYTES: usize = if cfg!(debug_assertions) { 1 << 20 } else { 256 << 10 };
 /// Default number of worker threads that run engine operations.
 pub const WORKERS: usize = 4;
-/// Number of worker threads that never signal or remove a container, because such an engine call
-/// can hang for as long as the process it is meant to end.
+/// Number of worker threads that never signal or remove a container. Those engine calls hang if the
+/// container's process cannot be killed, and must not occupy every worker.
 pub const RESERVED_WORKERS: usize = 1;
 /// Maximum number of worker threads that the config may set.
 pub const WORKERS_MAX: usize = 32;
@@ -39,8 +39,9 @@ pub const STATS_INTERVAL_MS: u64 = 10_000;
 /// Number of CPU and memory usage samples between checks that the processes of all running
 /// workloads still exist. A process that is not found is checked again at the next sample.
 pub const SAMPLES_PER_PID_CHECK: u64 = FULL_COMPARE_MS / STATS_INTERVAL_MS;
-/// Number of workloads whose two cgroup files stay open between usage samples. The files of the
-/// others are opened each time, so that a thousand workloads do not exhaust the file descriptors.
+/// Number of workloads whose CPU and memory cgroup files stay open between usage samples. For
+/// further workloads the files are reopened for each sample, so that a thousand workloads do not
+/// exhaust the file descriptors.
 pub const STATS_KEPT_OPEN: usize = 256;
 
 const _: () = assert!(WORKERS > RESERVED_WORKERS && WORKERS <= WORKERS_MAX);

@@ -83,8 +83,8 @@ pub const EVENT_HEARTBEAT_MS: u64 = 15_000;
 /// Number of consecutive attempts to resume reading a container log, while the engine is reachable,
 /// before the stream fails.
 pub const MAX_LOG_READ_ATTEMPTS: u32 = 5;
-/// Number of polls to wait for a container to exit after its log has ended. If it is still running
-/// then, the log is read again.
+/// Number of times that the agent polls for a container's exit after the container's log stream has
+/// ended. If the container is still running after that, the agent resumes reading the log.
 pub const MAX_POLLS_AFTER_LOG_END: u64 = 20;
 /// Number of containers per workload for which a log follower remembers its position.
 pub const MAX_LOG_CURSORS: usize = 8;
@@ -93,7 +93,7 @@ pub const MAX_LOG_LINES_PER_TIMESTAMP: usize = 8_192;
 /// Maximum number of arguments of an exec command, including the program.
 pub const MAX_EXEC_ARGS: usize = 4_096;
 
-/// Number of state transitions kept for `GET /v1/events`.
+/// Number of workload state transitions kept for `GET /v1/events`.
 pub const TRANSITIONS_KEPT: usize = 1_024;
 /// Number of workload state transitions that the store may hold beyond `TRANSITIONS_KEPT`. Old ones
 /// are deleted in batches, because each delete writes a database page.

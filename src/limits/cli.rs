@@ -6,7 +6,8 @@ use super::{ENGINE_WRITE_MS, FAILED_OUTPUT_MS, RETRY_AFTER_S, SILENT_PULL_TIMEOU
 pub const CLI_CONNECT_TIMEOUT_MS: u64 = 5_000;
 /// The CLI's timeout for the agent's complete response to one request.
 pub const CLI_RESPONSE_TIMEOUT_MS: u64 = 60_000;
-/// The CLI's response timeout for requests that involve a call to the container engine.
+/// How long the CLI waits for the agent's response to a request for which the agent must call the
+/// container engine.
 pub const CLI_ENGINE_TIMEOUT_MS: u64 = 2 * ENGINE_WRITE_MS + CLI_RESPONSE_TIMEOUT_MS;
 /// The CLI's timeout for slow image operations: loading an image archive, including stalls during
 /// the upload, and removing many images.
@@ -31,8 +32,9 @@ pub const DEPLOY_POLL_MS: u64 = 400;
 /// How long `deploy --wait` waits for the container output of a failed update before it reports the
 /// failure without it.
 pub const DEPLOY_OUTPUT_MS: u64 = 2 * FAILED_OUTPUT_MS;
-/// Default timeout of `deploy --wait`. Leaves 90 s for the pull, the start and the first health
-/// check of an update, which is then verified for 30 s.
+/// Default timeout of `deploy --wait`. Allows 90 s for the image pull, the container start and the
+/// first health check, plus the 30 s for which the agent watches an updated container before
+/// declaring success.
 pub const DEPLOY_WAIT_MS: u64 = 120_000;
 /// How long a workload must run before `deploy --wait` reports success.
 pub const DEPLOY_MIN_RUNNING_MS: u64 = 5_000;

@@ -11,8 +11,9 @@ pub const ENGINE_WRITE_MS: u64 = 120_000;
 /// An image pull that makes no progress for this long is canceled so that another pull can run, and
 /// is retried later.
 pub const PULL_STALL_MS: u64 = 60_000;
-/// Upper bound for the pull stall timeout, which doubles each time a workload's pull stalls. Docker
-/// reports progress every 512 KiB and containerd every 1 MiB, so a slow connection can look dead.
+/// Upper bound for how long an image pull may go without progress. That timeout doubles each time a
+/// workload's pull stalls, because a slow connection can look dead: Docker reports progress only
+/// every 512 KiB, and containerd every 1 MiB.
 pub const PULL_STALL_MAX_MS: u64 = 4 * PULL_STALL_MS;
 /// An image pull that makes no progress for this long is shown as stalled.
 pub const PULL_STALL_NOTICE_MS: u64 = 20_000;
@@ -55,8 +56,8 @@ pub const MAX_ARCHIVE_METADATA_BYTES: u64 = 1 << 20;
 pub const MAX_VOLUME_SCAN_ENTRIES: usize = 20_000;
 /// Size of one chunk of an image archive that is uploaded to an engine.
 pub const UPLOAD_CHUNK_BYTES: usize = 64 << 10;
-/// Maximum number of idle HTTP connections kept for reuse: one for each worker and each concurrent
-/// start.
+/// Maximum number of idle HTTP connections to the engine that are kept for reuse: one for each
+/// worker thread and each concurrent container start.
 pub const UNIX_HTTP_IDLE: usize = WORKERS + MAX_CONCURRENT_STARTS;
 /// Maximum length of a Unix socket path: the kernel's limit minus the terminating NUL.
 pub const SOCKET_PATH_BYTES: usize = 107;

@@ -1,7 +1,7 @@
 //! Limits and periods of the reconciler and of its journal, which records operations so that they
 //! can be finished after a crash.
 
-/// Interval between full compares, which check every workload against the engine's container list.
+/// Interval at which the reconciler compares every workload with the engine's container list.
 pub const FULL_COMPARE_MS: u64 = 60_000;
 /// Interval for polling the engine while it is unreachable, or while its event stream is down or
 /// unreliable.
@@ -9,8 +9,8 @@ pub const ENGINE_POLL_INTERVAL_MS: u64 = 5_000;
 /// With `engine: auto`, how long to wait for a preferred engine to start before selecting another
 /// one.
 pub const ENGINE_SEARCH_MS: u64 = 60_000;
-/// How long an engine migration waits for an unreachable old engine before it abandons that
-/// engine's containers.
+/// When the agent migrates to another container engine, how long it waits for the old engine to
+/// become reachable before leaving that engine's containers behind.
 pub const OLD_ENGINE_WAIT_MS: u64 = 60_000;
 /// Interval between attempts to remove leftover containers from the old engine after a migration.
 pub const OLD_ENGINE_POLL_INTERVAL_MS: u64 = 60_000;
@@ -21,8 +21,8 @@ pub const OLD_ENGINE_STOP_GRACE_MS: u64 = 10_000;
 pub const ENGINE_SEARCH_CONNECT_MS: u64 = 1_000;
 /// Timeout for one query to a candidate socket while detecting which container engine is running.
 pub const ENGINE_SEARCH_READ_MS: u64 = 3_000;
-/// If a container start by the agent does not appear on the event stream within this time, the
-/// stream is considered unreliable.
+/// After the agent starts a container, the engine's event stream must report the start within this
+/// time. Otherwise the agent considers the stream unreliable.
 pub const START_EVENT_MS: u64 = 5_000;
 /// How long a container must run continuously before its error message and restart backoff are
 /// reset.
@@ -45,8 +45,8 @@ pub const RESTART_MAX_DELAY_MS: u64 = 300_000;
 /// Number of restarts within `CRASH_LOOP_WINDOW_MS` at which a workload is reported as
 /// `STUCK_IN_RESTART`.
 pub const CRASH_LOOP_RESTARTS: usize = 10;
-/// The window in which restarts count toward a crash loop. Running continuously for this long also
-/// ends `STUCK_IN_RESTART`.
+/// The time window in which a container's restarts count toward a crash loop. A container that runs
+/// this long without exiting is no longer reported as `STUCK_IN_RESTART`.
 pub const CRASH_LOOP_WINDOW_MS: u64 = 600_000;
 /// Number of consecutive times that the engine may reject a container as invalid before the agent
 /// stops retrying.
@@ -56,15 +56,15 @@ pub const MAX_ONE_OFF_ATTEMPTS: u32 = 3;
 /// How long a finished `bargee run` job is kept before it is removed automatically, so that a slow
 /// client can still read its output.
 pub const ONE_OFF_RETENTION_MS: u64 = 600_000;
-/// Interval for retrying the automatic removal of a `bargee run` job while another change is being
-/// committed.
+/// Interval for retrying the automatic removal of a finished `bargee run` job, when the removal has
+/// to wait for another change to be written to the database.
 pub const ONE_OFF_REMOVAL_POLL_INTERVAL_MS: u64 = 1_000;
 /// Interval for checking whether a missing host path has appeared.
 pub const HOST_PATH_POLL_INTERVAL_MS: u64 = 5_000;
 /// Interval for inspecting a container that is in a transitional state (removing or stopping).
 pub const TRANSITIONAL_STATE_POLL_INTERVAL_MS: u64 = 5_000;
-/// A container whose removal, started outside bargee, has taken this long is replaced. Its remains
-/// are removed once the engine is able to.
+/// How long the agent waits for a container removal that was started outside bargee before it
+/// creates a replacement. The old container is cleaned up once the engine is able to remove it.
 pub const EXTERNAL_REMOVAL_TIMEOUT_MS: u64 = 60_000;
 /// Interval for resending SIGKILL to a container that is still running.
 pub const KILL_RETRY_MS: u64 = 10_000;
@@ -78,29 +78,32 @@ pub const DRAIN_TIMEOUT_MS: u64 = 180_000;
 /// How long a drain (stopping all workloads) waits for containers to exit after it has timed out
 /// and killed them.
 pub const DRAIN_KILL_MS: u64 = 5_000;
-/// A drain, which stops all workloads, gives up if for this long it cannot record a container stop
-/// in the store or send it to the engine.
+/// While stopping all workloads (a drain), the agent gives up if it is unable for this long to
+/// record a container stop in its database or to send the stop to the engine.
 pub const DRAIN_BLOCKED_MS: u64 = 10_000;
-/// A container exit at most this long before the agent is told to stop counts as part of a system
-/// shutdown.
+/// If a container exited at most this long before the agent was told to stop, the agent attributes
+/// the exit to a system shutdown.
 pub const SHUTDOWN_EXIT_MS: u64 = 5_000;
-/// How long a container start waits to be recorded in the agent's database before it proceeds
-/// anyway, so that stalled flash storage does not delay a restart after a crash.
+/// How long the agent waits for its database to record a container start before starting the
+/// container anyway, so that stalled flash storage does not delay the restart of a crashed
+/// container.
 pub const START_COMMIT_WAIT_MS: u64 = 2_000;
 /// The wall clock counts as having jumped if it drifts from the boot clock by this much.
 pub const CLOCK_JUMP_MS: u64 = 30_000;
-/// When the engine has none of the agent's containers, how long to wait for the original engine to
-/// return, for example because its disk is mounted late.
+/// How long the agent waits before accepting that the container engine was replaced, when the
+/// engine has none of the agent's containers. The original containers may still reappear, for
+/// example if their disk is mounted late.
 pub const ENGINE_REPLACED_MS: u64 = 300_000;
-/// If all containers are missing and there were at least this many, the engine counts as replaced
-/// even if its ID is unchanged. A single container may just have been removed by hand.
+/// Minimum number of containers that must all have vanished for the agent to conclude that the
+/// engine was replaced, although the engine's ID is unchanged. A single container may just have
+/// been removed by hand.
 pub const ENGINE_REPLACED_CONTAINERS: usize = 2;
 /// Default value of `spec.schedule`, the start order.
 pub const DEFAULT_SCHEDULE: u32 = 100;
 /// Maximum number of concurrent container starts. Other engine calls are limited separately.
 pub const MAX_CONCURRENT_STARTS: usize = 4;
-/// How long one hanging container create or inspect delays the workloads that come later in the
-/// start order (`spec.schedule`).
+/// Maximum time that workloads later in the start order (`spec.schedule`) wait for an earlier
+/// workload whose container create or inspect call hangs.
 pub const START_ORDER_WAIT_MS: u64 = 5_000;
 /// Default interval between health probes, the same as in Docker.
 pub const HEALTH_INTERVAL_MS: u64 = 30_000;
@@ -123,8 +126,8 @@ pub const MAX_PROBE_CHUNKS_PER_POLL: u32 = 64;
 /// A health probe that takes this long to start counts as slow, because it delays the probes of
 /// other containers.
 pub const PROBE_SLOW_MS: u64 = 2_000;
-/// After a health probe is slow to start, its container is not probed for this multiple of the
-/// delay. This limits one container to 10% of the probing thread's time.
+/// If a health probe is slow to start, the agent pauses that container's probes for the start delay
+/// multiplied by this factor. This limits one container to 10% of the probing thread's time.
 pub const PROBE_COOLDOWN_FACTOR: u64 = 9;
 /// Default maximum size of one container log file.
 pub const LOG_FILE_BYTES: u64 = 10 << 20;
@@ -139,7 +142,8 @@ pub const REPLAY_ENTRY_MS: u64 = 32_000;
 /// Maximum time that replaying the journal of unfinished operations at startup may block API
 /// changes. After that, changes are accepted anyway.
 pub const REPLAY_TIMEOUT_MS: u64 = 60_000;
-/// Delay before the agent checks once more whether an interrupted create has produced a container.
+/// If the agent was interrupted while creating a container, it checks again after this delay
+/// whether the engine has created the container after all.
 pub const LATE_CREATE_MS: u64 = 20_000;
 /// Maximum number of concurrent engine operations on containers that belong to no workload.
 pub const MAX_ORPHAN_OPERATIONS: usize = 2;
@@ -150,12 +154,12 @@ pub const ORPHAN_GRACE_MS: u64 = 2 * FULL_COMPARE_MS;
 /// Maximum time that a workload stopped for a dependency's update waits before it starts again,
 /// whatever the result of the update.
 pub const DEPENDENTS_WAIT_MS: u64 = 60_000;
-/// The update of a workload waits for a dependent workload with `restart.policy: on-failure` only
-/// while the dependent has run for less than this time. After that, the dependent is treated as a
-/// service and not as a job.
+/// Before updating a workload, the agent waits for dependent jobs (`restart.policy: on-failure`) to
+/// finish. A dependent that has been running for this long is treated as a service instead, and is
+/// not waited for.
 pub const MAX_JOB_RUNTIME_MS: u64 = 10 * 60_000;
-/// Average number of times each workload may be reconciled in one pass before the pass is assumed
-/// to be in an infinite loop.
+/// Limit for detecting an infinite loop in the reconciler: the average number of times that each
+/// workload may be reconciled in one pass over the pending workloads.
 pub const MAX_PASS_ITERATIONS_PER_WORKLOAD: usize = 1_000;
 /// Number of reconciler decisions, such as starting or stopping a container, that may be executed
 /// for one workload in a row before an infinite loop is assumed.

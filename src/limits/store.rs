@@ -25,7 +25,8 @@ pub const DAMAGED_ROWS_KEPT: usize = 1_000;
 /// Size of the file that reserves disk space for the store. The file is deleted when the disk is
 /// full, so that journal entries can still be written.
 pub const STORE_RESERVE_BYTES: u64 = 1 << 20;
-/// Minimum interval between attempts to recreate the disk space reserve file after it was deleted.
+/// Minimum interval between attempts to recreate the file that reserves disk space for the store.
+/// The agent deletes that file when the disk is full.
 pub const STORE_RESERVE_POLL_INTERVAL_MS: u64 = 60_000;
 /// Number of sequence numbers for the operation journal that are reserved in advance each time the
 /// desired state is written to `workloads.json`.

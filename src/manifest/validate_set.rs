@@ -36,7 +36,8 @@ struct PortClaim<'a> {
     owner: Option<Rc<WorkloadKey>>,
 }
 
-/// Lookup key for host port conflicts: a port number and protocol within one address scope.
+/// Lookup key for detecting host port conflicts: a port number, a protocol, and a set of host
+/// addresses.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct PortKey {
     port: u16,
@@ -55,10 +56,11 @@ enum AddressScope {
     Family(bool),
     /// A port bound to all addresses of both IP families.
     All,
-    /// Index entry for every published port that is bound to any address of one IP family. `true`
-    /// means IPv6.
+    /// A key in the index that detects host port conflicts. Lists every published port that is
+    /// bound to some address of one IP family. `true` means IPv6.
     AnyInFamily(bool),
-    /// Index entry for every published port, whatever host address it is bound to.
+    /// A key in the index that detects host port conflicts. Lists every published port, whatever
+    /// host address it is bound to.
     Any,
 }
 
@@ -132,8 +134,9 @@ impl<'a> ParseContext<'a> {
     }
 }
 
-/// Returns two lists of address scopes for a host port bound to `ip`: those under which to index
-/// the port, and those in which an already indexed port conflicts with it.
+/// Returns the keys for detecting conflicts with a host port bound to `ip`. The first list has the
+/// address sets under which to record the port. The second has the address sets to search for
+/// conflicting ports.
 fn scopes(ip: Option<IpAddr>) -> (Vec<AddressScope>, Vec<AddressScope>) {
     use AddressScope::{All, Any, AnyInFamily, Family, One};
     let Some(ip) = ip else {

@@ -33,7 +33,7 @@ pub struct DirectoryWatch {
 /// The reason why [`DirectoryWatch::wait`] returned.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WakeReason {
-    /// The directory watch was asked to stop: the write end of its stop pipe was closed.
+    /// The directory watch was asked to stop: another thread dropped its stop handle.
     Stopped,
     /// The deadline passed without any change in the watched directory.
     TimedOut,
@@ -102,8 +102,8 @@ impl DirectoryWatch {
 
     fn watch_for(&mut self, directory: &File, flags: AddWatchFlags) {
         let Some(inotify) = &self.inotify else { return };
-        // Watch through the open descriptor, so that the watch is on this directory even if its
-        // path has since been moved or replaced.
+        // Add the inotify watch through the directory's open descriptor, so that the right
+        // directory is watched even if its path has since been moved or replaced.
         let path = format!("/proc/self/fd/{}", directory.as_raw_fd());
         let flags = flags | AddWatchFlags::IN_DELETE_SELF | AddWatchFlags::IN_MOVE_SELF;
         let watched = inotify.add_watch(path.as_str(), flags).ok();

@@ -96,8 +96,8 @@ pub(crate) fn stack_of(id: i32) -> Option<Vec<usize>> {
     let deadline_ms = clock::boot_ms() + CAPTURE_TIMEOUT_MS;
     while TARGET_THREAD.load(Ordering::Acquire) != IDLE {
         if sent != 0 || clock::boot_ms() >= deadline_ms {
-            // Withdraw the request for the thread's stack trace. If its signal handler is already
-            // running, the handler resets `TARGET_THREAD` itself when it finishes.
+            // Withdraw the request for the target thread's stack trace. If that thread's signal
+            // handler is already running, the handler clears the request itself when it finishes.
             let _ = TARGET_THREAD.compare_exchange(id, IDLE, Ordering::AcqRel, Ordering::Acquire);
             return None;
         }

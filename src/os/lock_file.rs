@@ -46,10 +46,10 @@ pub enum LockError {
 impl LockFile {
     /// Locks `file` and writes this process's PID and `command` into it. If the file is already
     /// locked, retries briefly, because a killed process keeps its lock until the kernel has
-    /// finished cleaning it up.
+    /// finished cleaning up that process.
     ///
     /// # Errors
-    /// Returns [`LockError::Held`] with the holder if the file stays locked, and
+    /// Returns [`LockError::Held`], which names the other process, if the file stays locked, and
     /// [`LockError::File`] for I/O errors.
     pub fn acquire(file: &Path, command: &str) -> Result<Self, LockError> {
         let failed = |source| LockError::File { file: file.to_owned(), source };
@@ -124,8 +124,8 @@ mod tests {
         let first = LockFile::acquire(&path, "killed").unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                // Hold the lock for one retry interval, so that the second attempt to acquire it
-                // has to wait.
+                // Keep the lock file locked for one retry interval, so that the test's second
+                // `LockFile::acquire` call has to retry.
                 let _ = poll(&mut [], PollTimeout::from(LOCK_PAUSE_MS));
                 drop(first);
             });

@@ -1,5 +1,5 @@
-//! Identifies the file system that an open directory is on. It uses the mount source, because
-//! device numbers can change between boots.
+//! Identifies the file system of an open directory by its mount source, such as `/dev/sda1`,
+//! because device numbers can change between boots.
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;

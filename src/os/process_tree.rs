@@ -38,8 +38,8 @@ fn session_of(proc: &Path, pid: u32) -> u32 {
         Some((fields.next()?.parse().ok()?, fields.nth(1)?.parse().ok()?))
     };
     let Some((parent, session)) = fields(pid) else { return pid };
-    // If the process to kill shares its Unix session with its parent, the session was not created
-    // for it and must not be killed as a whole.
+    // If the process to kill shares its Unix session with its parent, the session contains
+    // unrelated processes, so do not kill the whole session.
     let is_own = session != 0 && fields(parent).is_none_or(|(_, other)| other != session);
     if is_own { session } else { pid }
 }
@@ -89,8 +89,9 @@ pub fn kill_session(pid: u32) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a killed process to exit"))
 }
 
-/// Chooses the signal, if any, to send to `process` in the given polling `round` of killing a
-/// session. `is_unchanged` is true if the process was in the same state in the previous round.
+/// Chooses the signal, if any, to send to `process` while its Unix session is being killed. `round`
+/// counts the scans of `/proc` so far, and `is_unchanged` is true if the process had the same state
+/// in the previous scan.
 fn next_signal(
     process: &Member,
     members: &[Member],
@@ -98,10 +99,10 @@ fn next_signal(
     round: u32,
 ) -> Option<Signal> {
     let mut children = members.iter().filter(|other| other.parent == process.pid);
-    // While a session is being killed, a parent process is spared for a limited number of polling
-    // rounds so that it can reap its children. It gets longer for a zombie child, which it reaps as
-    // soon as it is scheduled, than for a live child, which a parent that forks in a loop always
-    // has.
+    // Delay killing a parent process for a limited number of polls, so that it can reap its
+    // children. The limit is higher if a child is a zombie, because the parent will reap that child
+    // as soon as it is scheduled. The limit is lower for live children, because a parent that forks
+    // in a loop always has one.
     let is_spared = children.any(|child| {
         let is_zombie = child.state == ProcessState::Zombie;
         round < if is_zombie { MAX_SESSION_KILL_POLLS / 4 } else { SESSION_REAP_POLLS }

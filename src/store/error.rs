@@ -53,9 +53,9 @@ pub enum StoreError {
     /// unreadable. Nothing was written.
     #[error("journal entry {} {problem}", seq.0)]
     Entry { seq: Seq, problem: EntryProblem },
-    /// The disk failed during the commit, and the database could not be read back to see whether
-    /// the commit took effect. The caller must assume that both the journal entries it appended and
-    /// those it resolved still exist.
+    /// The disk failed during a commit, and the store could not read the database to see whether
+    /// the commit took effect. The caller must assume that every journal entry that the commit
+    /// added or deleted may exist.
     #[error("outcome of a commit to {} is not known: {cause}", file.display())]
     Unknown {
         file: PathBuf,

@@ -31,15 +31,17 @@ pub(super) struct EventBuffer {
     /// The upper bound on the sequence numbers of workload state transitions, as stored in the
     /// database.
     high_water_mark: u64,
-    /// Set after writing workload state transitions failed. They are then left out of database
-    /// commits, so that the commits' own data takes priority.
+    /// True after a failure to write workload state transitions. The store then stops adding
+    /// transitions to other database commits, so that they cannot make those commits fail.
     is_suspended: bool,
 }
 
 impl Store {
     /// Loads the stored workload state transitions, oldest first, and the sequence number after
-    /// which to continue. No API client has ever seen a higher number, because numbers are reserved
-    /// in blocks. This call reserves the next block, which costs one disk sync.
+    /// which numbering continues.
+    ///
+    /// The store reserves sequence numbers in blocks before using them, so no number that an API
+    /// client has seen is reused. This call reserves the next block, which costs one disk sync.
     pub fn load_events(&mut self) -> (Vec<NumberedTransition>, u64) {
         let Some(connection) = &self.connection else { return (Vec::new(), 0) };
         let kept = read(connection).unwrap_or_default();
@@ -76,9 +78,9 @@ impl Store {
     pub fn flush_events(&mut self, is_final: bool) {
         let Some(connection) = &mut self.connection else { return };
         if !self.reserve.exists() {
-            // The disk is nearly full, so drop the queued state transitions and leave the space for
-            // the operation journal. Updating the stored bound on their sequence numbers needs no
-            // extra space.
+            // The disk is nearly full, so drop the queued workload state transitions and leave the
+            // space for the journal of in-flight operations. The highest reserved sequence number
+            // is still updated, which needs no extra space.
             self.events.pending.clear();
         }
         let mark = if is_final { self.events.last } else { self.events.next_mark() };
@@ -91,8 +93,9 @@ impl Store {
 }
 
 impl EventBuffer {
-    /// Writes the queued workload state transitions as part of another commit's transaction.
-    /// Returns the new upper bound on their sequence numbers if they were written.
+    /// Adds the queued workload state transitions to a database transaction that is already open
+    /// for other changes. If they were written, returns the highest sequence number now reserved
+    /// for transitions.
     pub(super) fn write_with_commit(
         &self,
         connection: &Connection,
@@ -103,16 +106,17 @@ impl EventBuffer {
         let mark = self.next_mark();
         match self.write(connection, mark) {
             Ok(()) => Ok(Some(mark)),
-            // Writing the state transitions failed and SQLite rolled back the whole transaction, so
-            // the commit that shares it must fail too.
+            // Writing the workload state transitions failed and SQLite rolled back the whole
+            // transaction, so the other writes in that transaction must be reported as failed too.
             Err(error) if connection.is_autocommit() => Err(error),
             Err(_) => Ok(None),
         }
     }
 
-    /// Records the outcome of writing the queued workload state transitions: `Some` with the stored
-    /// upper bound on their sequence numbers, or `None` on failure. After a failure they are left
-    /// out of commits until a separate flush succeeds.
+    /// Records whether the queued workload state transitions were written to the database. `mark`
+    /// is the highest reserved sequence number that was stored, or `None` if the write failed.
+    /// After a failure, the store stops adding transitions to other commits until a separate write
+    /// of them succeeds.
     pub(super) fn on_write_finished(&mut self, mark: Option<u64>) {
         self.is_suspended = mark.is_none();
         if let Some(mark) = mark {

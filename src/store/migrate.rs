@@ -16,9 +16,9 @@ pub const APPLICATION_ID: i64 = 0x6272_6765;
 /// one. Older agents treat a workload that they cannot parse as lost, so the version bump makes
 /// them reject the whole database instead.
 const STEPS: &[&str] = &[
-    // Workload rows are looked up by UID and replaced as a whole. The table has a rowid because the
-    // bodies are too large for an index B-tree, and because it identifies a row whose UID is
-    // corrupt.
+    // Workload rows are looked up by UID and replaced as a whole. The table keeps SQLite's rowid
+    // for two reasons: the rows are too large for a `WITHOUT ROWID` table, and the rowid identifies
+    // a row whose UID is corrupt.
     "CREATE TABLE workloads (
          id INTEGER PRIMARY KEY,
          uid TEXT NOT NULL UNIQUE,
@@ -56,8 +56,8 @@ const STEPS: &[&str] = &[
     // Schema version 5: manifests gained security and device access settings, and workload rows
     // gained digests of secret values.
     "",
-    // Schema version 6: workload rows gained a flag for container exits possibly caused by a system
-    // shutdown, and the image of a container when it differs from the spec.
+    // Schema version 6 added two things to workload rows: a flag for container exits possibly
+    // caused by a system shutdown, and the container's image if that differs from the spec.
     "",
     // Schema version 7: the `meta` table gained image registries, which an older agent would omit
     // from `workloads.json`.

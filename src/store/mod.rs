@@ -72,15 +72,15 @@ pub struct OpenedStore {
     pub records: Vec<WorkloadRecord>,
     /// The store's ID, used in container labels.
     pub store_id: StoreId,
-    /// Whether the store has a record of every container that the agent created with it. False for
-    /// a new store, or after data loss, until the reconciler marks it complete.
+    /// Whether the store has a record of every container that carries this store's ID. False for a
+    /// new store and after data loss, until the reconciler sets the flag again.
     pub is_complete: bool,
     /// ID of the engine that holds the containers, if known.
     pub engine: Option<EngineId>,
     /// The kind of container engine (Docker, Podman or containerd) that the agent last reached, if
     /// known.
     pub engine_kind: Option<EngineKind>,
-    /// The persisted state of a deliberate migration to another engine.
+    /// The stored progress of a migration to another container engine.
     pub migration: EngineMigration,
     /// Journal entries of the operations that were in flight when the previous agent process
     /// exited, in sequence order.
@@ -174,8 +174,8 @@ impl Store {
         Ok(damaged.into_iter().collect())
     }
 
-    /// Reserves in `workloads.json` the sequence numbers of the journal entries that the commits in
-    /// `group` append, so that a rebuilt database never reuses them.
+    /// Records in `workloads.json` that the sequence numbers of the new journal entries in `group`
+    /// are in use, so that a database rebuilt from that file never reuses them.
     fn reserve_seqs(&mut self, group: &[Commit]) {
         if let Some(seq) = journal::highest_appended_seq(group)
             && self.snapshot.needs_seq_reservation(seq)
@@ -188,8 +188,8 @@ impl Store {
         match (self.transact(group), group) {
             (Ok(()), _) => group.iter().map(|_| Ok(())).collect(),
             (Err(error), [commit]) => vec![self.retry_with_reserve(commit, error)],
-            // The transaction's outcome is unknown, so do not retry its commits individually: they
-            // may already be in the database.
+            // The outcome of the SQLite transaction is unknown, so do not retry the batched changes
+            // one by one: they may already be in the database.
             (Err(StoreError::Unknown { file, cause }), _) => {
                 let same = || StoreError::Unknown { file: file.clone(), cause: cause.clone() };
                 group.iter().map(|_| Err(same())).collect()
@@ -256,9 +256,11 @@ impl Store {
         }
     }
 
-    /// Runs one transaction that undoes earlier writes whose outcome is unknown, then writes all
-    /// commits of `group` and the changed counters. If queued workload state transitions were
-    /// written too, returns the new upper bound on their sequence numbers.
+    /// Writes the batch of changes in `group`, and the store's counters, in one SQLite transaction.
+    /// First undoes earlier failed writes that may have reached the disk anyway.
+    ///
+    /// If queued workload state transitions were written too, returns the highest sequence number
+    /// now reserved for transitions.
     fn write_group(
         &self,
         connection: &mut Connection,
@@ -315,10 +317,10 @@ impl Store {
         let connection = if is_unwritten {
             connection
         } else {
-            // Reconnect to SQLite before checking whether the failed commit took effect, because it
-            // may be in the write-ahead log but not in this connection's index of the log. Closing
-            // checkpoints the indexed frames and deletes the log. If that fails too, the new
-            // connection recovers the log as it would after a power cut.
+            // Reconnect to SQLite before checking whether the failed commit took effect. The commit
+            // may be in the write-ahead log although the old connection cannot see it. Closing the
+            // connection copies the commits that it can see into the database and deletes the log.
+            // If that fails too, the new connection recovers the log as after a power cut.
             drop(connection);
             database::connect(&self.files.database)?
         };

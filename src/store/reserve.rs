@@ -32,8 +32,8 @@ impl ReserveFile {
         !self.exists && !self.was_released
     }
 
-    /// Returns true if the file that reserves disk space exists. If it does not, the remaining
-    /// space should be left for the operation journal.
+    /// Returns true if the file that reserves disk space exists. If the file is missing, any free
+    /// disk space should be kept for the journal of unfinished operations.
     pub fn exists(&self) -> bool {
         self.exists
     }

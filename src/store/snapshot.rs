@@ -35,8 +35,9 @@ pub struct Snapshot {
     pub id: RandomId,
     /// Number of changes to the desired state so far.
     pub revision: u64,
-    /// Upper bound on the journal sequence numbers in use. It is reserved ahead of the actual
-    /// number, so `workloads.json` need not be rewritten for every journal entry.
+    /// An upper bound on the sequence numbers of journal entries. The store sets the bound well
+    /// above the latest number, so that `workloads.json` need not be rewritten for every journal
+    /// entry.
     pub last_seq: u64,
     pub registries: Arc<Registries>,
     /// The desired state of each workload.
@@ -99,9 +100,9 @@ impl Snapshot {
         Self { id, revision, last_seq: 0, registries: Arc::default(), entries: entries.collect() }
     }
 
-    /// Returns true if `workloads.json` should be rewritten to reserve another block of journal
-    /// sequence numbers before `last_seq` is used. Triggers when half a block is left, so a few
-    /// failed writes do no harm.
+    /// Returns true if the upper bound on journal sequence numbers in `workloads.json` should be
+    /// raised before `last_seq` is used. The bound is raised once fewer than `SEQ_BLOCK / 2`
+    /// numbers remain, so that a few failed writes of the file do no harm.
     pub fn needs_seq_reservation(&self, last_seq: u64) -> bool {
         self.last_seq < last_seq.saturating_add(SEQ_BLOCK / 2)
     }
@@ -112,9 +113,10 @@ impl Snapshot {
         commit.writes.iter().any(|write| match write {
             Write::Insert(_) => commit.changes_desired_state,
             Write::Update(record) => commit.changes_desired_state && self.is_updated_by(record),
-            // Finishing a workload's removal does not change the desired state, and
-            // `workloads.json` may keep listing it as `deleted`. Any other deletion must reach that
-            // file, or a database repair would bring the workload back.
+            // Deleting the row of a workload that `workloads.json` already lists as `deleted` needs
+            // no rewrite of that file, unless the commit changes the desired state. Any other row
+            // deletion needs a rewrite, or a database repair would restore the workload from the
+            // file.
             Write::Delete(uid) => self
                 .entries
                 .get(uid)
@@ -144,8 +146,9 @@ impl Snapshot {
         old.is_some_and(|old| *old != Entry::from_record(record))
     }
 
-    /// Atomically replaces `workloads.json`, reserving the journal sequence numbers up to
-    /// `last_seq` and a block beyond. On error, the old file remains in place.
+    /// Atomically replaces `workloads.json`. If `last_seq` is close to the file's upper bound on
+    /// journal sequence numbers, raises the bound to `last_seq + SEQ_BLOCK`. On error, the old file
+    /// remains in place.
     pub fn write(&mut self, file: &Path, last_seq: u64) -> io::Result<()> {
         let before = self.last_seq;
         if self.needs_seq_reservation(last_seq) {

@@ -16,7 +16,8 @@ pub struct UncertainWrites {
     /// Workloads whose rows may exist although the insert was reported as failed.
     inserted: BTreeSet<Uid>,
     appended_entries: BTreeSet<Seq>,
-    /// Workloads whose rows may hold a generation that the agent never accepted.
+    /// Workloads whose database rows may contain an update that the store reported as failed, and
+    /// so a generation that the agent never accepted.
     updated: BTreeSet<Uid>,
     /// Workloads whose rows were modified or deleted by something other than the agent.
     pub damaged: BTreeSet<Uid>,
@@ -62,8 +63,8 @@ impl UncertainWrites {
         self.updated.contains(uid)
     }
 
-    /// Stops tracking the possibly incorrect database rows that the successful commit of `group`
-    /// has undone or overwritten.
+    /// Called after `group` was committed. Forgets the leftover writes of earlier commits with an
+    /// unknown outcome, if this commit has undone or overwritten them.
     pub fn on_committed(&mut self, group: &[Commit]) {
         self.inserted.clear();
         self.appended_entries.clear();

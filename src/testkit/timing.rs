@@ -43,7 +43,7 @@ fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 13] {
     ]
 }
 
-/// Encodes `timing` as `stable=30s,full_compare=60s,...`.
+/// Encodes the agent's intervals and timeouts as a comma-separated list of `name=duration` pairs.
 pub fn encode(mut timing: Timing) -> String {
     periods(&mut timing).map(|(name, period)| format!("{name}={period}")).join(",")
 }

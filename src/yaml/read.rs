@@ -43,7 +43,8 @@ struct Anchored {
 struct OpenCollection {
     line: usize,
     anchor: usize,
-    /// The size of the YAML read before this sequence or mapping started, with aliases expanded.
+    /// The number of nodes and bytes that had been read from the YAML file when this sequence or
+    /// mapping began, with aliases expanded.
     size_before: ExpandedSize,
     /// The nesting depth of this YAML sequence or mapping so far, counting itself.
     depth: usize,

@@ -71,7 +71,7 @@ struct CommitQueue {
     waiting_operations: BTreeMap<CommitId, Vec<Operation>>,
 }
 
-/// The engine calls that wait for, or occupy, the agent's worker threads.
+/// The engine calls that are queued for, or running on, the agent's worker threads.
 #[derive(Default)]
 struct WorkerQueues {
     jobs: VecDeque<Job>,
@@ -133,8 +133,9 @@ impl World {
         self.schedule_after(latency, SimEvent::ScanDirectory(agent_id));
     }
 
-    /// Kills the agent. Its pending events are discarded, but mutating engine calls that it has
-    /// already sent still run. `durable` says whether a commit in progress reaches the store.
+    /// Kills the simulated agent and discards its pending events. The engine still executes the
+    /// state-changing calls that the agent has already sent. `durable` says whether a commit in
+    /// progress reaches the store.
     pub fn kill_agent(&mut self, durable: bool) {
         self.forget_unwritten_runs();
         let Some(agent) = self.agent.take() else { return };
@@ -190,7 +191,7 @@ impl World {
         self.kill_agent(false);
     }
 
-    /// Shuts down the simulated agent with a drain, which stops all its workloads first.
+    /// Makes the simulated agent stop all its workloads and then shut down.
     pub fn drain_agent(&mut self) {
         let Some(agent) = &mut self.agent else { return };
         agent.draining = true;
@@ -201,8 +202,8 @@ impl World {
         let deadline = self.now + max_ms;
         self.step_reconciler(Event::Drain(None));
         if let Some(agent) = self.agent.as_mut().filter(|agent| agent.drained) {
-            // Stopping the workloads for the shutdown finished immediately: either there was
-            // nothing to stop, or reconciliation is paused and no workloads are stopped.
+            // The agent had no workloads to stop before shutting down: either none was running, or
+            // reconciliation is paused, in which case the agent leaves them running.
             agent.draining = false;
         }
         while self.is_draining(agent_id) && self.now < deadline && self.violation.is_none() {
@@ -257,8 +258,8 @@ impl World {
         self.step_reconciler(Event::Request(request_id, request));
     }
 
-    /// Acknowledges, as an operator would, the node conditions that block reconciliation: suspended
-    /// syncing of the manifests directory, and a replaced engine.
+    /// Confirms, as an operator would, the two node conditions that block reconciliation: the agent
+    /// has stopped syncing the manifests directory, or has found that the engine was replaced.
     pub fn confirm_conditions(&mut self) {
         for condition in [ConditionType::ManifestSyncSuspended, ConditionType::EngineReplaced] {
             self.send_request(Request::Confirm(Some(condition)));

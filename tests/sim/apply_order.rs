@@ -21,8 +21,8 @@ const ENGINES: [EngineProfile; 3] =
 const CONVERGENCE_MS: u64 = 2 * limits::MAX_JOB_RUNTIME_MS;
 
 /// Generates one version of all workloads, each of which may depend on earlier ones. Only
-/// dependency conditions that stay true once met are used, because whether a dependent starts while
-/// a job is still running would depend on the apply order.
+/// dependency conditions that stay true once met are used. With a temporary condition, such as a
+/// job being running, the result would depend on the apply order.
 fn generate_workloads(random: &mut Random, version: u8) -> Vec<TestWorkload> {
     let mut workloads: Vec<TestWorkload> = Vec::new();
     for key in 0..API_KEYS {

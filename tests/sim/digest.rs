@@ -158,7 +158,8 @@ fn operations_match_the_pinned_digests() {
 
 #[test]
 fn changed_behavior_changes_the_digest() {
-    // The first planted bug changes engine operations, and the second changes store writes.
+    // The digest must reflect both kinds of output: one of these deliberate bugs changes the
+    // agent's engine operations, and the other changes its store writes.
     for fault in [PlantedBug::RemovesOldFirst, PlantedBug::LosesDesiredState] {
         let changes =
             |seed| digest_line(seed, Some(Mutation::new(fault))) != digest_line(seed, None);

@@ -240,7 +240,7 @@ impl World {
         })
     }
 
-    /// Ends the container's current run with this exit code.
+    /// Makes the running container exit with this code.
     pub fn end_current_run(&mut self, id: &ContainerId, code: i32, cause: ExitCause) {
         if let Some(run) = self.engine.runs.get(id).copied() {
             self.end_run(id, run.number, code, cause);
@@ -256,8 +256,9 @@ impl World {
             ExternalChange::RemoveContainer => {
                 if let Some(id) = self.nth_container(n, ours) {
                     self.end_current_run(&id, 137, ExitCause::External);
-                    // If the removed container's workload is gone from the store too, nothing tells
-                    // the agent about the container's network, so it may leak.
+                    // If a container is removed outside the agent and its workload is no longer in
+                    // the store, the agent cannot find the container's network, so the network may
+                    // leak.
                     let owner = self.engine.owners.get(&id);
                     let known =
                         owner.is_some_and(|uid| self.store.durable.records.contains_key(uid));

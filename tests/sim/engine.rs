@@ -40,7 +40,7 @@ pub struct Engine {
     pub up: bool,
     /// The agent's event stream, if one is open.
     pub stream: Option<Stream>,
-    /// The latest run of each container.
+    /// The history of each container since its last start.
     pub runs: BTreeMap<ContainerId, Run>,
     /// The workload of each container that has ever run, including removed containers.
     pub owners: BTreeMap<ContainerId, Uid>,
@@ -65,31 +65,32 @@ pub struct Stream {
     pub last_delivery_at: u64,
 }
 
-/// One run of a container, from start to exit. Times are in simulated milliseconds.
+/// One execution of a container, from start to exit. Times are in simulated milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Run {
     pub number: u32,
     pub started_at: u64,
     /// Since when the container has been running and, if it has a health check, healthy.
     pub healthy_since: Option<u64>,
-    /// When the container, in this run or the previous one, last stopped being healthy, by failing
-    /// its health check or exiting.
+    /// When the container last stopped being healthy, by failing its health check or exiting. This
+    /// may be before its last start.
     pub healthy_until: Option<u64>,
     /// True if the container was started by an engine call whose result the agent was still waiting
     /// for. False for external starts, and for calls executed after the agent gave up on them.
     pub started_by_agent: bool,
-    /// True if the container is known to be stable: it succeeded as a job, or an earlier run lasted
-    /// long enough.
+    /// True if the container is known to be stable: it completed successfully as a job, or once
+    /// stayed up long enough.
     pub stable: bool,
-    /// True if the container was paused externally during this run. Paused time does not count
-    /// toward the running time after which a container is considered stable.
+    /// True if the container was paused outside the agent since its last start. Paused time does
+    /// not count toward the running time after which a container is considered stable.
     pub was_paused: bool,
-    /// Since when the agent's workload status has shown this run of the container as running.
+    /// When the agent first reported the container as running after its last start.
     pub published_at: Option<u64>,
-    /// When the agent requested that the container stop, unless it has reported this run as running
-    /// since then.
+    /// When the agent asked the engine to stop the container. Cleared if the agent reports the
+    /// container as running again.
     pub stop_requested_at: Option<u64>,
-    /// The cause, time and code of the container's exit, if this run has ended.
+    /// The cause, time and code of the container's exit, or `None` if it has not exited since its
+    /// last start.
     pub exit: Option<(ExitCause, u64, i32)>,
     /// True if the container's process is gone but the agent cannot know that yet, because the
     /// engine still reports it as running.
@@ -97,7 +98,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// Returns true if this run of the container, before it was stopped, was both healthy and
+    /// Returns true if, between its last start and its stop, the container was both healthy and
     /// reported as running by the agent for long enough to count as stable.
     pub fn was_observed_stable(&self, now: u64) -> bool {
         let end = self.stop_requested_at.or(self.exit.map(|(_, at, _)| at)).unwrap_or(now);
@@ -108,17 +109,17 @@ impl Run {
         observed_since.is_some_and(|since| end.saturating_sub(since) >= limits::MIN_STABLE_MS)
     }
 
-    /// Returns true if this run of the container was healthy, or reported as running by the agent,
-    /// for long enough to count as stable. The agent may never learn of a failed health check that
-    /// was brief or whose event was lost.
+    /// Returns true if, since its last start, the container was healthy or reported as running by
+    /// the agent for long enough to count as stable. The agent's report is enough because the agent
+    /// may miss a failed health check that was brief or whose event was lost.
     fn may_have_been_stable(&self, now: u64) -> bool {
         let end = self.exit.filter(|_| !self.exit_undetected).map_or(now, |(_, at, _)| at);
         let since = [self.healthy_since, self.published_at].into_iter().flatten().min();
         since.is_some_and(|since| end.saturating_sub(since) >= limits::MIN_STABLE_MS)
     }
 
-    /// Returns true if the agent may consider the container stable, because a run lasted long
-    /// enough or succeeded.
+    /// Returns true if the agent may consider the container stable, because it once stayed up long
+    /// enough or completed successfully.
     pub fn is_stable_at(&self, now: u64) -> bool {
         self.stable || self.may_have_been_stable(now)
     }
@@ -196,8 +197,8 @@ impl World {
                     latency,
                     Event::OperationDone(id, Err(injected_error(kind))),
                 );
-                // The agent has already received an error for this engine call, so executing it
-                // later would have no effect if it is read-only.
+                // The agent has already received an error for this engine call. Executing the call
+                // late matters only if it changes the engine's state, so skip read-only calls.
                 if !is_read_only(&op) {
                     let call = Call { op, waiter: None, error_override: None };
                     self.schedule_after(latency + ms, SimEvent::Call(call));
@@ -489,7 +490,8 @@ impl World {
         Some(status.manifest.spec.restart.policy)
     }
 
-    /// Ends run `number` of a container with this exit code, unless it has already ended.
+    /// Makes the container exit with this code. Does nothing if the container has exited or
+    /// restarted since its start with this `number`.
     pub fn end_run(&mut self, id: &ContainerId, number: u32, code: i32, cause: ExitCause) {
         let is_job = self.restart_policy_of(id) != Some(RestartPolicy::Always);
         let Some(run) = self.engine.runs.get_mut(id).filter(|run| run.number == number) else {
@@ -530,8 +532,8 @@ impl World {
         if lost.is_empty() {
             return;
         }
-        // Report the lost process under the PID that the agent knows. That PID may belong to an
-        // earlier run of the container, but that process is gone too.
+        // Report the container's vanished process under the PID that the agent knows. That PID may
+        // date from before the container's last restart, but the older process is gone too.
         let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
         let running = statuses.flat_map(|status| status.processes());
         let gone = running.filter(|(id, _)| lost.contains(*id));
@@ -564,8 +566,8 @@ impl World {
         let forced_stop_ms = self.engine.model.behavior.reports_stopping.then_some(FORCED_STOP_MS);
         if let Some(ms) = exit_delay_ms.or(forced_stop_ms) {
             let code = if signal == "SIGKILL" || exit_delay_ms.is_none() { 137 } else { 143 };
-            // A SIGKILL that an operator requested is not recorded as the agent's own stop, so it
-            // counts like a crash of the process.
+            // When an operator asks the agent to send SIGKILL, the agent does not record that as a
+            // deliberate stop, so the exit counts as a crash of the container.
             let records = &self.store.durable.records;
             let recorded = records.values().any(|record| {
                 record.requests.stop.as_ref().is_some_and(|stop| stop.container == *id)
@@ -643,9 +645,10 @@ impl World {
     pub fn end_all_runs(&mut self, code: i32, cause: ExitCause) {
         let records = &self.store.durable.records;
         for (id, run) in self.engine.runs.iter_mut().filter(|(_, run)| run.exit.is_none()) {
-            // Attribute a container's exit to a reboot only if the agent can recognize the reboot.
-            // If no workload record has both this container and a boot ID, the agent cannot tell in
-            // which boot it ran. And a container that was started externally was not meant to run.
+            // Expect the agent to blame a container's exit on a reboot only if two conditions are
+            // met. A stored workload record must have both the container and a boot ID, or the
+            // agent cannot detect the reboot. And the agent must have started the container itself,
+            // or the container was not meant to run.
             let records_container = |record: &WorkloadRecord| {
                 let current = record.current.as_ref().and_then(|c| c.id.as_ref());
                 record.runs.boot.is_some() && current == Some(id)

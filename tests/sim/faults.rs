@@ -11,8 +11,9 @@ pub struct Faults {
     /// Pending faults of engine calls, each with the call kind and the number of such calls to let
     /// pass first.
     call_faults: Vec<(CallKind, u8, CallFault)>,
-    /// The planned crash of the agent: the number of engine calls and store commits until it,
-    /// whether it happens before or after the last of them, and the restart delay in milliseconds.
+    /// The planned crash of the agent: the number of engine calls and store commits until the
+    /// crash, whether the agent dies before or after sending the last of them, and the restart
+    /// delay in milliseconds.
     pub crash_point: Option<(u8, Side, u64)>,
     /// The number of upcoming engine events to drop.
     pub events_to_drop: u8,
@@ -22,7 +23,7 @@ pub struct Faults {
     /// The number of upcoming container lists that omit a container.
     pub incomplete_lists: u8,
     pub unremovable: Vec<ContainerId>,
-    /// Containers that ignore all signals, each with the time at which that ends.
+    /// Containers that ignore all signals, each with the time until which it ignores them.
     pub ignoring_signals: Vec<(ContainerId, u64)>,
     /// True if the host disk that some workloads bind-mount is missing.
     pub disk_missing: bool,
@@ -63,8 +64,8 @@ impl Faults {
     }
 }
 
-/// Strips resource limit updates from an engine call that is executed after the agent gave up on
-/// it. They could overwrite newer limits, which the agent would have no way to notice.
+/// Removes the resource limit update from an engine call that the engine executes after the agent
+/// stopped waiting for it. The late update could overwrite newer limits without the agent noticing.
 pub fn without_resource_update(op: OperationKind) -> OperationKind {
     match op {
         OperationKind::Start(id, manifest, _) => OperationKind::Start(id, manifest, None),

@@ -419,8 +419,8 @@ impl Generator {
                 1 => ManifestFile::Changing,
                 2 => ManifestFile::Invalid,
                 n => {
-                    // A manifest file may also define the last of the workloads that are applied
-                    // through the API, so that the two sources can conflict.
+                    // Let manifest files and API requests share one test workload, so that the two
+                    // sources can conflict.
                     let mut workloads = vec![self.workload(API_KEYS - 1, KEYS - API_KEYS + 1)];
                     let other = self.workload(API_KEYS, KEYS - API_KEYS);
                     if n == 3 && other.key != workloads[0].key {

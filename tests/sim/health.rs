@@ -10,14 +10,15 @@ use super::engine::FIRST_PROBE_MS;
 use super::world::{SimEvent, World};
 
 impl World {
-    /// Sets the health check result of the container's current run.
+    /// Sets the container's health check result.
     pub fn set_health(&mut self, id: &ContainerId, health: Health) {
         if let Some(run) = self.engine.runs.get(id).copied() {
             self.set_run_health(id, run.number, health);
         }
     }
 
-    /// Sets the health check result of run `number` of the container, if that run is still active.
+    /// Sets the container's health check result. Does nothing if the container has exited or
+    /// restarted since its start with this `number`.
     pub fn set_run_health(&mut self, id: &ContainerId, number: u32, health: Health) {
         // A health check gives no result while the engine, which runs it, is down, or while the
         // container is paused.

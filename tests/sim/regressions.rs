@@ -30,8 +30,9 @@ fn check_script(script: &Script) {
     }
 }
 
-/// Regression: a container seen running belongs to the current boot, even if the store could not
-/// record its start. Its exits were wrongly attributed to the previous boot and not counted.
+/// Regression: after a reboot, the store could not record a container's start. The agent then
+/// attributed the container's exits to the previous boot and did not count them, although it had
+/// seen the container running in this boot.
 #[test]
 fn counts_exits_after_a_reboot_that_was_not_recorded() {
     check_actions(
@@ -64,8 +65,8 @@ fn counts_exits_of_container_started_externally_after_reboot() {
     );
 }
 
-/// Regression: a container that was stopped by a reboot and then removed counts as interrupted and
-/// must run again. With restart policy `never` it was reported as lost.
+/// Regression: a reboot stopped a container with restart policy `never`, and a user then removed
+/// the container. The agent reported the workload as lost instead of running it again.
 #[test]
 fn recreates_container_that_was_removed_after_a_reboot() {
     check_actions(
@@ -130,8 +131,8 @@ fn apply_with_start_supersedes_a_stop_task() {
     );
 }
 
-/// Regression: a name that the agent had chosen for a container that was never created prevented it
-/// from adopting the running container.
+/// Regression: the agent had chosen a name for a new container that it never created. That leftover
+/// name kept the agent from taking over the workload's running container.
 #[test]
 fn adopts_running_container_despite_a_reserved_name() {
     check_actions(
@@ -185,8 +186,8 @@ fn clears_recorded_stop_that_was_never_sent() {
     );
 }
 
-/// Regression: the agent removed a container by name without inspecting it first, although it had
-/// never seen one of its own containers under that name.
+/// Regression: the agent removed a container by name without first inspecting it to check who owned
+/// it. The agent had never seen one of its own containers under that name.
 #[test]
 fn inspects_before_removing_a_name_taken_by_a_foreign_container() {
     check_actions(
@@ -262,9 +263,9 @@ fn repeated_removal_completes_while_record_is_being_deleted() {
     );
 }
 
-/// Regression: a long pause of reconciliation was requested while a shorter one was being written
-/// to the store. When the shorter one expired, it deleted the longer one from the store, so the
-/// next agent was not paused.
+/// Regression: a client requested a long pause of reconciliation while the agent was storing a
+/// shorter one. When the shorter pause expired, the agent deleted the longer one from the store, so
+/// the next agent process was not paused.
 #[test]
 fn longer_quiesce_survives_expiry_of_a_shorter_one() {
     check_actions(
@@ -290,8 +291,9 @@ fn longer_quiesce_survives_expiry_of_a_shorter_one() {
     );
 }
 
-/// Regression: a crash-looping workload that the agent has given up on gets one more run after a
-/// reboot. If that start failed, the status announced a retry that never happened.
+/// Regression: after a reboot, the agent starts a workload once more even if it had stopped
+/// restarting that workload for crash looping. If this start failed, the status announced a retry
+/// that never happened.
 #[test]
 fn retries_failed_start_of_crash_looping_workload_after_reboot() {
     let crash_looping =
@@ -312,8 +314,8 @@ fn retries_failed_start_of_crash_looping_workload_after_reboot() {
 }
 
 /// Regression: a workload exited with code 0, was restarted, and then had its restart policy
-/// changed to `never`. After a reboot it counted as finished, although the reboot had interrupted
-/// its current run.
+/// changed to `never`. After a reboot, the agent treated the workload as finished, although the
+/// reboot had stopped its running container.
 #[test]
 fn earlier_success_does_not_finish_a_run_interrupted_by_reboot() {
     check_actions(
@@ -328,9 +330,9 @@ fn earlier_success_does_not_finish_a_run_interrupted_by_reboot() {
     );
 }
 
-/// Regression: two containers of a workload that were missing from the store were running, one of
-/// them started externally. The event for that one arrived during the first container list, so the
-/// agent discarded the list's result and started a third container.
+/// Regression: a workload had two running containers that were not in the store, one of them
+/// started outside the agent. That start's event arrived while the agent was first listing
+/// containers, so the agent discarded the list as outdated and started a third container.
 #[test]
 fn relists_when_an_event_races_with_listing_unrecorded_containers() {
     let brief = TestWorkload {
@@ -367,9 +369,9 @@ fn relists_when_an_event_races_with_listing_unrecorded_containers() {
     check_script(&Script { seed: 2_002_303, engine: LiveRestore, max_latency_ms: 1_000, actions });
 }
 
-/// Regression: an update rolled back to a container that had never started and was known only from
-/// a stale record in a failing store. The engine rejected it repeatedly, and the agent gave up on
-/// the workload.
+/// Regression: the store was failing, so its outdated record named an old container that had never
+/// started. The agent rolled an update back to that container, the engine rejected it repeatedly,
+/// and the agent stopped retrying the workload.
 #[test]
 fn does_not_roll_back_to_a_container_that_never_ran() {
     check_actions(
@@ -423,9 +425,9 @@ fn checker_allows_for_a_run_that_could_not_be_stored() {
     );
 }
 
-/// Regression in the simulator's invariant checker, not the agent: an agent cannot know how long a
-/// container has run if the previous agent died before storing its start, and a stalled store
-/// delayed the first inspect.
+/// Regression in the simulator's invariant checker: it expected a restarted agent to know how long
+/// a container had been running. But the previous agent had died before storing the start time, and
+/// a stalled store delayed the new agent's first inspect call.
 #[test]
 fn checker_allows_for_a_run_not_yet_stored_at_a_crash() {
     check_actions(
@@ -469,9 +471,9 @@ fn checker_allows_for_a_run_without_a_stored_boot_id() {
     );
 }
 
-/// Regression: an image pull failed while the new container of an update, not yet proven stable,
-/// was starting. The agent attributed the start's result to the previous container, which then
-/// became the workload's container under the wrong ID.
+/// Regression: an image pull failed while the agent was starting the new container of an earlier,
+/// unfinished update. The agent attributed the start's result to the old container, and recorded
+/// that container under the wrong ID.
 #[test]
 fn pull_failure_during_a_start_waits_for_the_start_result() {
     check_actions(
@@ -489,9 +491,9 @@ fn pull_failure_during_a_start_waits_for_the_start_result() {
     );
 }
 
-/// Regression: the old container of an update was removed because the new one exited with code 0,
-/// although the new one was meant to run forever. Only the next generation, applied before the exit
-/// was seen, had a job's restart policy.
+/// Regression: an update's new container, a service, exited with code 0. Before the agent saw the
+/// exit, the user applied a manifest that turned the workload into a job. The agent treated the
+/// exit as a job's success and removed the update's old container.
 #[test]
 fn classifies_exit_with_the_policy_of_its_own_generation() {
     check_actions(
@@ -529,9 +531,9 @@ fn classifies_exit_with_the_policy_of_its_own_generation() {
     );
 }
 
-/// Regression: the old container of an update was removed before the new one had been healthy for
-/// long enough. This happened when a third version of the manifest, without a health check, was
-/// applied and never started.
+/// Regression: during an update, the user applied a third version of the manifest that had no
+/// health check and never started. The agent then removed the first version's container before the
+/// second version's had been healthy for long enough.
 #[test]
 fn health_check_applies_until_its_container_is_replaced() {
     check_actions(
@@ -560,8 +562,9 @@ fn health_check_applies_until_its_container_is_replaced() {
     );
 }
 
-/// Regression: a rollback container was created while the store was failing, so only the container
-/// list shows it. It must be recreated from the same manifest as the container before it.
+/// Regression: the agent recreated a container for a rollback while the store was failing, so the
+/// store has no record of it. If the agent has to recreate that container again, it must use the
+/// same manifest.
 #[test]
 fn unrecorded_rollback_container_keeps_its_manifest() {
     let stubborn = TestWorkload { key: 2, image: IgnoresSigterm, ..DEFAULTS };
@@ -586,8 +589,9 @@ fn unrecorded_rollback_container_keeps_its_manifest() {
     );
 }
 
-/// Regression: a crash-looping workload that the agent has given up on gets one more run after a
-/// reboot. If that start had to wait for a host disk, it was never retried.
+/// Regression: after a reboot, the agent starts a workload once more even if it had stopped
+/// restarting that workload for crash looping. If this start had to wait for a host disk, the agent
+/// never retried it.
 #[test]
 fn crash_looping_workload_waits_for_its_disk_after_reboot() {
     let crash_looping = TestWorkload {
@@ -610,9 +614,9 @@ fn crash_looping_workload_waits_for_its_disk_after_reboot() {
     );
 }
 
-/// Regression: the name that the agent had chosen for a new container was found taken, but was no
-/// longer needed because a crashed agent had created the container under another name. The conflict
-/// was counted as a failed start of a job that had already failed.
+/// Regression: the agent tried to create a job's container and found the name taken. The name was
+/// no longer needed, because an earlier agent process had created the container under another name.
+/// The agent still counted the conflict as a failed start of the job, which had already failed.
 #[test]
 fn ignores_conflict_on_a_name_that_is_no_longer_needed() {
     check_actions(
@@ -653,9 +657,9 @@ fn checker_allows_leftover_network_used_by_external_container() {
     );
 }
 
-/// Regression: a container that was missing from the store was running, while the workload's
-/// recorded container had exited. An event raced with the container list that showed the running
-/// one, so the agent discarded that list item and started the recorded container as a duplicate.
+/// Regression: a workload had an exited container that was in the store and a running one that was
+/// not. An event arrived while the agent was listing containers, so the agent ignored the running
+/// one as outdated list data. It then restarted the exited one, and both ran at once.
 #[test]
 fn relists_before_restarting_next_to_an_unrecorded_container() {
     let rerun = TestWorkload { rerun: true, ..DEFAULTS };

@@ -7,7 +7,7 @@ use std::fmt;
 use bargee::domain::runtime::EngineErrorKind;
 use bargee::domain::spec::{Condition, OnUpdate};
 
-/// The complete input of one simulation run.
+/// The complete input of one simulation.
 #[derive(Clone, Debug)]
 pub struct Script {
     /// The seed for the random latencies during the simulation.
@@ -110,8 +110,8 @@ pub enum Action {
     CrashPoint(u8, Side, u64),
     /// Stops the agent gracefully and starts a new one this many milliseconds later.
     StopAgent(u64),
-    /// Drains the agent, so that it stops its workloads and exits, and starts a new one this many
-    /// milliseconds later.
+    /// Makes the agent stop its workloads and exit, and starts a new agent this many milliseconds
+    /// later.
     Drain(u64),
     /// Cuts the power. `commit_durable` says whether a commit in progress becomes durable. The
     /// delays say when the agent and the engine start after the reboot.
@@ -145,8 +145,8 @@ impl Action {
         }
     }
 
-    /// Returns true if the action can make the agent notice or react to a change much later than
-    /// usual.
+    /// Returns true if the action delays or disrupts engine events, engine calls, store commits or
+    /// reconciliation. The invariant checkers then allow the agent more time to react to a change.
     pub fn can_delay_agent(&self) -> bool {
         use Action::*;
         let delays_events = matches!(
@@ -171,7 +171,7 @@ pub struct TestWorkload {
     pub image: Image,
     pub version: u8,
     pub policy: Policy,
-    /// If true, the agent gives up on the workload when it is crash-looping.
+    /// If true, the agent stops restarting the workload when it is crash-looping.
     pub give_up: bool,
     /// If true, the workload's restart delays are only tenths of a second.
     pub fast_restart: bool,

@@ -5,7 +5,7 @@ use super::mutation::Mutation;
 use super::run;
 use crate::script::{Action, DEFAULTS, Image, Script, TestWorkload};
 
-/// The maximum number of simulation runs spent on shrinking one script.
+/// The maximum number of simulations spent on shrinking one failing script.
 const MAX_RUNS: usize = 1_000;
 
 struct Shrinker<'a> {

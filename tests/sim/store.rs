@@ -24,7 +24,7 @@ pub struct DurableState {
     pub quiesce: Option<Quiesce>,
     pub registries: Arc<Registries>,
     pub managed_images: Arc<ManagedImages>,
-    /// The state of a deliberate migration to another engine.
+    /// The state of a migration to another container engine that an operator requested.
     pub migration: EngineMigration,
     pub engine_id: Option<EngineId>,
     /// The kind of the engine that responded last.
@@ -57,8 +57,8 @@ struct UncertainWrites {
 }
 
 impl Store {
-    /// Returns an empty simulated store that is marked complete, meaning that it has a record of
-    /// every container that its agents created.
+    /// Returns an empty simulated store. The store claims to have a record of every container that
+    /// its agents created.
     pub fn new() -> Self {
         Self {
             durable: DurableState { complete: true, ..DurableState::default() },
@@ -71,8 +71,8 @@ impl Store {
         }
     }
 
-    /// Opens the simulated store for a new agent process. Writes that became durable although the
-    /// previous process saw them fail are no longer rolled back.
+    /// Opens the simulated store for a new agent process. From now on, the store keeps any writes
+    /// that became durable although it reported them to the previous process as failed.
     pub fn open(&mut self, token: &str) {
         token.clone_into(&mut self.token);
         self.uncertain = UncertainWrites::default();
@@ -182,8 +182,9 @@ impl Store {
 
     fn claim(&mut self, entry: &Entry) -> Result<(), &'static str> {
         let Some(stored) = self.durable.entries.get_mut(&entry.seq) else {
-            // The journal entry to be claimed was already resolved by a commit with an unknown
-            // result, or dropped by an operator. Either counts as success.
+            // The agent wants to take over a journal entry that no longer exists. Either a commit
+            // with an unknown result resolved the entry, or an operator dropped it, so report
+            // success.
             return Ok(());
         };
         if entry.token != self.token {

@@ -151,9 +151,9 @@ pub fn is_unpullable(image: &str) -> bool {
     image_kind(image) == Image::Unpullable
 }
 
-/// Returns the run time in milliseconds and the exit code of the image's process, or `None` if it
-/// keeps running. Once the simulation has stopped injecting faults, crashing images keep running.
-/// So does a job image that an update left under the restart policy `Always`.
+/// Returns how many milliseconds the image's process runs and its exit code, or `None` if it keeps
+/// running. Once the simulation has stopped injecting faults, crashing images keep running, and so
+/// do job images with the restart policy `Always`.
 pub fn scheduled_exit(
     image: &str,
     faults_ended: bool,

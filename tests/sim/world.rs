@@ -43,11 +43,11 @@ pub enum SimEvent {
     PullFinished(u64, PullId, Arc<str>, Option<EngineErrorKind>),
     /// The store writes the agent's pending commits.
     Write(u64),
-    /// A container's process exits with the given code, if the run with the given number is still
-    /// active.
+    /// A container's process exits with the given code. Ignored if the container has exited or
+    /// restarted since its start with the given number.
     ProcessExit(ContainerId, u32, i32, ExitCause),
-    /// The health check of a container produces the given result, if the run with the given number
-    /// is still active.
+    /// A container's health check produces the given result. Ignored if the container has exited or
+    /// restarted since its start with the given number.
     HealthResult(ContainerId, u32, Health),
     /// The agent runs its own health probe for this workload.
     Probe(u64, Uid),
@@ -68,7 +68,7 @@ pub enum SimEvent {
 pub struct Call {
     pub op: OperationKind,
     /// The agent process and operation that wait for the engine call's result, or `None` if the
-    /// agent has died or given up.
+    /// agent has died or stopped waiting.
     pub waiter: Option<(u64, OperationId)>,
     /// An error that the agent receives instead of the engine call's real result.
     pub error_override: Option<EngineErrorKind>,

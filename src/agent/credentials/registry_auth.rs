@@ -67,8 +67,9 @@ impl RegistryCredentials {
     /// A pull error with reason `Auth` if the password file cannot be read, or `Tls` if the trust
     /// settings cannot be applied. Engine connection errors are passed on.
     pub fn prepare_pull(&self, engine: &Engine, image: &str) -> EngineResult<RegistryAuth> {
-        // Remove obsolete trust files first, so that an old configuration does not keep a registry
-        // trusted. Errors are ignored because `set_registries` logs them.
+        // First remove the registry certificates and TLS settings that are no longer configured, so
+        // that the engine stops trusting those registries. Errors are ignored because
+        // `set_registries` logs them.
         let _ = self.remove_obsolete_trust_files();
         let registries = self.registries.lock().clone();
         let host = host_of(image);

@@ -62,8 +62,9 @@ impl RegistryTrustFiles {
     pub fn ensure(&self, host: &str, file: &TrustFile) -> Result<(), TrustError> {
         let path = &file.path;
         let existing = read_if_exists(path)?;
-        // A registry trust file that starts with bargee's header line belongs to bargee even if the
-        // list of written files omits it, because that list may have been lost.
+        // Treat a registry certificate or TLS settings file as bargee's own if it starts with
+        // bargee's header line. The file need not be in the list of files that bargee wrote,
+        // because that list may have been lost.
         if let Some(text) = existing.as_ref().filter(|text| !is_ours(text)) {
             let is_same = text.trim_ascii() == file.text.trim_ascii().as_bytes();
             return if is_same { Ok(()) } else { Err(TrustError::Unmanaged(path.clone())) };
@@ -71,8 +72,8 @@ impl RegistryTrustFiles {
         if let Some(other) = file.overridden_by.clone().filter(|other| other.exists()) {
             return Err(TrustError::Overridden { path: path.clone(), other });
         }
-        // Add the registry trust file to the list of written files before writing it, because an
-        // unlisted file would never be cleaned up.
+        // Record the path of the registry's certificate or TLS settings file before writing the
+        // file. bargee only cleans up files whose paths it has recorded.
         let mut lines = self.read_list()?;
         if lines.insert(format!("{host} {}", path.display())) {
             self.write_list(&lines)?;
@@ -251,8 +252,9 @@ mod tests {
         assert!(ours.path.exists());
     }
 
-    /// The header line of a registry trust file looks like a message but is a stored format: if it
-    /// were reworded, the agent would treat the files that an older version wrote as the user's.
+    /// bargee recognizes the registry certificate files that it wrote by their first line. That
+    /// line must never be reworded, or the agent would mistake files written by an older version
+    /// for the user's files.
     #[test]
     fn files_written_by_an_older_agent_are_recognized() {
         let data_dir = tempfile::tempdir().unwrap();

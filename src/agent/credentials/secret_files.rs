@@ -57,8 +57,8 @@ impl Secrets {
 
     fn add_digests(&self, manifest: &mut WorkloadManifest) -> io::Result<()> {
         for (name, file) in &mut manifest.spec.env_files {
-            // An unreadable secret file gets no digest and does not fail the apply. Creating the
-            // container waits until the file can be read.
+            // If a secret file is unreadable, the manifest is still applied, but without a hash of
+            // that file. The agent creates the container once the file can be read.
             let Ok(value) = read(&file.path) else { continue };
             let key = self.key()?;
             // Include the workload key and variable name in the secret's digest, so that the same
@@ -81,8 +81,9 @@ impl Secrets {
         };
         let key = match read {
             Some(key) => key,
-            // Replacing a missing or damaged key for secret digests is harmless: every secret
-            // merely counts as changed at its next apply.
+            // The key used to hash secret values is missing or damaged, so generate a new one. This
+            // is harmless: each secret merely appears changed the next time its manifest is
+            // applied.
             None => {
                 let mut key = [0; KEY_BYTES];
                 random::fill(&mut key)?;
@@ -212,9 +213,9 @@ mod tests {
         assert_error("not a regular file");
     }
 
-    /// The secret digest is part of the spec hash, so changing how it is computed would recreate
-    /// containers on upgrade. The expected value is the one stored for `hash/process` in the
-    /// fixture.
+    /// The hash of a secret value is part of the workload's spec hash, so computing it differently
+    /// would recreate containers after a bargee upgrade. The expected value is the one stored for
+    /// `hash/process` in the test fixture.
     #[test]
     fn secret_digest_is_unchanged() {
         let data_dir = tempfile::tempdir().unwrap();

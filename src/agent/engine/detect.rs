@@ -32,8 +32,8 @@ pub struct EngineHandle {
 
 impl EngineHandle {
     /// Returns a handle to the `active` engine if the configuration names that engine and exactly
-    /// one socket. Otherwise returns an empty handle for detection to fill. Fails with a message if
-    /// the socket cannot be used.
+    /// one socket. Otherwise returns an empty handle, which is filled once the engine has been
+    /// detected. Fails if the socket cannot be used.
     pub fn from_config(config: &Config, active: Option<EngineKind>) -> Result<Self, String> {
         let [socket] = config.engine_sockets.value.as_slice() else { return Ok(Self::default()) };
         let Some(kind) = configured_engine(config).filter(|kind| Some(*kind) == active) else {
@@ -146,8 +146,8 @@ impl EngineDetector {
             let engine = Engine::new(kind, socket, &self.data_dir, DETECTION_TIMEOUTS)
                 .map_err(unreachable_error)?;
             match engine.ping() {
-                // The engine kind is already known, so engine detection does not need to check
-                // which containers the engine has.
+                // Engine detection lists an engine's containers only to choose between kinds of
+                // engine. Skip the list call, because the kind is already known.
                 Ok(_) if self.known_kind.is_some() => return Ok((kind, Ownership::NoContainers)),
                 Ok(_) => {
                     return Ok((kind, Ownership::of(&engine.list()?, &self.node, &self.store)));
@@ -181,8 +181,9 @@ fn candidate_sockets(
     let defaults = DEFAULT_SOCKETS.map(PathBuf::from).into_iter().zip(EngineKind::ALL.map(Some));
     let (sockets, configured_kind) = (&config.engine_sockets, configured_engine(config));
     let is_default = sockets.origin == Origin::Default;
-    // If the known engine differs from the configured one, the agent is migrating away from it. The
-    // configuration no longer describes it, so look for it at its default socket.
+    // If the engine in use differs from the configured engine, the agent is migrating between them.
+    // The configuration describes only the new engine, so look for the old engine at its default
+    // socket.
     let previous_kind =
         known_kind.filter(|_| configured_kind.is_some() && configured_kind != known_kind);
     let should_probe = |kind: Option<EngineKind>| match previous_kind {

@@ -92,8 +92,9 @@ fn forward_events(
     info: EngineInfo,
 ) -> Result<Infallible, EngineError> {
     let mut stream = engine.events()?;
-    // Tell the reconciler that the engine's event stream is up only once it is open. The reconciler
-    // then lists the containers, and no change may be missed between that list and the stream.
+    // Open the engine's event stream before telling the reconciler that the stream is up. The
+    // reconciler then lists the containers, and every change after that list must arrive as an
+    // event.
     context.send(Event::StreamUp(info));
     loop {
         context.send(Event::Container(stream.next()?));

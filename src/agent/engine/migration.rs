@@ -78,8 +78,9 @@ impl PendingMigration {
         Ok(receiver)
     }
 
-    /// Decides the next step of the engine migration, reports the progress to the reconciler, and
-    /// fetches an image onto the new engine if that is the step.
+    /// Decides the next step of the migration to another container engine, and reports the progress
+    /// to the reconciler. If the next step is to fetch an image onto the new engine, also fetches
+    /// the image.
     fn step(&mut self, context: &AgentContext) -> MigrationDecision {
         let cache = &context.status_cache;
         let decision = match self.detector.detect(&self.target).and_then(|engine| engine.ping()) {

@@ -27,9 +27,9 @@ pub struct PreviousEngine {
     handle: EngineHandle,
 }
 
-/// Stops the agent's containers on every engine that it has migrated away from, and returns those
-/// engines. This happens before anything starts on the new engine. If an old engine is unreachable,
-/// nothing was running on it at the time of the migration.
+/// Stops the agent's containers on every engine that the agent has migrated away from, and returns
+/// those engines. Runs before any container starts on the new engine. An unreachable old engine is
+/// safe to skip, because no containers were running there at the time of the migration.
 pub fn stop_previous_engines(config: &Config, opened: &OpenedStore) -> Vec<PreviousEngine> {
     let stop_one = |&kind: &EngineKind| {
         let detector = EngineDetector::new(config, opened, Some(kind));

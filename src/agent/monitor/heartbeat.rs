@@ -5,8 +5,8 @@ use parking_lot::Mutex;
 use crate::domain::time::Millis;
 use crate::os::clock;
 
-/// Records since when the monitor thread has had work to do. Uses a clock that stops while the
-/// device is suspended, so a suspend does not look like a stall.
+/// Tracks how long the monitor thread has been busy, so that the liveness check can detect a stall.
+/// Time during which the device is suspended is not counted.
 #[derive(Debug, Default)]
 pub struct Heartbeat {
     /// When the monitor thread last woke up or, while it waits, when it should wake up next. `None`
@@ -15,8 +15,8 @@ pub struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Runs `wait`, in which the monitor thread is idle for at most `timeout`. For stall detection,
-    /// all time outside this call counts as work.
+    /// Calls `wait`, which blocks the monitor thread for at most `timeout`. The liveness check
+    /// counts the thread as idle during this call and as busy at all other times.
     pub fn idle<T>(&self, timeout: Option<Millis>, wait: impl FnOnce() -> T) -> T {
         *self.due_ms.lock() = timeout.map(|time| clock::monotonic_ms().saturating_add(time.0));
         let result = wait();

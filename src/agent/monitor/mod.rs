@@ -235,8 +235,8 @@ impl Monitor {
         }
         let final_effects = self.reconciler.flush_all();
         self.apply(final_effects);
-        // The main thread waits for this final batch of commits at shutdown, when it joins the
-        // store writer thread.
+        // Send the last batch of commits to the store writer thread. The main thread waits for the
+        // batch to be written when it joins the store writer at shutdown.
         self.work.dispatch(&self.senders);
         if !self.work.batch.is_empty() {
             log::warn!("timed out writing the latest workload state to the store during shutdown");

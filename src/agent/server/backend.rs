@@ -40,7 +40,7 @@ pub struct AgentBackend {
     pub tokens: Tokens,
     pub context: AgentContext,
     pub usage_samples: UsageSamples,
-    /// Held while an image or volume is being removed.
+    /// Locked while an image or volume is being removed, so that only one removal runs at a time.
     pub removal_lock: Mutex<()>,
 }
 

@@ -117,9 +117,9 @@ fn list_resource_users(context: &AgentContext) -> EngineResult<Vec<ResourceUser>
     Ok(resource_users)
 }
 
-/// Takes the lock for removing an image or volume. Fails while reconciliation is paused. Also fails
-/// while another removal is in progress, because each removal occupies an API thread for as long as
-/// the disk needs.
+/// Acquires the lock for removing an image or volume. Fails while reconciliation is paused. Also
+/// fails while another removal is in progress, because each removal blocks an API thread until the
+/// files are deleted.
 fn lock_for_removal(backend: &AgentBackend) -> Result<MutexGuard<'_, ()>, Rejection> {
     check_not_quiesced(&backend.context, "removed")?;
     let text = "another image or volume is being removed; retry when that has finished";
@@ -149,8 +149,8 @@ fn remove_unused(context: &AgentContext, image: &StoredImage) -> EngineResult<bo
 fn remove(context: &AgentContext, image: &StoredImage) -> EngineResult<()> {
     context.engine.get()?.remove_image(image)?;
     log::info!("removed image {} ({})", image.tags.join(", "), image.id);
-    // Telling the reconciler about the removed image fails only during shutdown. The image then
-    // stays on the list of images that bargee pulled, which is harmless.
+    // Telling the reconciler that an image was removed fails only during shutdown. The removed
+    // image then stays on the list of images that bargee pulled, which is harmless.
     context.send(Event::ImageRemoved(ImageId::new(&*image.id)));
     Ok(())
 }

@@ -21,8 +21,9 @@ use crate::os::{atomic_file, open, random};
 #[derive(Debug)]
 pub struct Tokens {
     access: Arc<AccessControl>,
-    /// The API token file of each role. Locked while the files are read or written, so that a
-    /// configuration reload cannot restore a token that was just rotated.
+    /// The path of the API token file for each access level (admin or read-only). Locked while the
+    /// files are read or written, so that a configuration reload cannot restore a token that was
+    /// just rotated.
     files: Mutex<Vec<(Role, PathBuf)>>,
 }
 
@@ -56,8 +57,8 @@ impl Tokens {
         Ok(())
     }
 
-    /// Replaces all tokens of `role` with one new token and returns it. Fails if the TCP listener
-    /// is disabled or the token file cannot be written.
+    /// Replaces all API tokens of the access level `role` with one new token, and returns the new
+    /// token. Fails if the TCP listener is disabled or the token file cannot be written.
     pub fn rotate(&self, role: Role) -> Result<String, BackendError> {
         let files = self.files.lock();
         let Some((_, path)) = files.iter().find(|(file_role, _)| *file_role == role) else {

@@ -58,8 +58,9 @@ impl ShutdownSignals<'_> {
             select! {
                 recv(self.stops) -> signal => break signal.unwrap_or(0),
                 recv(self.reloads) -> _ => reload(),
-                // The reconciler has not been asked to stop all workloads, so the channel for that
-                // outcome can only be ready because the monitor thread exited.
+                // The channel that reports the outcome of stopping all workloads is ready, but no
+                // such stop was requested. The monitor thread must therefore have exited and
+                // dropped the sender.
                 recv(self.drained) -> _ => return Err(AgentError::MonitorExited),
                 recv(self.engine_switch) -> decision => return match decision {
                     Ok(MigrationDecision::SwitchWithoutDrain) => Ok(ExitReason::EngineMigrated),

@@ -13,8 +13,9 @@ use crate::domain::spec::Spec;
 use crate::engine::{Engine, LogOptions};
 use crate::limits::{FAILED_OUTPUT_BYTES, FAILED_OUTPUT_LINES, LOG_CHUNK_BYTES, SECRET_BYTES};
 
-/// How many bytes to keep from the end of a container's log. Includes space for a whole secret
-/// value, so that a secret at the cut of an overlong line can still be redacted.
+/// How many bytes to keep from the end of a container's log. Includes extra space for one whole
+/// secret value, so that a secret is still redacted when a long line is truncated in the middle of
+/// that secret.
 const READ_BYTES: usize = SECRET_BYTES + FAILED_OUTPUT_BYTES;
 
 /// Returns the last lines of the container's log, with the secrets of `spec` redacted.

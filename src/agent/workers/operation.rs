@@ -56,9 +56,9 @@ fn redact_secrets(context: &AgentContext, mut outcome: OperationResult) -> Opera
     outcome
 }
 
-/// Lists the engine's containers. First sends the monitor thread what it needs to interpret the
-/// list: the engine's ID, if requested, and the other live agents on this host. If the ID cannot be
-/// read, the list would be useless, so the call fails.
+/// Lists the engine's containers. First sends the monitor thread the information needed to
+/// interpret the list: the engine's ID, if requested, and which other agents are running on this
+/// host. Fails if the engine's ID cannot be read.
 fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
     let engine = context.engine.get()?;
     if context.engine.identity_requested.swap(false, Ordering::AcqRel) {
@@ -106,8 +106,8 @@ fn check_preconditions(
     spec: &Spec,
     ports: &[Port],
 ) -> EngineResult<BTreeMap<String, String>> {
-    // Applying a manifest normally rejects fields that the engine does not support, but the engine
-    // may have been unknown or a different one at that time.
+    // Check again that the engine supports every field of the spec. When the manifest was applied,
+    // the engine may not have been detected yet, or a different engine may have been in use.
     if let Some(support) = engine_support::unsupported(spec, engine.kind()).next() {
         let text = support.unsupported_message(engine.kind());
         let kind = EngineErrorKind::InvalidSpec;

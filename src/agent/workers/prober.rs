@@ -1,5 +1,6 @@
-//! Runs health checks for engines that do not run them. A single thread runs all probes and sleeps
-//! until the next one is due. `ProbeScheduler` schedules the probes and evaluates their results.
+//! Runs health checks for engines that do not run them. A single thread runs all health check
+//! commands and sleeps between their scheduled times. `ProbeScheduler` schedules the commands and
+//! evaluates their results.
 
 use std::io;
 use std::sync::Arc;
@@ -92,8 +93,8 @@ impl Prober {
             let Some(probe) = self.probes.lock().begin(now().instant) else { break };
             self.start_probe(probe);
         }
-        // Block longer on a single running probe. With several, poll each one briefly so that all
-        // get a turn.
+        // If only one health check is running, wait longer for its output. If several are running,
+        // poll each one briefly so that none is delayed by the others.
         let is_single = self.running.len() == 1;
         let ms =
             if is_single { limits::SINGLE_PROBE_WAIT_MS } else { limits::CONCURRENT_PROBE_WAIT_MS };

@@ -1,8 +1,8 @@
 //! Queues engine calls and decides which one the next free worker thread runs.
 //!
-//! A signal or a removal can hang for as long as the process it should terminate, and there can be
-//! hundreds of them, so such calls never occupy all workers. Graceful stops go before kills and
-//! removals, so that a container that exits promptly does not wait behind those that do not.
+//! Calls that signal or remove a container can hang until its process exits, and there can be
+//! hundreds of them, so they may never occupy all workers. Graceful stops run before kills and
+//! removals, so that hanging calls do not delay a container that would exit promptly.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -18,9 +18,9 @@ pub struct JobQueue {
     /// Queued container list calls, and queued engine operations that do not stop or remove
     /// anything.
     regular: VecDeque<Job>,
-    /// Queued graceful stop signals, which the engine answers immediately whether or not the
-    /// process exits. Also queued reads of a container's output, because the container's removal
-    /// waits for them.
+    /// Queued engine calls that send a graceful stop signal. The engine answers these immediately,
+    /// whether or not the process exits. Reads of a container's output share this queue, because
+    /// the agent removes the container only after the read.
     stops: VecDeque<Operation>,
     /// Queued SIGKILL and container removal calls, which the engine answers only after they have
     /// taken effect.

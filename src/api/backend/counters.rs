@@ -14,8 +14,8 @@ pub struct Counters {
     /// When this agent process first saw the oldest entry in the journal of unfinished container
     /// operations.
     pub oldest_entry: Option<BootInstant>,
-    /// When the engine last returned its container list. Kept here instead of in the node status,
-    /// so that an idle agent publishes nothing.
+    /// When the engine last returned its container list. This time is not part of the node status,
+    /// because an idle agent would then have to republish that status after every list call.
     pub last_list: Option<BootInstant>,
     /// Durations of engine operations, including container lists.
     pub engine_calls: Histogram,

@@ -38,16 +38,17 @@ pub trait StatusReader {
     fn workload(&self, uid: &Uid) -> Option<Arc<WorkloadStatus>>;
     /// Returns a workload's CPU and memory usage, if the stats sampler has measured it.
     fn usage(&self, uid: &Uid) -> Option<Usage>;
-    /// Returns the revision: the number of published changes to the desired state. A read always
-    /// reflects at least the revision returned by an earlier request.
+    /// Returns the number of changes to the desired state that the agent has published (the
+    /// revision). The number is never lower than one that an earlier API request returned.
     fn revision(&self) -> u64;
     /// Returns the current status of the agent and its container engine.
     fn status(&self) -> Arc<NodeStatus>;
     /// Returns the facts about the agent that do not change while it runs.
     fn identity(&self) -> &Identity;
-    /// Returns a background task, or `None` if the ID is unknown or the task finished long ago.
+    /// Returns a background task, such as a workload stop or an image pull. Returns `None` if the
+    /// ID is unknown or the task has finished and is no longer retained.
     fn task(&self, id: TaskId) -> Option<Arc<Task>>;
-    /// Returns the entries of the write-ahead journal in sequence order.
+    /// Returns the entries in the journal of unfinished container operations, in sequence order.
     fn journal(&self) -> Vec<Arc<Entry>>;
     /// Returns the counters and histograms that the agent collects for metrics.
     fn counters(&self) -> Counters;
@@ -56,8 +57,8 @@ pub trait StatusReader {
     fn config(&self) -> Settings;
     /// Returns the current time on both the boot clock and the wall clock.
     fn now(&self) -> Now;
-    /// Returns how long a message or deadline has been waiting for the monitor thread, if that is
-    /// so long that the thread must be considered stuck.
+    /// Returns how long the monitor thread, which runs the reconciler, has been stuck. Returns
+    /// `None` if its delay is below the threshold for a stall.
     fn monitor_stall(&self) -> Option<Millis>;
 }
 
@@ -88,8 +89,8 @@ pub trait Commands {
     fn submit(&self, request: Request) -> BackendResult<MessageResponse>;
     /// Scans the store and returns the workloads whose rows are missing or fail their checksum.
     fn find_damaged_rows(&self) -> BackendResult<Vec<Uid>>;
-    /// Generates a new API token that replaces all existing tokens of `role`. Fails if no listener
-    /// uses tokens or the token file cannot be written.
+    /// Generates a new API token that replaces all existing tokens of the access level `role`.
+    /// Fails if no listener uses tokens or the token file cannot be written.
     fn rotate_token(&self, role: Role) -> BackendResult<String>;
 }
 
@@ -214,8 +215,8 @@ pub struct Identity {
     pub store_id: String,
     /// Version of bargee.
     pub version: &'static str,
-    /// Random token, regenerated at each start, that identifies this process in the journal entries
-    /// it writes.
+    /// A random token that identifies this agent process in the entries that it writes to the
+    /// journal of container operations. Regenerated at each start.
     pub token: String,
     /// The CPUs and memory that the device has available for workloads.
     pub capacity: Capacity,

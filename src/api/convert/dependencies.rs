@@ -18,7 +18,8 @@ use crate::domain::time::{BootInstant, Millis, Now};
 pub struct DependencyIndex<'a>(BTreeMap<&'a WorkloadKey, Option<&'a WorkloadStatus>>);
 
 impl<'a> DependencyIndex<'a> {
-    /// Indexes the workloads in `workloads` that any workload in `shown` depends on.
+    /// Builds a lookup table of the workloads that the `shown` workloads depend on. `workloads` is
+    /// the list of all workloads.
     pub fn new(workloads: &'a [Arc<WorkloadStatus>], shown: &[&'a Arc<WorkloadStatus>]) -> Self {
         let mut found = BTreeMap::new();
         for status in shown {

@@ -28,8 +28,8 @@ pub struct ResponseContext<'a> {
     pub last_list: Option<BootInstant>,
     /// Lookup table of the dependencies of the workloads in the API response.
     pub dependency_index: &'a DependencyIndex<'a>,
-    /// The API client's role. Only administrators see manifests and workload output, which can
-    /// contain secrets.
+    /// The API client's access level. Only administrators see manifests and workload output, which
+    /// can contain secrets.
     pub role: Role,
 }
 
@@ -42,8 +42,8 @@ pub fn workload(
     let (state, substate) = state_parts(status.state);
     let key = &status.manifest.key;
     let wait_ms = wait_ms(status, context.now);
-    // A workload with a scheduled retry also counts as paused, because the retry cannot run until
-    // reconciliation resumes.
+    // While reconciliation is paused, a scheduled retry cannot run either, so report a workload
+    // that waits for a retry as delayed by the pause.
     let has_pending_work = status.waits.awaits_resume || wait_ms.is_some();
     let quiesce_note = quiesce_message(context.status, context.now).filter(|_| has_pending_work);
     // The last usage sample remains after the container's process exits, so ignore it unless the
@@ -119,8 +119,8 @@ pub fn workload(
     }
 }
 
-/// Returns when the engine last confirmed the workload's state: by reporting a change of its
-/// container, or by a container list, which the agent compares with every workload.
+/// Returns when the engine last confirmed the workload's state. Both a reported change of the
+/// workload's container and a listing of all containers count as confirmation.
 fn observed_at(status: &WorkloadStatus, last_list: Option<BootInstant>) -> Option<BootInstant> {
     Some(status.container.observed_at?).max(last_list.filter(|_| !status.container.is_unresponsive))
 }
@@ -137,8 +137,8 @@ fn failed_update(status: &WorkloadStatus, role: Role) -> Option<wire::FailedUpda
     })
 }
 
-/// Returns the milliseconds since an image pull last made progress, or 0 if the pause is not
-/// unusually long.
+/// Returns the milliseconds since an image pull last made progress, or 0 if that is too short for
+/// the pull to count as stalled.
 fn stalled_ms(status: &WorkloadStatus, now: Now) -> u64 {
     let stalled = status.pull.progress_at.map_or(0, |at| now.instant.0.saturating_sub(at.0));
     if stalled < limits::PULL_STALL_NOTICE_MS { 0 } else { stalled }
@@ -155,8 +155,8 @@ fn started_at(status: &WorkloadStatus, now: Now) -> u64 {
     status.container.started_at_ms.saturating_add_signed(clock_jump_ms)
 }
 
-/// Returns the milliseconds until the workload's next retry, or `None` if none is scheduled or it
-/// is already due.
+/// Returns the milliseconds until the workload's next retry, or `None` if no retry is scheduled or
+/// its time has already passed.
 fn wait_ms(status: &WorkloadStatus, now: Now) -> Option<u64> {
     status.next_attempt.map(|next| next.since(now.instant).0).filter(|wait| *wait > 0)
 }

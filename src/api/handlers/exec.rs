@@ -64,9 +64,9 @@ pub fn run(
         let (connection, permits) = (Arc::clone(context.connection), Arc::clone(context.permits));
         let unread = io::Cursor::new(body.into_source().into_unread());
         let forward = move || {
-            // Forwarding the client's input to an exec command stops when the connection closes or
-            // the command exits. The thread that streams the output notices both, so the error can
-            // be ignored.
+            // Ignore errors from forwarding the client's input to the exec command. An error means
+            // that the connection closed or the command exited, and the thread that streams the
+            // output detects both.
             let _ = forward_input(unread.chain(ClientInput(connection)), input, attach);
             drop(permits);
         };

@@ -12,16 +12,19 @@ use crate::domain::status::WorkloadStatus;
 use crate::limits::{LOG_CHUNK_BYTES, MAX_LOG_READ_ATTEMPTS, MAX_POLLS_AFTER_LOG_END};
 use crate::os::http::stdcopy::{self, Frames};
 
-/// One run of a container, identified by the container ID and its start time.
+/// Identifies one execution of a container, from start to exit, by the container ID and the start
+/// time.
 #[derive(PartialEq)]
 struct Run {
     container: ContainerId,
     started_at_ms: u64,
 }
 
-/// Streams the output of the workload `name` across restarts until it finishes. With
-/// `one_off_only`, the stream also ends if the workload was created by `bargee run` and a deploy
-/// turns it into a regular workload. Fails if the workload does not exist.
+/// Streams the output of the workload `name`, across restarts, until the workload finishes. Fails
+/// if the workload does not exist.
+///
+/// With `one_off_only`, the stream also ends if a deploy turns a workload created by `bargee run`
+/// into a regular workload.
 pub fn send(context: &RequestContext, name: &str, one_off_only: bool) -> ApiResult<()> {
     let uid = find(context.backend(), name)?.uid.clone();
     context.stream_response(FRAMES_CONTENT_TYPE, |body| follow(body, &uid, one_off_only));
@@ -33,7 +36,8 @@ fn follow(body: &BodyWriter, uid: &Uid, one_off_only: bool) -> io::Result<()> {
     let fail = |error: &str| {
         body.write_message(&OutputEvent { error: error.into(), ..Default::default() })
     };
-    // The container run whose output appears to have been sent completely.
+    // The execution of the container (from start to exit) whose output appears to have been sent to
+    // the client completely.
     let mut sent = None;
     let (mut since, mut open_failures, mut quiet_ticks) = (0, 0, 0);
     loop {

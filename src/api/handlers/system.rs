@@ -40,9 +40,9 @@ pub fn version(backend: &dyn StatusReader) -> Reply {
     Reply::ok(&wire::Version { version: backend.identity().version.to_owned() })
 }
 
-/// Takes over containers that are labeled with another store's ID, as happens after the agent's
-/// store was lost. Applies to the workload `name`, or else to all workloads blocked by such
-/// containers.
+/// Handles `bargee adopt`, which makes the agent manage existing containers that are labeled with
+/// another store's ID, for example after its own store was lost. Applies to the workload `name`, or
+/// else to all workloads blocked by such containers.
 pub fn adopt(backend: &dyn Backend, name: Option<&str>) -> ApiResult<Reply> {
     let workload = name.map(|name| find(backend, name)).transpose()?;
     Ok(Reply::ok(&backend.submit(Request::Adopt(workload.map(|found| found.uid.clone())))?))

@@ -18,8 +18,8 @@ pub struct TimedReader<'a> {
     unread: &'a mut Vec<u8>,
     /// Whether the client is still waiting for `100 Continue` before it sends the body.
     needs_continue: bool,
-    /// Whether the client may pause for long while sending the request body. True for image
-    /// archives, which may come over a slow link or from a slow program.
+    /// Whether the longer timeout for slow request bodies applies. True for image archives, which
+    /// may come over a slow link or from a slow program.
     may_pause: bool,
     deadline_ms: u64,
 }

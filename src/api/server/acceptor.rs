@@ -86,8 +86,9 @@ impl Acceptor {
     /// Waits for socket events and handles them, then closes timed-out connections. Returns false
     /// when the acceptor should stop.
     fn poll_once(&mut self) -> bool {
-        // Reopen the file descriptor reserved for rejecting clients when descriptors run out. It
-        // may be missing because another thread opened a file while it was released.
+        // The acceptor keeps one spare file descriptor so that it can still send clients an error
+        // when descriptors run out. Reopen the spare if it is missing, which happens when another
+        // thread opens a file while the spare is closed.
         self.spare_fd = self.spare_fd.take().or_else(open_spare_fd);
         let deadline_ms = self.connections.values().map(|pending| pending.deadline_ms).min();
         let wait = deadline_ms.map(|deadline_ms| deadline_ms.saturating_sub(clock::boot_ms()));
@@ -185,9 +186,9 @@ impl Acceptor {
         }
     }
 
-    /// Evicts one connection if the listener is at its limit: one that is already closing, or else
-    /// the oldest. A new connection is more likely to carry a request than the one that has waited
-    /// longest.
+    /// Evicts one connection if the listener has reached its connection limit. Picks a connection
+    /// that is already closing, or else the oldest, which is the least likely to still send a
+    /// request.
     fn evict_if_full(&mut self, listener: Listener) {
         let limit = match listener {
             Listener::Unix => limits::MAX_IDLE_UNIX_CONNECTIONS,

@@ -1,5 +1,6 @@
-//! The values that the server's threads pass to each other: connections between the acceptor and
-//! the request threads, and requests from those to the tiny_http workers.
+//! The values that the API server's threads pass to each other. The acceptor thread and the request
+//! threads exchange client connections, and the request threads send requests to the tiny_http
+//! workers.
 
 use std::io;
 use std::sync::Arc;
@@ -50,7 +51,7 @@ pub struct PendingConnection {
 pub enum Phase {
     /// Waiting for the request line and headers to arrive.
     ReadingHead,
-    /// Keeping the connection alive in case the client sends another request.
+    /// The acceptor thread is keeping the connection open in case the client sends another request.
     Idle,
     /// The connection is closing: its input is counted and discarded until the client disconnects.
     /// Closing a socket with unread input would reset the connection, and the client could lose the

@@ -64,8 +64,8 @@ impl AdmittedRequest {
             Ok(phase) if !connection.cancel.is_cancelled() => phase,
             Ok(_) => Phase::CLOSING,
             Err(error) => {
-                // A failure to send the error response means that the client is gone and needs
-                // none.
+                // Ignore a failure to send the error response, because it means that the client has
+                // disconnected.
                 let _ = connection.send(&Reply::from(error).into_final_bytes());
                 Phase::CLOSING
             }

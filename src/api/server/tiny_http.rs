@@ -1,7 +1,8 @@
 //! Runs tiny_http on a private Unix socket.
 //!
-//! tiny_http receives only the method and the number of each request. The rest, including the
-//! client's role, waits in a table under that number, so nothing sent to the socket can forge it.
+//! tiny_http receives only the method and the number of each API request. Workers look up the rest,
+//! including the client's access level, in an in-memory table. Data sent to the socket therefore
+//! cannot forge a request.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -57,8 +58,8 @@ impl TinyHttpServer {
         Ok(Self { socket, _directory: open, state, changed: Condvar::new(), waiting })
     }
 
-    /// Passes `request` to a worker and returns the raw response. The response is buffered, so that
-    /// a slow client blocks only its own thread and none of the workers.
+    /// Passes `request` to a tiny_http worker and returns the raw response. The response is
+    /// buffered, so that a slow client blocks only its own request thread and none of the workers.
     pub fn call(&self, request: UnaryRequest) -> io::Result<Vec<u8>> {
         let (number, method) = (request.number, &request.head.method);
         let head = format!("{method} /{number} HTTP/1.1\r\nConnection: close\r\n\r\n");
@@ -72,8 +73,9 @@ impl TinyHttpServer {
         read.map(|_| response)
     }
 
-    /// Takes the full API request whose number is in the URL of the placeholder request `proxied`.
-    /// Returns `None` if the request has timed out.
+    /// Removes and returns the waiting API request that `proxied` stands for. tiny_http receives
+    /// only this placeholder, whose URL is the number of the real request. Returns `None` if the
+    /// request has timed out.
     pub fn take_request(&self, proxied: &Request) -> Option<UnaryRequest> {
         let number = proxied.url().strip_prefix('/')?.parse().ok()?;
         self.waiting.lock().remove(&number)

@@ -87,7 +87,7 @@ api_enum! {
 }
 
 api_enum! {
-    /// How far the rollout of a generation has come.
+    /// The phase of rolling out a new generation of a workload's spec.
     RolloutPhase from workload::RolloutPhase { Progressing, Verifying, Complete, RolledBack, }
 }
 

@@ -1,4 +1,5 @@
-//! JSON types for the write-ahead journal.
+//! JSON types for the journal in which the agent records container operations before performing
+//! them.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,8 +15,8 @@ pub struct JournalEntry {
     /// exactly as stored.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Whether the journaled operation was to `create` or `remove` a container. Omitted for entry
-    /// types that make no such distinction.
+    /// Whether the operation recorded in the journal entry was to `create` or `remove` a container.
+    /// Omitted if that does not apply to the entry's type.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub direction: String,
     /// The UID of the workload that the journal entry concerns. Omitted if the entry cannot be
@@ -40,8 +41,8 @@ pub struct JournalEntry {
     /// Why the last attempt to replay the journal entry failed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
-    /// Whether the current agent process wrote or took over the journal entry, meaning that the
-    /// recorded container operation is in progress or being retried.
+    /// Whether the running agent process is performing or retrying the container operation that
+    /// this journal entry records.
     pub claimed: bool,
     /// The raw text of a journal entry that cannot be parsed. Omitted when entries are listed.
     #[serde(skip_serializing_if = "String::is_empty")]

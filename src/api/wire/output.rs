@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OutputEvent {
-    /// The ID of the container whose output follows in the stream, from its beginning. Sent again
-    /// after the connection to the engine breaks or the container restarts.
+    /// The ID of the container whose output the agent is about to stream from the beginning. The
+    /// agent sends the ID again after the container restarts or the connection to the engine
+    /// breaks.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub container_id: String,
     /// The reason why the workload is not running yet.

@@ -144,8 +144,8 @@ pub struct JournalCounts {
     pub failing: usize,
 }
 
-/// Progress of replaying the journal of unfinished container operations at startup. Sent as the
-/// details of the temporary error that API requests get meanwhile.
+/// Progress of replaying the journal of unfinished container operations at startup. Until the
+/// replay finishes, the API includes this progress in the error with which it rejects requests.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecoveryProgress {
     /// Number of journal entries replayed so far.

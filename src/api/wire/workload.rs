@@ -126,7 +126,7 @@ impl Workload {
 /// The progress of rolling out a workload's desired generation.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Rollout {
-    /// How far the rollout has come.
+    /// The phase of the workload's rollout: progressing, verifying, complete or rolled back.
     pub phase: RolloutPhase,
     /// The workload generation that is being, or was, rolled out.
     pub generation: u64,
@@ -161,8 +161,8 @@ pub struct Dependency {
     /// When the agent saw the dependency enter its current state, in Unix milliseconds.
     #[serde(skip_serializing_if = "is_zero")]
     pub since: u64,
-    /// Set if the wait for this dependency will not end on its own. Explains why, and what would
-    /// end it.
+    /// Explains why the workload will keep waiting for this dependency until a user intervenes, and
+    /// what the user can do. Empty if no intervention is needed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub blocked_reason: String,
     /// Whether only a manifest change can end the wait for this dependency.
@@ -178,8 +178,8 @@ pub struct PullProgress {
     pub done_bytes: u64,
     /// Total bytes that the image pull has to download, or 0 if not known yet.
     pub total_bytes: u64,
-    /// Milliseconds since the image pull last made progress. Omitted unless the pause is unusually
-    /// long.
+    /// Milliseconds since the image pull last made progress. Omitted unless the pull appears to be
+    /// stalled.
     #[serde(skip_serializing_if = "is_zero")]
     pub stalled_ms: u64,
 }

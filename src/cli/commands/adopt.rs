@@ -1,5 +1,5 @@
-//! Implements `bargee adopt`, which takes over existing containers after the agent's store was
-//! lost.
+//! Implements `bargee adopt`, which makes the agent manage existing containers again after its
+//! store was lost.
 
 use clap::builder::NonEmptyStringValueParser;
 

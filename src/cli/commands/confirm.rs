@@ -1,4 +1,5 @@
-//! Implements `bargee confirm`, which acknowledges a node condition that blocks reconciliation.
+//! Implements `bargee confirm`. When a change looks like an accident, the agent waits for the user
+//! to confirm it with this command before acting.
 
 use crate::api::http::query::encode;
 use crate::cli::context::Context;

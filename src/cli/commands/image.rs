@@ -143,8 +143,8 @@ fn load(cx: &mut Context, file: &Path) -> Result {
     let result = cx.client.upload("/v1/images:load", &mut archive, read_error);
     drop(archive);
     let loaded: List<Image> = result.map_err(|error| match error {
-        // Omit the default hint for a 503, which blames the engine: an invalid image archive is
-        // just as likely to be why loading failed.
+        // If loading images fails with a 503, omit the default hint that blames the engine. An
+        // invalid image archive is just as likely to be the cause.
         ApiError::Rejected(503, detail) => CliError::failed(detail.message),
         error => error.into(),
     })?;

@@ -102,14 +102,14 @@ fn validation_error(detail: ErrorDetail) -> CliError {
 }
 
 /// Waits until the workload's running container has the resource limits that `bargee set` just
-/// applied as `item`'s generation.
+/// applied. `item` is the agent's response to that change.
 fn wait_for_resize(cx: &mut Context, item: &AppliedWorkload) -> Result {
     let key = &item.key;
     let start_ms = cx.io.clock.now_ms();
     loop {
         let workload: Workload = cx.get(&workload_path(&item.uid))?;
-        // If the engine rejects new resource limits, the agent restores the old ones as another
-        // generation of the workload.
+        // A newer generation of the workload exists. Either the engine rejected the new resource
+        // limits and the agent restored the old ones, or another client changed the workload.
         if workload.generation > item.generation {
             let rejected =
                 workload.rejected_resize.filter(|resize| resize.generation == item.generation);

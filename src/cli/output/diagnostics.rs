@@ -77,7 +77,7 @@ fn is_quotable(field: &str, line: &str) -> bool {
     let path: Vec<&str> = field.split(['.', '[']).collect();
     let keys = path.strip_prefix(&["spec"]).or(path.strip_prefix(&["metadata"])).unwrap_or(&path);
     let line = line.trim_start();
-    // In flow style, other fields can follow on the same line.
+    // In YAML flow style (`{a: 1, b: 2}`), other fields can follow on the same manifest line.
     let has_other_fields = line.split(',').skip(1).any(|part| part.contains(": "));
     let starts_with_field =
         line.starts_with("- ") || line.split_once(':').is_some_and(|(key, _)| keys.contains(&key));

@@ -44,7 +44,8 @@ impl LiveDisplay {
     }
 
     pub(crate) fn draw(&mut self, rows: &[Row]) {
-        // Dropping a surplus progress bar erases its line from the terminal.
+        // Drop the progress bars that are no longer needed, which erases their lines from the
+        // terminal.
         self.bars.resize_with(rows.len(), || self.target.add(ProgressBar::no_length()));
         for (bar, row) in self.bars.iter().zip(rows) {
             let pull = row.pull.unwrap_or_default();

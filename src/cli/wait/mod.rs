@@ -49,7 +49,8 @@ impl Blocker {
     }
 }
 
-/// Returns the error for a request that the agent has stored but cannot execute yet.
+/// Returns the CLI error for a request, such as a stop, that the agent has stored but cannot
+/// execute yet.
 fn queued_error(target: &str, action: impl Display, reason: &str) -> CliError {
     CliError::new(Exit::Conflict, format!("{target}: {action} is queued: {reason}"))
 }

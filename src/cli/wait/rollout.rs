@@ -23,8 +23,8 @@ pub(crate) enum WaitFor {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum WaitState {
     Waiting {
-        /// The workload's deploy status without counters or timers, so that every change is worth a
-        /// line of output.
+        /// The workload's deploy status, without counters or timers. The CLI prints a new progress
+        /// line whenever this text changes.
         stage: String,
         /// The part of a workload's progress line that changes with every poll: counters and
         /// timers.
@@ -62,12 +62,13 @@ pub(crate) struct RolloutWatch {
     state: WaitState,
 }
 
-/// One uninterrupted run of a container.
+/// One execution of a container, from start to exit.
 #[derive(Clone, Debug)]
 struct Run {
     container_id: String,
     started_at: u64,
-    /// When the CLI first saw this run of the container, on the CLI's monotonic clock.
+    /// When the CLI first saw the container running since its latest start, on the CLI's monotonic
+    /// clock.
     first_seen_ms: u64,
     /// True if the container meets every readiness condition except the minimum uptime.
     awaiting_uptime: bool,
@@ -225,8 +226,8 @@ impl RolloutWatch {
     }
 }
 
-/// Returns why `dependency` will not be met without the user's help, if that is the case.
-/// `deployed` is the dependency's own state if it is part of the same deploy.
+/// Returns the reason if the workload's `dependency` will not be met without the user's help.
+/// `deployed` is the deploy status of the workload depended on, if the same command deployed it.
 pub(crate) fn blocked_by(
     workload: &Workload,
     dependency: &Dependency,
@@ -262,8 +263,8 @@ fn describe_wait(workload: &Workload) -> WaitState {
     }
     let message = &workload.state_info;
     if workload.next_attempt_at > 0 {
-        // The status message counts down to the next retry, so keep it out of `stage`, where every
-        // change prints a new progress line.
+        // The workload's status message contains a countdown to the next retry. Treat it as a
+        // detail, so that the CLI does not print a new progress line on every poll.
         return WaitState::Waiting { stage: state, detail: message.to_owned() };
     }
     let detail = workload.pull_progress.map(describe_pull).unwrap_or_default();

@@ -28,8 +28,8 @@ pub(crate) enum PendingChange {
     Action(Uid, WorkloadAction),
     /// Cancels the workload's removal, which is still waiting for its dependents.
     CancelRemoval(Uid),
-    /// Accepts that the container engine was replaced: the workload stops waiting for the original
-    /// engine to return.
+    /// The user has confirmed that the container engine was replaced, so the workload stops waiting
+    /// for the original engine to return.
     AcceptEngine(Uid),
     /// Replaces the full set of configured registries.
     Registries(Arc<Registries>),
@@ -159,8 +159,9 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
                 record.requests.restart.requested += 1;
             }
             WorkloadAction::Rebuild => {
-                // A rebuild is not a start request: a workload that has exited stays that way if
-                // the rebuild fails.
+                // Rebuilding a workload (pulling its image again and recreating its container) does
+                // not change its desired state. If the rebuild fails, a workload that had exited is
+                // not started.
                 allow_fresh_start(record);
                 record.requests.rebuild.requested += 1;
                 record.runs.restart_count = 0;

@@ -13,9 +13,11 @@ use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 use crate::limits;
 
-/// Rejects `changes` if they add workloads beyond the node's limit, or create a dependency
-/// cycle across workloads of all sources. Removals among the changes make room immediately. Earlier
-/// removals count until they have finished, so that they cannot pile up.
+/// Rejects `changes` if they exceed the node's limit on the number of workloads, or create a
+/// dependency cycle.
+///
+/// A workload that `changes` removes does not count toward the limit. A workload whose removal was
+/// requested earlier counts until it is gone, so that unfinished removals cannot pile up.
 pub(crate) fn check_workloads(cx: &Cx, changes: &[PendingChange]) -> Result<(), Rejection> {
     let (mut count, mut adds) = (cx.workloads.len(), false);
     for change in changes {

@@ -1,5 +1,5 @@
-//! Admits changes to the desired state, such as apply, start and stop. Each is validated, committed
-//! to the store, and only then applied in memory and published.
+//! Processes changes to the desired state, such as apply, start and stop. Each is validated,
+//! committed to the store, and only then applied in memory and published.
 //!
 //! Only one such commit is in flight at a time. Other requests wait in a bounded queue, so that
 //! each one is validated against the current state.
@@ -158,8 +158,8 @@ impl Admission {
         self.in_flight = Some(change_set);
     }
 
-    /// Resumes reconciling the workloads that were on hold during a desired-state commit, and
-    /// returns the changes of that commit.
+    /// Resumes reconciling the workloads that were paused while changes to their desired state were
+    /// being committed. Returns those changes.
     pub fn on_committed(&mut self, cx: &mut Cx) -> Option<ChangeSet> {
         let change_set = self.in_flight.take()?;
         for uid in change_set.changes.iter().filter_map(PendingChange::uid) {

@@ -179,8 +179,9 @@ impl Validator<'_> {
             if all.is_empty() { keys } else { format!("including dependents {keys}") };
         all.push(uid.clone());
         all.iter().try_for_each(|uid| self.check_action_allowed(action, uid))?;
-        // An action that supersedes an open task needs no extra space in the task queue, so that a
-        // workload waiting for an unreachable engine can always be stopped or removed.
+        // Skip the limit on background tasks if this action replaces an unfinished task of the
+        // workload. The user can then always stop or remove a workload that is waiting for an
+        // unreachable engine.
         if matches!(action, WorkloadAction::Kill(_)) || self.tasks.of(uid).is_empty() {
             self.tasks.check_limit()?;
         }
@@ -288,8 +289,9 @@ impl Validator<'_> {
             _ => None,
         }));
         let restored = restored.map(|workload| (workload.uid(), Some(&workload.record().manifest)));
-        // Workloads whose removal is canceled come first, so that a new manifest for one of them
-        // overrides its old one in the capacity check.
+        // The CPU and memory check uses the last manifest listed for each workload. List the old
+        // manifests of workloads whose removal is canceled first, so that newly applied manifests
+        // override them.
         self.resources.check_capacity(self.cx, restored.chain(manifests), overcommit)
     }
 }

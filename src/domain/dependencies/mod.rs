@@ -52,8 +52,9 @@ impl DependencyGraph {
             self.dependents.entry(key.clone()).or_default().insert(uid.clone());
         }
         let mut due = dependencies_of(cx, workload);
-        // A blocked removal of an older workload with the same name must not keep the new workload
-        // waiting, so reconcile the older one again.
+        // An older workload with the same name may still be waiting for its dependents before it is
+        // removed. Reconcile the older workload again, so that its removal does not block the new
+        // one.
         due.extend(cx.workloads.being_removed(workload.key()).map(Workload::uid).cloned());
         due.iter().for_each(|other| cx.workloads.mark(other));
     }
@@ -101,9 +102,9 @@ impl DependencyGraph {
         }
     }
 
-    /// Returns true if the workload's dependents allow it to execute `decision` now. Also records
-    /// that the workload was allowed to start, so that its later restarts do not wait for
-    /// dependencies again.
+    /// Returns true if no dependent workload blocks `decision`, the workload's next step. If that
+    /// step is a start, also records that the workload's dependencies were met, so that later
+    /// restarts do not wait for them again.
     pub fn allows(&self, cx: &mut Cx, uid: &Uid, decision: &Decision) -> bool {
         if !self.stop_dependents_for_update(cx, uid, decision) {
             return false;
@@ -131,8 +132,8 @@ impl DependencyGraph {
             && !workload.is_alive()
             && will_start(cx, workload);
         if !is_waiting && !workload.is_pulling() && !is_state_known && !is_stopped_for_update {
-            // Keep reporting the workloads that this workload was waiting for, until its running
-            // engine operation has finished and the engine is ready.
+            // Leave the list of awaited workloads in this workload's status unchanged while an
+            // engine operation is in flight for it or the engine is not ready.
             return;
         }
         let wants_start = workload.record().desired == Desired::Running
@@ -147,8 +148,8 @@ impl DependencyGraph {
         let blockers =
             if is_waiting { self.find_blocking_dependents(cx, workload) } else { Vec::new() };
         let should_run = workload.record().desired == Desired::Running;
-        // While a workload's update waits for its own dependencies, the workloads that depend on it
-        // are not kept stopped.
+        // If this workload's update is waiting for a dependency, the workloads that were stopped
+        // for the update may start again in the meantime.
         let is_updating = waits_for.is_empty()
             && (is_waiting && should_run
                 || workload.is_deferred(Deferral::StartSlot)

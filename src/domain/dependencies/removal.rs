@@ -1,5 +1,5 @@
-//! Makes dependent workloads stop before their dependencies: in a removal, in a cascading stop, and
-//! when the agent stops all workloads at shutdown.
+//! Makes dependent workloads stop before their dependencies: when a dependency is removed, when it
+//! is stopped together with its dependents, and when the agent stops all workloads at shutdown.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,8 @@ impl DependencyGraph {
         }
         let blocking = self.dependents_of(cx, key).filter(|(other, edge)| {
             let blocks = match workload.record().desired {
-                // A cascading stop waits only for the dependents that are being stopped too.
+                // When a workload is stopped together with its dependents, it waits only for the
+                // dependents that are also being stopped.
                 Desired::Stopped => other.is_alive() && other.record().desired != Desired::Running,
                 _ => needs_dependencies(cx, other),
             };
@@ -51,9 +52,9 @@ impl DependencyGraph {
         let mut stack = vec![uid.clone()];
         while let Some(workload) = stack.pop().and_then(|uid| cx.workloads.get(&uid)) {
             for (other, edge) in self.dependents_of(cx, workload.key()) {
-                // Follow dependents that are being removed, because their removal may be waiting
-                // for their own dependents. Skip dependents that have finished or stopped, because
-                // they do not need the dependency anymore.
+                // When collecting the workloads that depend on this one, include those being
+                // removed, because they may keep running until their own dependents stop. Skip
+                // finished or stopped workloads, which no longer need their dependencies.
                 let (uid, desired) = (other.uid(), other.record().desired);
                 let is_affected = match desired {
                     Desired::Running => {
@@ -80,8 +81,8 @@ pub(super) fn needs_dependencies(cx: &Cx, workload: &Workload) -> bool {
 
 /// Returns true if the workload is going to be started or retried.
 pub(super) fn will_start(cx: &Cx, workload: &Workload) -> bool {
-    // If the workload has no current container, its last recorded exit may belong to an older
-    // version, so it does not mean the workload has finished.
+    // A workload without a container does not count as finished, because its last recorded exit may
+    // belong to an older version of the workload.
     let is_done = workload.has_finished() && workload.record().current.is_some();
     let stays_down =
         is_done || workload.retries_exhausted() || workload.gave_up_on_crash_loop(cx.env.context());

@@ -21,9 +21,9 @@ fn replaces_running_revision(workload: &Workload, decision: &Decision) -> bool {
         decision,
         Decision::Stop(Slot::Current) | Decision::Start(Slot::Next) | Decision::RetireForUpdate
     );
-    // An urgent update does not wait for dependent workloads. A container that has exited is of no
-    // use to them. If the container stops anyway (restart, rebuild or failed health check), waiting
-    // only prolongs the downtime. A rollback must not be delayed either.
+    // An update does not wait for dependent workloads in three cases: the old container has already
+    // exited, it must stop anyway (restart, rebuild or failed health check), or the update is a
+    // rollback. Waiting would only prolong the outage.
     let has_exited = !workload.may_be_running(Slot::Current);
     let is_requested =
         workload.rebuild_pending() || workload.record().requests.restart.is_pending();
@@ -64,9 +64,9 @@ impl DependencyGraph {
             self.find_affected_dependents(cx, workload);
         let running = cx.workloads.select(&all).filter(|other| other.is_alive());
         let running: BTreeSet<Uid> = running.map(Workload::uid).cloned().collect();
-        // Allow workloads that were stopped for this update to start again if they no longer depend
-        // on the updated workload. If the update must wait for some dependent, allow all of them to
-        // start, so that they are not down during that wait.
+        // A workload that was stopped for its dependency's update may start again if it no longer
+        // has that dependency. If the update is delayed, all workloads stopped for it may start
+        // again, to avoid downtime during the delay.
         for other in previous.iter().filter(|other| must_wait || !all.contains(other)) {
             release_from_update(cx, other, uid);
         }
@@ -78,7 +78,7 @@ impl DependencyGraph {
         }
         for other_uid in all.iter().filter(|_| !must_wait) {
             let Some(other) = cx.workloads.get(other_uid) else { continue };
-            // A dependent is stopped only after its own dependents.
+            // Stop a dependent workload only after the workloads that depend on it have stopped.
             let is_needed =
                 self.dependents_of(cx, other.key()).any(|(outer, _)| running.contains(outer.uid()));
             if !is_needed && !other.dependencies().stopped_for.contains(uid) {
@@ -99,21 +99,22 @@ impl DependencyGraph {
                 let is_blocked = workload.record().desired != Desired::Running
                     && !workload.dependencies().blocking_dependents.is_empty();
                 if is_blocked || !workload.is_alive() && !will_start(cx, workload) {
-                    // Skip a dependent that is not running and will not start, since neither it nor
-                    // its own dependents use the workload. Also skip one whose own stop or removal
-                    // is blocked by its dependents; it is not stopped for any other reason.
+                    // A dependency's update ignores a dependent workload that is not running and
+                    // will not start. The update also ignores one that is already waiting for its
+                    // own dependents before it stops or is removed.
                     continue;
                 }
                 let restarts = match edge.on_update {
                     OnUpdate::Ignore => continue,
                     OnUpdate::Restart => true,
-                    // This dependent workload has its own update pending, so it can be stopped for
-                    // its dependency's update despite `onUpdate: wait`.
+                    // The dependent workload sets `onUpdate: wait`, but if it has a pending update
+                    // of its own, it must stop anyway. The agent may then stop it for its
+                    // dependency's update.
                     OnUpdate::Wait => workload.dependencies().readiness.update_pending,
                 };
-                // A dependent workload with its own pending update is not stopped until that update
-                // is ready, so that it is stopped only once. A running job is not stopped either,
-                // because it would have to start over.
+                // Two kinds of dependent workloads delay their dependency's update instead of being
+                // stopped for it. A running job would have to start over. A workload that is still
+                // preparing its own update would be stopped twice.
                 let may_be_job =
                     workload.is_alive() && !workload.dependencies().readiness.update_pending;
                 let policy = may_be_job.then_some(workload.record().manifest.spec.restart.policy);
@@ -135,16 +136,16 @@ impl DependencyGraph {
     }
 }
 
-/// Returns the time until which a running workload with restart policy `on-failure` is treated as a
-/// job, which updates of its dependencies wait for. It may also be a service, so this lasts only
-/// for its first 10 minutes.
+/// Returns when updates of this workload's dependencies stop waiting for it to finish. A workload
+/// with restart policy `on-failure` may be a job or a long-running service, so updates wait only
+/// during its first 10 minutes.
 fn job_deadline(cx: &Cx, workload: &Workload) -> Option<BootInstant> {
     let since = workload.running_since(cx.env.context()).unwrap_or(cx.now());
     Some(since + Millis(limits::MAX_JOB_RUNTIME_MS)).filter(|until| *until > cx.now())
 }
 
-/// Releases the dependents that were stopped for this workload's update, because the update has
-/// finished or is postponed. Each starts again when its dependencies are met, or after a
+/// Lets the workloads that were stopped for their dependency's update start again, because the
+/// update has finished or is postponed. Each starts when its dependencies are met, or after a
 /// minute.
 pub(crate) fn release_affected_dependents(cx: &mut Cx, uid: &Uid) {
     let Some(workload) = cx.workloads.get_mut(uid) else { return };

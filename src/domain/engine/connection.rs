@@ -37,9 +37,9 @@ impl EngineMonitor {
     pub fn on_stream_down(&mut self, cx: &mut Cx, error: &EngineError) {
         let is_unreachable =
             matches!(error.kind, EngineErrorKind::Unreachable | EngineErrorKind::Timeout);
-        // An unreachable engine without live restore may have stopped its containers, whether or
-        // not this agent saw it go down. If only the event stream was lost, exits are treated as
-        // real. Otherwise a flapping stream would rerun a finished job again and again.
+        // An engine without live restore may have stopped its containers while it was unreachable,
+        // so blame their exits on the outage. Do not do so if only the event stream was lost, or
+        // each reconnect would rerun finished jobs.
         self.missed_events |= is_unreachable && !self.info.capabilities.live_restore;
         self.stream_up = false;
         // Discard the container list in flight, because it cannot show what happened after the
@@ -133,8 +133,8 @@ impl EngineMonitor {
         }
     }
 
-    /// Requests a container list when one is due: once a minute, or every 5 s while the event
-    /// stream is down or unreliable.
+    /// Requests a list of the engine's containers once a minute, or every 5 s while the engine's
+    /// event stream is down or unreliable.
     pub fn check_list_deadline(&mut self, cx: &mut Cx) {
         let due = self.next_list_at.is_some_and(|at| at <= cx.now());
         if !due || self.list_in_flight.is_some() {
@@ -149,7 +149,8 @@ impl EngineMonitor {
         cx.out.emit(Effect::List(id));
     }
 
-    /// Schedules a container list call within the retry interval (5 s), unless one is due sooner.
+    /// Schedules a request for the engine's container list in 5 s, unless one is already scheduled
+    /// earlier.
     pub fn schedule_relist(&mut self, cx: &Cx) {
         let soon = cx.retry_at();
         self.next_list_at = Some(self.next_list_at.map_or(soon, |at| at.min(soon)));

@@ -59,8 +59,9 @@ impl EngineMonitor {
         }
         let (key, mut container) = (key.clone(), ContainerRecord::from_summary(found));
         if force {
-            // `bargee adopt` updates the container to the current manifest. Cap the container's
-            // generation, because a higher one from its label would prevent that update.
+            // After `bargee adopt`, the agent must update the adopted container to the current
+            // manifest. Limit the generation from the container's label to the workload's
+            // generation, because a container that looks newer is not updated.
             container.generation = container.generation.min(workload.record().generation);
         }
         let (name, id) = (container.name.clone(), found.id.clone());

@@ -1,5 +1,5 @@
-//! Implements the full compare, a periodic resync that checks every workload against a list of the
-//! engine's containers to catch changes whose events were missed.
+//! Periodically compares every workload with a list of the engine's containers, to catch changes
+//! whose events were missed. This resync is called the full compare.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -69,9 +69,9 @@ impl EngineMonitor {
             if let Some(workload) = owner_of(cx, summary) {
                 by_workload.entry(workload.uid().clone()).or_default().push(summary);
             } else if !summary.misnamed && labels.node == cx.env.node {
-                // A container labeled with another node name is not this agent's, even if it has
-                // the ID of this agent's state database: it belongs to an agent that runs with a
-                // copy of that database.
+                // Ignore a container labeled with another node name, even if it carries the ID of
+                // this agent's state database. Such a container belongs to an agent that runs with
+                // a copy of the database.
 
                 if !self.peer_agents.contains(&labels.store) {
                     unclaimed.insert(labels.key.clone(), summary.clone());
@@ -102,16 +102,17 @@ impl EngineMonitor {
             for candidate in workload.untracked().to_vec() {
                 cx.workloads.index_container(&candidate.id, &uid);
             }
-            // Until the workload's recorded container has been inspected, other containers with its
-            // labels may be either duplicates or its only containers.
+            // Inspect the container in the workload's record before handling other containers with
+            // the workload's labels. Those are duplicates only if the recorded container still
+            // exists.
             if is_inspected {
                 resolve_untracked(cx, journal, &uid);
             }
         }
         let before = mem::replace(&mut self.unclaimed, unclaimed);
         for key in before.keys() {
-            // A workload may be waiting for the removal of a container that was created under its
-            // name with another state database.
+            // Reconcile the workloads that were blocked by a container with their name from another
+            // state database, because that container may be gone now.
             cx.workloads.mark_key(key);
         }
         orphans
@@ -127,9 +128,9 @@ pub(super) fn owner_of<'a>(cx: &'a Cx, summary: &ContainerSummary) -> Option<&'a
     cx.workloads.get(known.or(is_ours.then_some(&summary.labels.uid))?)
 }
 
-/// Resolves containers that have the workload's labels but are not in its record, which happens
-/// after the store was rebuilt or could not write. The best match is adopted if it is better than
-/// the current container, and the rest are removed.
+/// Handles containers that have the workload's labels but are missing from its record, which
+/// happens after the state database was rebuilt or could not be written. The workload keeps the
+/// best match among these and its current container. The duplicates are removed.
 pub(crate) fn resolve_untracked(cx: &mut Cx, journal: &Journal, uid: &Uid) {
     let workload = cx.workloads.get_mut(uid).filter(|workload| !workload.untracked().is_empty());
     let Some(workload) = workload else { return };

@@ -143,15 +143,16 @@ impl EngineMonitor {
         !self.identity.verified || cx.workloads.get(uid).is_some_and(Workload::is_engine_lost)
     }
 
-    /// Verifies the engine's identity using the first container list since it could have been
-    /// replaced. If it was replaced, the workloads start waiting for their original engine.
+    /// Checks whether the container engine was replaced by another installation, using the first
+    /// container list after a disconnect. If so, the workloads start waiting for the original
+    /// engine to return.
     pub(super) fn verify_identity(&mut self, cx: &mut Cx, items: &[ContainerSummary]) {
         if mem::replace(&mut self.identity.verified, true) {
             return;
         }
         self.identity.id_needs_check = true;
-        // Reconcile all workloads, because requests may have been held until the engine's identity
-        // was verified.
+        // Reconcile all workloads, because their pending work may have been waiting for the check
+        // that the container engine was not replaced.
         cx.workloads.mark_all();
         // A container created for an update does not prove that this is the original engine,
         // because it may have just been created on a replacement engine.
@@ -179,8 +180,9 @@ impl EngineMonitor {
                 self.identity.waiting.insert(uid);
             }
             self.identity.changed = true;
-            // Persist immediately that the engine was replaced, because any container created on
-            // the new engine from now on would make it look like the original one.
+            // Store immediately that the container engine was replaced. Once the agent has created
+            // a container on the new engine, a restarted agent could mistake that engine for the
+            // original.
             cx.store.expedite_flush();
         }
     }
@@ -197,8 +199,8 @@ impl EngineMonitor {
             // outside bargee.
             return false;
         }
-        // An engine that used to report an ID and no longer does is suspicious, so one missing
-        // container is enough to consider it replaced.
+        // An engine that no longer reports its ID may be a different installation, so one missing
+        // container is enough to consider the engine replaced.
         let id_missing = known_id.is_some() && reported_id.is_none();
         let threshold = if id_missing { 1 } else { limits::ENGINE_REPLACED_CONTAINERS };
         // Containers of finished jobs are routinely pruned, so their absence does not prove that

@@ -17,8 +17,8 @@ impl EngineMonitor {
         workload: &Workload,
         details: ContainerDetails,
     ) -> ContainerDetails {
-        // If the container's process was found missing before the agent restarted, only the stored
-        // exit reason shows that.
+        // An earlier agent process may have found that the container's process is gone. That
+        // finding survives only as the exit reason in the workload's record, so check there too.
         let is_lost = self.lost_processes.get(&details.id) == Some(&details.started_at_ns)
             || workload
                 .exit_of(&details)

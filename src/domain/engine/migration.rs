@@ -77,7 +77,7 @@ pub struct MigrationInputs<'a> {
 pub enum MigrationDecision {
     /// The migration to another container engine cannot proceed yet, for the given reason.
     Wait(String),
-    /// Hold the engine migration and show the given message until the user confirms that these
+    /// Pause the engine migration and show the given message until the user confirms that these
     /// named volumes stay on the old engine.
     AwaitConfirmation(String, BTreeSet<String>),
     /// Make sure that the container engine being migrated to has this image.
@@ -103,9 +103,9 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
     if status.quiesced.is_some() {
         return Wait("reconciliation is paused; run `bargee resume` to continue".to_owned());
     }
-    // Workloads that never ran on the old engine do not block the engine migration. They are
-    // recognized by an observed generation of 0, because some engines keep no container between two
-    // runs.
+    // Workloads that never ran on the old engine do not block the engine migration. Recognize them
+    // by an observed generation of 0. A missing container proves nothing, because on some engines
+    // the exited container is removed before each restart.
     let must_migrate = |workload: &&Arc<WorkloadStatus>| {
         let should_run =
             workload.desired == Desired::Running && workload.state != State::SucceededOk;

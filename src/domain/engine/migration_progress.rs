@@ -103,8 +103,8 @@ impl EngineMonitor {
     pub fn on_cleanup_skipped(&mut self, cx: &mut Cx) {
         self.migration.persisted.old_engines.clear();
         cx.out.conditions.clear(ConditionType::OldEngineCleanupPending);
-        // Write the migration state again, because a progress report that arrived while the user's
-        // confirmation was being committed may have stored the outdated list of previous engines.
+        // Store the engine migration's state again. A progress report may have arrived while the
+        // user's confirmation was being committed, and stored an outdated list of previous engines.
         self.persist_migration(cx);
     }
 

@@ -43,8 +43,9 @@ pub(crate) struct EngineMonitor {
     missed_events: bool,
     /// True once a container list has succeeded since the agent started.
     listed: bool,
-    /// The container list call in flight, and the value of the workload activity counter when it
-    /// was sent. The list is outdated for workloads that had an operation or event since then.
+    /// The pending request for the engine's container list, and the count of workload operations
+    /// and events when it was sent. The response is outdated for workloads that had an operation or
+    /// event since then.
     list_in_flight: Option<(ListId, u64)>,
     next_list_at: Option<BootInstant>,
     last_list_id: u64,
@@ -55,7 +56,7 @@ pub(crate) struct EngineMonitor {
     unclaimed: BTreeMap<WorkloadKey, ContainerSummary>,
 
     /// Containers that the engine reports as running although their process is gone, each with the
-    /// start time of the affected run.
+    /// time at which that process started.
     lost_processes: BTreeMap<ContainerId, u64>,
     identity: EngineIdentity,
     migration: MigrationState,

@@ -73,8 +73,8 @@ impl GarbageCollector {
         mem::take(&mut self.workloads)
     }
 
-    /// Ends the cleanup phase of a reconcile pass. Returns the containers that belong to no
-    /// workload, if a container list was received since the previous cleanup.
+    /// Finishes the container cleanup at the end of a reconcile pass. If the engine's containers
+    /// were listed since the previous cleanup, returns those that belong to no workload.
     pub fn end_sweep(&mut self) -> Option<Vec<ContainerSummary>> {
         self.is_sweeping = false;
         self.orphans.take()

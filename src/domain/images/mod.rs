@@ -36,8 +36,9 @@ impl ImageManager {
         self.managed.clone()
     }
 
-    /// Replaces the set of pulled images after the engine has changed. On the new engine, only the
-    /// images pulled in preparation for a migration count as bargee's.
+    /// Replaces the set of images that bargee pulled and may prune, after the container engine has
+    /// changed. On the new engine, the set contains only the images pulled to prepare the
+    /// migration.
     pub fn replace_managed(&mut self, cx: &mut Cx, images: &ManagedImages) {
         self.change_managed(cx, |managed| mem::replace(managed, images.clone()) != *images);
     }

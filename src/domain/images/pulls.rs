@@ -297,8 +297,8 @@ impl ImageManager {
             }
         }
         if matches!(pull.waiters.first(), Some(Waiter::Task(_))) && cx.store.has_unsaved_images() {
-            // No engine operation follows a user-requested pull, so the set of pulled images needs
-            // a commit of its own.
+            // The list of images that bargee pulled is normally saved with the commit for the next
+            // engine operation. No operation follows `bargee image pull`, so commit the list now.
             cx.commit(CommitKind::Bookkeeping, Vec::new());
         }
 

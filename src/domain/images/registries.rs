@@ -1,4 +1,4 @@
-//! Holds the configured image registries and the result of the latest pull from each.
+//! Stores the configured image registries and the result of the latest pull from each.
 
 use std::collections::BTreeSet;
 use std::mem;

@@ -35,8 +35,8 @@ pub(crate) struct Journal {
     entries: BTreeMap<Seq, Arc<Entry>>,
     /// The journal entries that failed or cannot be read.
     failing: BTreeSet<Seq>,
-    /// The write-ahead journal entry for each container name, until the commit that deletes the
-    /// finished entry is sent.
+    /// Maps each container name to its write-ahead journal entry. A mapping is removed when the
+    /// commit that deletes the entry is sent.
     by_container_name: HashMap<ContainerName, Seq>,
     /// The journal changes contained in each commit that is in flight.
     in_flight: BTreeMap<CommitId, Transaction>,
@@ -49,8 +49,8 @@ pub(crate) struct Journal {
     /// Journal entries that are being dropped at the user's request. No further writes are made for
     /// them.
     dropping: BTreeSet<Seq>,
-    /// When to retry failed journal writes: taking over entries from an earlier agent process, and
-    /// deleting finished entries whose workload no longer exists.
+    /// When to retry the failed store writes that take ownership of an earlier agent process's
+    /// journal entries, or delete the finished entries of removed workloads.
     retry_at: Option<BootInstant>,
     replay: Replay,
     orphan_cleanup: OrphanCleanup,
@@ -112,8 +112,9 @@ impl Journal {
         [self.replay.next_deadline(), cleanup, self.retry_at].into_iter().flatten().min()
     }
 
-    /// Adds the writes that resolve a journal entry, that is, delete it as finished. Only the agent
-    /// process that owns an entry may do so, so an earlier process's entry is claimed first.
+    /// Adds the store writes that delete a finished journal entry. Only the agent process that owns
+    /// an entry may delete it, so this process first takes ownership of an entry left by an earlier
+    /// process.
     fn resolve(&self, transaction: &mut Transaction, seq: Seq) {
         let entry = self.entries.get(&seq).filter(|_| self.unclaimed.contains(&seq));
         transaction.writes.extend(entry.map(|entry| Write::JournalClaim((**entry).clone())));
@@ -204,9 +205,9 @@ impl Journal {
         commit
     }
 
-    /// Deletes the workload's finished journal entries, unless another commit is about to do so.
-    /// This is not delayed, because a container that is still in the journal after a crash gets
-    /// removed.
+    /// Deletes the workload's finished journal entries, unless another commit is about to delete
+    /// them. The deletion must not be delayed, because after a crash the agent removes containers
+    /// that the journal still lists.
     pub fn resolve_finished_entries(&mut self, cx: &mut Cx, uid: &Uid) {
         for name in
             cx.workloads.get_mut(uid).map(Workload::take_names_to_recheck).unwrap_or_default()

@@ -104,7 +104,7 @@ impl Journal {
         self.orphan_cleanup.items.contains_key(name)
     }
 
-    /// Sends the inspect operations that are due for orphaned containers.
+    /// Inspects the orphaned containers whose next removal step is scheduled for now or earlier.
     pub fn run_orphan_cleanup(&mut self, cx: &mut Cx) {
         while self.orphan_cleanup.operations.len() < limits::MAX_ORPHAN_OPERATIONS {
             let Some(name) = self.orphan_cleanup.queue.pop_if(|at| *at <= cx.now()) else { break };

@@ -39,15 +39,17 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    /// Stops a replayed journal entry from delaying changes to the desired state. Called when the
-    /// entry is resolved, has failed, or only waits to see if the engine still completes a create.
+    /// Stops waiting for one journal entry at startup, so that it no longer keeps the agent from
+    /// accepting changes. Called when the entry has finished or failed, or only needs a later check
+    /// for a container that the engine created late.
     pub(super) fn unblock(&mut self, seq: Seq) {
         self.blocking.remove(&seq);
         self.deadlines.remove(&seq);
     }
 
-    /// Stops all replayed journal entries from delaying changes to the desired state. Returns their
-    /// number for a message, if there were any.
+    /// Stops waiting for the journal entries that are being replayed at startup, so that the agent
+    /// can accept changes. Returns the number of unfinished entries as text, such as `2 entries`,
+    /// if there are any.
     fn unblock_all(&mut self) -> Option<String> {
         let count = mem::take(&mut self.blocking).len();
         (count > 0).then(|| count_of(count, "entry", "entries"))
@@ -131,17 +133,17 @@ impl Journal {
         }
     }
 
-    /// Ends the startup recovery and accepts changes to the desired state once every replayed
-    /// journal entry has finished, has failed, or only waits to see if the engine completes an
-    /// interrupted create. Waits 60 s at most.
+    /// Ends the startup recovery, so that the agent accepts changes to the desired state. This
+    /// happens after 60 s, or as soon as every replayed journal entry has finished, has failed, or
+    /// only needs a later check for a container that the engine created late.
     pub fn check_replay(&mut self, cx: &mut Cx, engine_ready: bool) {
         if self.replay.accepts_changes {
             return;
         }
         if cx.env.suspended {
-            // While reconciliation is paused, no container is inspected or removed, and none is
-            // created that could conflict with an unfinished journal entry, so accept changes right
-            // away.
+            // Accept changes without waiting for the journal replay, which cannot run while
+            // reconciliation is paused. This is safe because the paused agent creates no container
+            // that could conflict with an unfinished journal entry.
             self.replay.accepts_changes = true;
             if let Some(left) = self.replay.unblock_all() {
                 let text = "journal replay is deferred until reconciliation resumes";

@@ -9,9 +9,9 @@ use crate::domain::state::Cx;
 use crate::util::text::count_of;
 
 impl Journal {
-    /// Retries one journal entry, or all failed entries, without waiting for the backoff. Entries
-    /// that wait for something else keep waiting. Responds immediately; the outcome shows in the
-    /// journal.
+    /// Retries one journal entry, or all failed entries, without waiting for the retry delay. An
+    /// entry that is blocked for another reason is unaffected. Responds to the API request before
+    /// the retries finish.
     pub fn handle_replay(&mut self, cx: &mut Cx, seq: Option<Seq>) -> Outcome {
         let seqs: Vec<Seq> = match seq {
             Some(seq) if !self.entries.contains_key(&seq) => {

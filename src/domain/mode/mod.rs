@@ -12,7 +12,8 @@ mod quiesce;
 
 pub(crate) use drain::draining_rejection;
 
-/// Whether reconciliation is paused (quiesce) or all workloads are being stopped (drain).
+/// Whether the user has paused reconciliation, or the agent is stopping all workloads before it
+/// exits.
 #[derive(Debug, Default)]
 pub(crate) struct NodeMode {
     quiesced: Option<Quiesce>,

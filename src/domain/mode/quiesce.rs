@@ -59,10 +59,9 @@ impl NodeMode {
         result: Result<(), CommitError>,
     ) {
         if (result.is_err() || self.drain.is_some()) && !cx.store.has_quiesce_in_flight() {
-            // Overwrite the stored pause of reconciliation with the intended state, because a
-            // failed commit may have been written anyway. Also, an agent that stops all workloads
-            // at shutdown relies on the next agent process to restart them, so that process must
-            // not start paused.
+            // Write the intended pause state of reconciliation to the store again. A commit that
+            // reported failure may have been written anyway. A pause stored during shutdown would
+            // also keep the next agent process from restarting the workloads.
             let intended = self.quiesced.clone().filter(|_| quiesce.is_some());
             cx.commit(CommitKind::Bookkeeping, vec![Write::Quiesce(intended)]);
         }
@@ -121,8 +120,9 @@ impl NodeMode {
     /// Resumes reconciliation if its pause has expired.
     pub fn end_quiesce_if_expired(&mut self, cx: &mut Cx) {
         if self.quiesced.as_ref().is_some_and(|quiesced| quiesced.is_expired(cx.env.context())) {
-            // An expired pause of reconciliation in the store has no effect, so clearing it is
-            // optional. Skip that if it could overwrite a longer pause that is being committed.
+            // Deleting the expired reconciliation pause from the store is optional, because it has
+            // no effect. Skip the deletion while a new pause is being committed, so as not to
+            // overwrite the new one.
             if !cx.store.has_quiesce_in_flight() {
                 cx.commit(CommitKind::Bookkeeping, vec![Write::Quiesce(None)]);
             }

@@ -24,8 +24,8 @@ pub(crate) use new_container::new_container;
 #[derive(Debug)]
 pub(crate) struct Operations {
     owners: FxHashMap<OperationId, Uid>,
-    /// The one operation that may be in flight among all workloads whose engine calls have been
-    /// timing out.
+    /// The operation in flight for a workload whose engine calls have been timing out. Such
+    /// workloads take turns, one operation at a time.
     slow_operation: Option<OperationId>,
     start_limiter: StartLimiter,
     name_generator: NameGenerator,
@@ -101,9 +101,9 @@ impl Operations {
         Some((uid, in_flight))
     }
 
-    /// Forgets an engine operation, so that it no longer counts against the concurrency limits. If
-    /// it was the one operation allowed among workloads whose engine calls time out, queues those
-    /// workloads for reconciliation.
+    /// Forgets an engine operation, so that it no longer counts against the concurrency limits.
+    /// Workloads whose engine calls have been timing out take turns, one operation at a time. If
+    /// this operation was theirs, they are queued for reconciliation.
     fn release(&mut self, cx: &mut Cx, operation: OperationId) {
         self.owners.remove(&operation);
         self.start_limiter.end(operation);
@@ -112,8 +112,9 @@ impl Operations {
         }
     }
 
-    /// Handles the result of the commit that was written ahead of an operation. If it failed, an
-    /// operation that was still waiting is never sent, and the workload is planned again later.
+    /// Handles the result of the store commit that must precede an engine operation. If the commit
+    /// failed, an operation that was waiting for it is dropped, and the workload is reconciled
+    /// again later.
     pub fn on_committed(&mut self, cx: &mut Cx, uid: &Uid, id: OperationId, durable: bool) {
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
         if durable {
@@ -124,9 +125,9 @@ impl Operations {
         cx.workloads.mark(uid);
     }
 
-    /// Ends the overdue waits of a workload's engine operation. A container start stops waiting for
-    /// its store commit. A read of a failed update's logs is abandoned, and its late result is
-    /// ignored.
+    /// Handles two timeouts of a workload's engine operation. A container start that has waited too
+    /// long for its store commit is sent anyway. A slow read of a failed update's logs is
+    /// abandoned, and its result is ignored.
     pub fn end_overdue_waits(&mut self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
         let Some(workload) = cx.workloads.get_mut(uid) else { return };

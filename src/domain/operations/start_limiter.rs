@@ -15,9 +15,9 @@ use crate::domain::time::{BootInstant, Millis};
 use crate::domain::workload::{Deferral, InFlightKind, Slot, Workload};
 use crate::limits;
 
-/// Returns true if an operation of this kind may be followed by a start of `workload`. A workload
-/// whose calls have been timing out is excluded, so that it does not delay other starts on every
-/// retry.
+/// Returns true if an engine operation of this kind may lead to a start of `workload`, so that
+/// later workloads should wait for it. Returns false if the workload's engine calls have been
+/// timing out, so that its retries do not delay other starts.
 fn prepares_start(workload: &Workload, kind: InFlightKind) -> bool {
     let may_precede_start = match kind {
         InFlightKind::Inspect(_) | InFlightKind::Preflight(_) | InFlightKind::Create => true,
@@ -65,8 +65,8 @@ impl StartLimiter {
         self.preparations.remove(&operation);
     }
 
-    /// Returns true if a workload that comes before position `rank` in the start order is still
-    /// preparing its container.
+    /// Returns true if a workload that should start before the one at position `rank` in the start
+    /// order is still having its container created or inspected.
     fn is_preparing_below(&self, rank: Rank) -> bool {
         self.preparations.lowest().is_some_and(|lowest| lowest < rank)
     }
@@ -105,8 +105,9 @@ impl Operations {
             limiter.order_deadline = Some(deadline);
             return None;
         }
-        // Create and inspect calls that have delayed this container start for too long may be
-        // hanging, so later starts do not wait for them either.
+        // This container start has waited too long for the create and inspect calls of workloads
+        // that should start first. Those calls may be hanging, so later starts do not wait for them
+        // either.
         while limiter.preparations.pop_if(|lowest| *lowest < rank).is_some() {}
         limiter.waiting.pop_first().map(|key| key.uid)
     }

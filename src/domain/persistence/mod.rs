@@ -26,7 +26,7 @@ pub(crate) enum CommitKind {
     /// A commit whose result needs no special handling, such as one that deletes finished journal
     /// entries or takes them over from an earlier agent process.
     Bookkeeping,
-    /// The journal entry written ahead of removing an orphaned container.
+    /// A commit of the journal entry that must be stored before an orphaned container is removed.
     OrphanRemoval(ContainerName, ContainerId),
     /// The deletion of a journal entry at the user's request.
     DropEntry(RequestId, Seq),

@@ -28,12 +28,13 @@ pub enum Effect {
     Pull(PullId, Image),
     /// Cancel a pull by closing its connection to the engine. The pull's result is ignored.
     CancelPull(PullId),
-    /// List the containers of this node.
+    /// Ask the engine for a list of this node's containers.
     List(ListId),
     /// Start running health probes against the given running container. `None` stops probing the
     /// workload.
     Probe(Uid, Option<ProbeTarget>),
-    /// Query the engine's ID before the next container list.
+    /// Ask the engine for its ID before next listing its containers, to detect whether the engine
+    /// was replaced.
     Identify,
     /// Close and reopen the engine's event stream, because it may be missing events.
     ReopenStream,

@@ -123,8 +123,9 @@ pub struct NewContainer {
     pub name: ContainerName,
     /// The version of the workload's manifest that the new container will run.
     pub manifest: Arc<WorkloadManifest>,
-    /// ID of the image that an earlier container with the same spec used. It takes precedence while
-    /// the image exists. With `None`, the manifest's image reference is used.
+    /// The ID of the image that an earlier container with the same spec used. The new container is
+    /// created from this image if it still exists, and otherwise, or with `None`, from the
+    /// manifest's image reference.
     pub image_id: Option<ImageId>,
     /// The container's labels, both the agent's and the user's.
     pub labels: BTreeMap<String, String>,
@@ -193,11 +194,11 @@ pub(crate) enum StartLimits {
 }
 
 impl StartLimits {
-    /// Decides whether a container is started after the attempt to change its resource limits.
+    /// Decides whether a container is started after an attempt to change its resource limits.
     ///
-    /// A rejection must not cause downtime, so the container starts anyway. The rejection is
-    /// reported when the limits are retried on the running container. The start fails only if it is
-    /// unknown which limits the container has.
+    /// If the engine rejected the new limits, the container starts with the old ones to avoid
+    /// downtime. The agent reports the rejection when it retries the limits on the running
+    /// container. The start fails only if it is unknown which limits the container has.
     pub(crate) fn after_resize(result: Result<(), EngineError>) -> Result<Self, EngineError> {
         match result {
             Ok(()) => Ok(Self::Desired),

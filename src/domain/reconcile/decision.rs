@@ -13,7 +13,8 @@ pub enum Decision {
     Quiesced,
     /// The workload has pending work, but must wait for its dependencies or dependents.
     WaitForDependencies,
-    /// Inspect one of the workload's containers, selected by its role (such as current or next).
+    /// Inspect the workload's current container, its replacement, its predecessor or one queued for
+    /// removal.
     Inspect(Slot),
     /// Mark the workload as blocked for the given reason, and reconcile it again when the cause may
     /// be gone.
@@ -24,10 +25,11 @@ pub enum Decision {
     Preflight,
     /// Create a container, reserving a name for it first unless one is already reserved.
     Create,
-    /// Start one of the workload's containers, selected by its role (such as current or next).
+    /// Start the specified container of the workload, such as its current container or the
+    /// replacement created by an update.
     Start(Slot),
-    /// Persist a stop request, then send the stop signal to one of the workload's containers,
-    /// selected by its role.
+    /// Persist a stop request, then send the stop signal to the workload's current container, its
+    /// replacement, its predecessor or one queued for removal.
     Stop(Slot),
     /// Send SIGKILL to one of the workload's containers, because its stop grace period has expired.
     Kill(Slot),
@@ -48,8 +50,8 @@ pub enum Decision {
     RetireForUpdate,
     /// Roll back to the previous container, because it matches the desired spec again.
     RollBack,
-    /// Record a rollback that has already happened: the previous container is running, because an
-    /// agent process rolled back and then crashed.
+    /// Record a rollback that has already happened: an earlier agent process restarted the
+    /// container from before the update, and crashed before recording that.
     AdoptRollback,
     /// The container no longer exists and must be created again.
     Recreate,
@@ -61,8 +63,9 @@ pub enum Decision {
     DeleteRecord,
 }
 
-/// Returns a decision to inspect the first of the workload's containers in `slots` whose observed
-/// state is unknown or stale.
+/// Returns a decision to inspect the first container whose observed state is unknown or stale.
+/// `slots` selects which of the workload's containers to consider, such as the current one and its
+/// replacement.
 pub(crate) fn plan_inspect(workload: &Workload, slots: &[Slot]) -> Option<Decision> {
     slots.iter().find(|&&slot| workload.needs_inspect(slot)).map(|&slot| Decision::Inspect(slot))
 }
@@ -71,8 +74,9 @@ pub(crate) fn plan_inspect(workload: &Workload, slots: &[Slot]) -> Option<Decisi
 /// decisions wait for the workload's dependencies.
 pub fn begins_new_run(workload: &Workload, decision: &Decision) -> bool {
     match decision {
-        // Creating an update's new container next to the running one need not wait for
-        // dependencies. The new container is then ready when the old one may be stopped.
+        // An update may create its new container while the old one still runs, without waiting for
+        // dependencies. The new container is then ready to start as soon as the old one may be
+        // stopped.
         Decision::Create => !workload.may_be_running(Slot::Current),
         _ => leads_to_start(workload, decision) || *decision == Decision::RetireForUpdate,
     }

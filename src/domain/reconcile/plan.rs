@@ -78,8 +78,8 @@ pub fn plan(workload: &Workload, inputs: &PlanContext) -> Decision {
         return Decision::Nothing;
     }
     if workload.is_engine_lost() {
-        // The engine that has the workload's container was replaced, so a requested signal cannot
-        // be delivered. Attempt it anyway, so that the user gets an error.
+        // The container engine was replaced, so the signal from `bargee kill` cannot reach the
+        // workload's container. Send the signal anyway, so that the user gets the engine's error.
         let has_signal = workload.stop_state().pending_kill.is_some();
         return if has_signal { Decision::OperatorKill } else { Decision::Nothing };
     }
@@ -90,9 +90,9 @@ pub fn plan(workload: &Workload, inputs: &PlanContext) -> Decision {
     }
 }
 
-/// Filters a decision while reconciliation is paused, and is the only place that enforces the pause
-/// for workloads. Inspects still run, including those that would otherwise have followed the
-/// deferred work.
+/// Suppresses a workload's next step if it would change anything while reconciliation is paused. No
+/// other code enforces the pause for workloads. Containers are still inspected, so that the
+/// workload's status stays current.
 fn apply_quiesce(workload: &Workload, decision: Decision) -> Decision {
     use Decision::{Block, Inspect, Nothing, WaitForDependencies};
     if matches!(decision, Nothing | Inspect(_) | Block(_) | WaitForDependencies) {
@@ -106,8 +106,9 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     if workload.stop_state().pending_kill.is_some() && !workload.needs_inspect(Slot::Current) {
         return Decision::OperatorKill;
     }
-    // A discarded container that may still be running is removed first, because its replacement
-    // waits for that. Other removals happen when there is nothing more urgent.
+    // First remove an old container that is queued for removal and may still be running, because
+    // its replacement cannot start until then. Other containers are removed when the workload has
+    // nothing else to do.
     let removal = plan_retired(workload, now);
     if removal != Decision::Nothing && is_removal_urgent(workload, inputs.context) {
         return removal;
@@ -118,16 +119,16 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     if let Some(decision) = plan_previous(workload, now) {
         return decision;
     }
-    // Apply new resource limits even to a container that will be stopped or removed, for as long as
-    // dependent workloads keep it running.
+    // Apply new resource limits even if the container is waiting to be stopped or removed, because
+    // dependent workloads can keep it running for a long time.
     let keeps_running = workload.record().desired == Desired::Running
         || inputs.dependency_gate == DependencyGate::WaitingForDependents;
     if keeps_running && workload.should_resize(now) {
         return Decision::Resize;
     }
     let decision = match (workload.record().desired, inputs.dependency_gate) {
-        // A workload that is being stopped or removed will not need its pending replacement
-        // container, or a container that an interrupted create call may still produce.
+        // A workload that is being stopped or removed no longer needs a new container. Discard the
+        // one that was created, or is still being created, for it.
         (Desired::Deleted | Desired::Stopped, DependencyGate::WaitingForDependents) => {
             match workload.record().next {
                 Some(_) if !workload.may_be_running(Slot::Next) => RELEASE_RESERVED_NAME,
@@ -150,8 +151,8 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
 /// Returns the planned step `next`, unless it would start a container while the workload must wait
 /// for other workloads.
 fn defer_start(workload: &Workload, next: Decision) -> Decision {
-    // The wait for dependencies may be arbitrarily long, so release the name that was reserved for
-    // the workload's next container.
+    // The workload may wait indefinitely for its dependencies, so give up the container name that
+    // was reserved for its next create call.
     let is_reserved = workload.record().next.is_some() && workload.is_absent(Slot::Next);
     match begins_new_run(workload, &next) {
         true if is_reserved => RELEASE_RESERVED_NAME,
@@ -197,8 +198,8 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
     }
     if workload.needs_update() {
         if workload.never_ran() && !workload.is_verifying_rollout() {
-            // The old container never ran, so there is nothing to roll back to. Treat the update as
-            // a first deployment.
+            // The container being replaced never ran, so the update has nothing to roll back to.
+            // Treat the update as a first deployment.
             return Decision::Retire(Slot::Current);
         }
         if !workload.is_pulling() {
@@ -229,15 +230,15 @@ fn blocking_condition(workload: &Workload, inputs: &PlanContext) -> Option<Block
     Some(BlockedOn::ForeignContainer(name.to_owned()))
 }
 
-/// Gives up a container name that was reserved for a create call whose outcome is unknown. The name
-/// is not used again. It is inspected once more in case the engine completes the create late, and
-/// then its journal entry is deleted.
+/// The decision to abandon the container name reserved for a create call whose outcome is unknown.
+/// The agent never reuses the name. In case the engine creates the container late, the agent
+/// inspects that name once more before deleting the journal entry.
 const RELEASE_RESERVED_NAME: Decision = Decision::Retire(Slot::Next);
 
 fn plan_first_container(workload: &Workload, inputs: &PlanContext) -> Decision {
     if workload.record().requests.restart.is_pending() {
-        // The requested restart has no container to stop, and one is about to be started anyway, so
-        // it counts as done.
+        // The user requested a restart, but the workload has no container to stop and is about to
+        // start a new one. Count the restart as done.
         return Decision::RestartDone;
     }
     let is_final = workload.retries_exhausted() || workload.is_finished_one_off();

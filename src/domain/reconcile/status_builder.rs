@@ -46,8 +46,8 @@ pub fn build_status(
     pull: Option<(PullProgress, Option<BootInstant>)>,
 ) -> WorkloadStatus {
     let summary = match workload.record().desired {
-        // A finished job does not wait for a replaced container engine to return, so it keeps its
-        // final state.
+        // If the container engine was replaced, a finished job keeps showing its final state
+        // instead of waiting for the original engine to return.
         Desired::Running
             if workload.is_engine_lost() && workload.has_finished() && !workload.needs_update() =>
         {
@@ -169,8 +169,9 @@ fn rollout_phase(workload: &Workload) -> RolloutPhase {
     }
 }
 
-/// Returns when the engine reported the last change of the container in `status`. An inspect that
-/// finds no change keeps the old time, so that it does not cause a status update.
+/// Returns the time at which the engine last reported a change to the workload's container. An
+/// inspect call that finds no change leaves this time as it is, to avoid publishing a needless
+/// status update.
 fn observed_at(workload: &Workload, status: &WorkloadStatus, now: Now) -> Option<BootInstant> {
     if status.reason == StatusReason::NotInspected || workload.is_engine_lost() {
         return None;

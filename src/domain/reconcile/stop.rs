@@ -8,8 +8,9 @@ use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
-/// Returns the next step in stopping the workload's container with the role `slot` (such as current
-/// or next), or `None` if it is not running.
+/// Returns the next step in stopping one of a workload's containers, or `None` if that container is
+/// not running. `slot` selects the container, such as the current one or its replacement in an
+/// update.
 pub(crate) fn plan_stop(workload: &Workload, slot: Slot, now: BootInstant) -> Option<Decision> {
     if !workload.may_be_running(slot) {
         return None;
@@ -36,8 +37,8 @@ pub(super) fn plan_stopped(workload: &Workload, now: BootInstant) -> Decision {
             if let Some(decision) = plan_stop(workload, slot, now) {
                 return decision;
             }
-            // A partially created container can never be started, and its missing part may still
-            // appear, so remove it.
+            // Remove a container that the engine created only partially. Such a container can never
+            // be started, and the engine may still create the missing part later.
             let is_partial =
                 workload.details(slot).is_some_and(ContainerDetails::is_partially_created);
             if slot == Slot::Next || is_partial {
@@ -51,9 +52,11 @@ pub(super) fn plan_stopped(workload: &Workload, now: BootInstant) -> Decision {
     Decision::Nothing
 }
 
-/// Handles the case that the old container kept for rollback is running although it should be
-/// stopped. It may not run next to the current container. Its exit is not counted, because it was
-/// started outside the agent or by a long-delayed engine call.
+/// Handles an old container that is kept for rollback but is unexpectedly running. The old and the
+/// current container must never run at the same time.
+///
+/// The agent does not count the old container's exit, because the container was started outside the
+/// agent or by a delayed engine call.
 pub(super) fn plan_previous(workload: &Workload, now: BootInstant) -> Option<Decision> {
     if workload.record().desired == Desired::Deleted || !workload.may_be_running(Slot::Previous) {
         return None;
@@ -73,12 +76,13 @@ pub(crate) fn stop_previous(workload: &Workload, now: BootInstant) -> Decision {
 }
 
 /// Returns true if a container queued for removal must be removed before anything else is done for
-/// its workload. That is the case if it may be running, or if its process has disappeared while the
-/// engine may still reserve its ports.
+/// its workload. This applies if the container may be running.
 ///
-/// If the process has disappeared, the workload waits for only one removal attempt, and only if it
-/// publishes ports, because an attempt can take two minutes when the container's supervisor hangs.
-/// On engines that cannot restart containers, any exited container may block its replacement.
+/// If its process has disappeared, the engine may still reserve its ports. A workload that
+/// publishes ports then waits for one removal attempt only, because an attempt can take two minutes
+/// when the container's supervisor hangs.
+///
+/// On engines that cannot restart containers, an exited container may also block its replacement.
 pub(super) fn is_removal_urgent(workload: &Workload, context: Context) -> bool {
     let is_process_lost = workload.is_in_state(Slot::Retired, &ContainerState::ProcessLost);
     let blocks_replacement = context.engine.recreate_on_restart

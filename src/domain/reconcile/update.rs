@@ -19,8 +19,8 @@ pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
         return Decision::Pull;
     }
     if !workload.has_rollback_candidate(context) {
-        // The old container exited without ever becoming stable. There is nothing to roll back to,
-        // so treat the update as a first deployment.
+        // The workload's old container exited without ever running long enough to count as stable.
+        // There is nothing to roll back to, so treat the update as a first deployment.
         return Decision::Retire(Slot::Current);
     }
     if workload.previous_matches_desired() {
@@ -49,8 +49,8 @@ fn plan_recreate(workload: &Workload, context: Context) -> Decision {
         return Decision::Pull;
     }
     if !workload.may_be_running(Slot::Current) && !workload.has_rollback_candidate(context) {
-        // The old container exited without ever becoming stable. There is nothing to roll back to,
-        // so treat the update as a first deployment.
+        // The workload's old container exited without ever running long enough to count as stable.
+        // There is nothing to roll back to, so treat the update as a first deployment.
         return Decision::Retire(Slot::Current);
     }
     if workload.previous_matches_desired() {

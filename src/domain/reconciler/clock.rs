@@ -21,7 +21,8 @@ impl Reconciler {
         );
         self.cx.out.info(text);
         if jump_ms > 0 {
-            // Pulls may have failed because no registry certificate is valid while the clock says
+            // Retry failed workload starts after the clock jumps forward. Their image pulls may
+            // have failed because registry TLS certificates are not valid yet while the clock says
             // 1970.
             self.cx.workloads.retry_failed_starts(|_| true);
         }

@@ -25,8 +25,8 @@ impl Call {
         Self { kind, op, write_ahead }
     }
 
-    /// Returns an engine call that needs no store write beforehand, because its effect can be
-    /// observed again after a crash.
+    /// Returns an engine call that needs no store write beforehand, because a restarted agent can
+    /// learn the call's outcome from the engine.
     fn unrecorded(kind: InFlightKind, op: OperationKind) -> Self {
         Self::new(kind, op, WriteAhead::Nothing)
     }
@@ -98,9 +98,10 @@ impl Reconciler {
             }
             Decision::Start(slot) => {
                 let op = workload.prepare_start(slot, context)?;
-                // Persist the exit of the container's previous run first, so that a restarted agent
-                // does not mistake the new run for the old one. If the store is stalled, only the
-                // first start waits for its commit, and later starts add nothing to its queue.
+                // Persist the container's last exit before starting the container again. Otherwise
+                // a restarted agent could confuse the new process with the one that exited. If the
+                // store is stalled, only the first start waits for this write. Later starts skip
+                // the write, so that the store's queue does not grow.
                 let has_run = workload.container(slot).is_some_and(|found| found.run.is_some());
                 let can_write = !cx.store.is_failing() && !cx.store.has_write_ahead_in_flight(uid);
                 let write_ahead =
@@ -112,9 +113,9 @@ impl Reconciler {
                 let grace = mode.drain_grace(manifest.spec.stop.grace);
                 let op =
                     OperationKind::Signal(workload.prepare_stop(slot, grace, context)?, signal);
-                // Persist the stop first, so that the container's exit is never mistaken for a
-                // crash. The exits of containers queued for removal or kept for rollback do not
-                // count, so their stops need no record.
+                // Persist the stop before signaling the container, so that its exit is never
+                // mistaken for a crash. This is unnecessary for containers queued for removal or
+                // kept for rollback, because the agent ignores their exits.
                 Call::new(InFlightKind::Signal(slot), op, WriteAhead::record_if(slot.may_run()))
             }
             Decision::Kill(slot) => {

@@ -64,9 +64,10 @@ pub struct InitialState {
     pub engine: Option<EngineKind>,
     /// The ID of the agent's state database, which labels every container that the agent creates.
     pub store: StoreId,
-    /// True if the state database has a record of every container that the agent created with it.
+    /// True if every container labeled with this state database's ID has a record in the database.
     pub store_complete: bool,
-    /// The ID of the engine that holds the containers, as recorded in the store.
+    /// The ID of the container engine on which the agent created its containers, as recorded in the
+    /// store.
     pub known_engine: Option<EngineId>,
     /// The kind of engine that last responded, as recorded in the store.
     pub known_engine_kind: Option<EngineKind>,
@@ -311,9 +312,10 @@ impl Reconciler {
     }
 }
 
-/// Marks all but one of the stored records that share a workload name for removal, and returns the
-/// affected names. Duplicates arise when an apply with an unknown outcome is repeated and both
-/// commits succeed. The record that has a container is kept, or else the newest one.
+/// Finds stored workload records with the same name, marks all but one for removal, and returns the
+/// affected names. Keeps the record that has a container, or else the newest one.
+///
+/// Duplicates arise when an apply with an unknown outcome is repeated and both commits succeed.
 fn drop_duplicate_keys(records: &mut [WorkloadRecord]) -> Vec<WorkloadKey> {
     let mut ranked: Vec<_> = records.iter_mut().collect();
     ranked.sort_by_key(|record| Reverse((record.current.is_some(), record.created_at_ms)));

@@ -48,8 +48,9 @@ impl Reconciler {
         self.images.cancel_all_pulls(&mut self.cx, &mut self.tasks);
     }
 
-    /// Continues stopping all workloads at shutdown: kills the remaining ones on timeout, moves on
-    /// to the next group in the stop order, and finishes when done or blocked.
+    /// Continues stopping all workloads at shutdown, one group at a time in stop order. Kills the
+    /// workloads that still run after the timeout, and finishes when all have stopped or no
+    /// progress is possible.
     pub(super) fn advance_drain(&mut self) {
         if self.mode.check_drain_timeout(&mut self.cx) {
             self.run_pass();
@@ -60,9 +61,9 @@ impl Reconciler {
         self.mode.finish_drain_if_done(&mut self.cx, self.engine.is_ready());
     }
 
-    /// Calls `change`, which may end a pause of reconciliation. If it does, all containers are
-    /// listed again and queued image pulls start. If the engine is unreachable, the listing happens
-    /// on reconnect.
+    /// Calls `change`, which may end a pause of reconciliation. If the pause ends, the agent starts
+    /// queued image pulls and lists all containers again, or does the listing on reconnect if the
+    /// engine is unreachable.
     pub(super) fn with_possible_resume(&mut self, change: impl FnOnce(&mut Self)) {
         let was_quiesced = self.mode.quiesced().is_some();
         change(self);

@@ -39,8 +39,8 @@ impl Reconciler {
     pub(super) fn run_pass(&mut self) {
         let bound = limits::MAX_PASS_ITERATIONS_PER_WORKLOAD * (self.cx.workloads.len() + 1);
         let mut iterations = 0;
-        // Let waiting container starts proceed only after all queued workloads are reconciled,
-        // because one of those may come earlier in the start order.
+        // Start waiting containers only after all queued workloads are reconciled, because a queued
+        // workload may come earlier in the start order.
         while let Some(uid) =
             self.cx.workloads.pop_due().or_else(|| self.operations.next_start(self.cx.now()))
         {

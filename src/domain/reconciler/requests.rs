@@ -84,8 +84,8 @@ impl Reconciler {
             cx.update_and_mark(uid, |target, _| target.on_signal_requested(task, signal.clone()));
             return Ok(Response::Accepted(task).into());
         }
-        // A request for this workload alone does not wait for its dependents, even if an earlier
-        // cascading stop did.
+        // A stop or removal requested for a single workload does not wait for the workloads that
+        // depend on it, even if an earlier cascading stop was waiting for them.
         cx.update(uid, |workload, _| workload.on_action_requested(false));
         Ok(proposal)
     }
@@ -128,8 +128,8 @@ impl Reconciler {
         }
     }
 
-    /// Returns the changes that follow when the user acknowledges a node condition with `bargee
-    /// confirm`, or `None` if the condition no longer holds.
+    /// Returns the desired-state changes to make when the user acknowledges a node condition with
+    /// `bargee confirm`, or `None` if the condition is no longer active.
     fn confirm(&mut self, kind: ConditionType) -> Option<Proposal> {
         let (cx, engine, registries) = (&mut self.cx, &mut self.engine, self.images.registries());
         match kind {
@@ -221,8 +221,8 @@ impl Reconciler {
         if result.is_ok() {
             set.changes.iter().for_each(|change| self.apply_change(change, &set.requester));
             self.resources.assign_cpus(&mut self.cx);
-            // A change that was already being committed when the agent began stopping all workloads
-            // may alter their stop order.
+            // Recompute the order in which workloads are stopped at shutdown, because a change that
+            // was still being committed when the shutdown began may affect that order.
             self.mode.reorder_drain(&mut self.cx);
         }
         let Self { cx, sources, .. } = self;
@@ -267,8 +267,8 @@ impl Reconciler {
                     .update(uid, |moved, _| change_record(moved.committed_record_mut(), change));
             }
         };
-        // The new desired state takes priority, so pending waits and retries are cleared and the
-        // workload is planned again.
+        // The workload's desired state has changed, so clear its pending waits and retries and plan
+        // its next step again.
         dependencies.unindex(cx, uid);
         cx.update_and_mark(uid, |workload, _| {
             change_record(workload.committed_record_mut(), change);

@@ -59,7 +59,8 @@ impl Reconciler {
                 cx.update(uid, |workload, context| workload.observe_absent(slot, context));
             }
             (InFlightKind::Inspect(slot), OperationResult::Found(details)) => {
-                // A container found by name counts as the workload's only if its labels match.
+                // If the agent does not know the container's ID yet and looked it up by name, the
+                // container belongs to the workload only if its labels contain the workload's UID.
                 let labels_match = details.labels.as_ref().is_some_and(|labels| labels.uid == *uid);
                 if workload.container_id(slot).is_none() && !labels_match {
                     workload.on_name_taken(slot, context);

@@ -1,4 +1,4 @@
-//! The persisted record of one container: its name, its current run and its last exit.
+//! The persisted record of one container: its name, its running process and its last exit.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ pub struct ContainerRecord {
     pub rebuild: u64,
     /// Hash of the spec that the container is created from.
     pub spec_hash: SpecHash,
-    /// The container's last observed run, stored so that a restarted agent need not inspect
-    /// containers that are still running.
+    /// The container's last observed execution (start time, PID, health and so on), stored so that
+    /// a restarted agent need not inspect containers that are still running.
     pub run: Option<Run>,
     /// True once the container has run for 30 s without exiting, or has completed as a job.
     pub stable: bool,
@@ -85,8 +85,8 @@ impl ContainerRecord {
 }
 
 /// The stopped container that an update replaced, kept for rollback until the new container is
-/// stable. On engines that cannot restart containers, only the revision to recreate it from is
-/// kept.
+/// stable. On engines that cannot restart containers, only the manifest and image needed to
+/// recreate the container are kept.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RollbackTarget {
     /// The old container that an update replaced. Its ID is unset if it must be recreated for a
@@ -98,15 +98,15 @@ pub struct RollbackTarget {
     pub observed_generation: u64,
 }
 
-/// One run of a container, from its start to its exit, as last observed.
+/// One execution of a container, from start to exit, as the agent last observed it.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Run {
     /// When the container started, in Unix nanoseconds on the engine's clock.
     pub started_at_ns: u64,
-    /// When the agent first observed this run of the container.
+    /// When the agent first observed the container after its latest start.
     pub since: BootScopedInstant,
-    /// When the agent first observed this run of the container, in Unix milliseconds, or 0 if
-    /// unknown.
+    /// When the agent first observed the container after its latest start, in Unix milliseconds, or
+    /// 0 if unknown.
     pub since_ms: u64,
     /// Host PID of the container's main process, or 0 if it is unknown or no longer valid.
     pub pid: u32,
@@ -118,7 +118,7 @@ pub struct Run {
     pub image_id: String,
     /// The stop signal that the image defines, if any.
     pub stop_signal: Option<String>,
-    /// The container's health during this run, if it has a health check.
+    /// The container's health since its latest start, if it has a health check.
     pub health: Option<RunHealth>,
 }
 
@@ -128,7 +128,7 @@ pub struct Run {
 pub struct StopRequest {
     /// The container that the stop signal is sent to.
     pub container: ContainerId,
-    /// Start time of the container run being stopped, in Unix nanoseconds.
+    /// When the container being stopped was started, in Unix nanoseconds.
     pub started_at_ns: u64,
     /// True if the container is stopped because it is unhealthy. The following start then counts as
     /// a restart, as after a crash.
@@ -171,7 +171,7 @@ pub struct Exit {
     pub start_requested: bool,
 }
 
-/// How a container's run ended.
+/// How a container's process ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ExitReason {
     /// The container exited with an exit code. The agent also assigns a code to a `bargee run` job
@@ -224,7 +224,7 @@ impl Exit {
         }
     }
 
-    /// Returns true if this exit ended the given run of a container.
+    /// Returns true if this is the exit of the process that `container` started at `started_at_ns`.
     pub fn is_of(&self, container: &ContainerId, started_at_ns: u64) -> bool {
         self.container.as_ref() == Some(container)
             && self.started_at_ns == NonZeroU64::new(started_at_ns)
@@ -261,8 +261,8 @@ impl Exit {
     }
 }
 
-/// The health of one run of a container. Times are on the boot clock of the boot in which the run
-/// was first observed.
+/// The health of a container during one execution, from start to exit. Times are measured from the
+/// device boot during which the agent first observed that execution.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RunHealth {
     /// The container's latest health status.
@@ -275,9 +275,9 @@ pub struct RunHealth {
 }
 
 impl RunHealth {
-    /// Returns a container's health after an inspect, given the health previously `known` for the
-    /// same run. The health of a container that is not running is ignored, because engines either
-    /// keep its last value or report it as unhealthy.
+    /// Returns a container's health after an inspect call, given the health previously `known`
+    /// since the container's latest start. Ignores the health reported for a container that is not
+    /// running, because engines either repeat the last value or report unhealthy.
     pub fn after_inspect(
         known: Option<&Self>,
         details: &ContainerDetails,

@@ -47,7 +47,7 @@ pub enum Intent {
         uid: Uid,
         /// The name of the container to remove, by which the agent finds it again after a crash.
         container_name: ContainerName,
-        /// The container's ID, if it was ever known.
+        /// The ID of the container to remove, or `None` if the agent never learned the ID.
         container: Option<ContainerId>,
     },
     /// An update's new container is running, and the old one is about to be removed. The journal

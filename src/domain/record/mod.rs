@@ -81,8 +81,8 @@ pub struct WorkloadRecord {
     /// When the workload was first accepted, in Unix milliseconds.
     pub created_at_ms: u64,
 
-    /// The workload's active container. On engines that cannot restart containers, it has no ID
-    /// between the removal of an exited container and the creation of the next.
+    /// The workload's active container. If the engine cannot restart containers, the agent removes
+    /// an exited container and creates a new one; in between, this record has no container ID.
     pub current: Option<ContainerRecord>,
     /// The container that is being created: the workload's first one, or the replacement in an
     /// update.
@@ -90,15 +90,15 @@ pub struct WorkloadRecord {
     /// The manifest from before a live change of resource limits. It is restored if the engine
     /// rejects the new limits.
     pub pre_resize_manifest: Option<Arc<WorkloadManifest>>,
-    /// The old container to roll back to if an update's new container fails before it has become
-    /// stable.
+    /// The old container, which the agent keeps during an update. If the new container fails before
+    /// it has run long enough to complete the update, the agent rolls back to the old one.
     pub previous: Option<RollbackTarget>,
     /// Containers awaiting removal: replaced containers, containers of failed updates, and
     /// duplicates.
     pub retired: Vec<ContainerRecord>,
     /// The requested stops, restarts and rebuilds, stored so that they survive an agent restart.
     pub requests: Requests,
-    /// How the workload's earlier runs ended, and how often it was restarted.
+    /// The last exit of the workload's container, and the history of its restarts.
     pub runs: RunHistory,
     /// The workload's consecutive failures, and the delay that they impose on its next start.
     pub backoff: Backoff,
@@ -118,7 +118,8 @@ impl WorkloadRecord {
         created.chain(&self.next).chain(&self.retired)
     }
 
-    /// Returns the last observed run of the current container.
+    /// Returns the record of the latest execution (from start to exit) that the agent observed for
+    /// the workload's current container.
     pub fn current_run(&self) -> Option<&Run> {
         self.current.as_ref()?.run.as_ref()
     }
@@ -189,7 +190,7 @@ impl RequestCount {
     }
 }
 
-/// How a workload's earlier runs ended, and how often it was restarted.
+/// The last exit of the workload's container, and the history of its restarts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RunHistory {
     /// The ID of the device boot during which the workload was last started.
@@ -219,7 +220,8 @@ impl RunHistory {
 pub struct Backoff {
     /// The end of the backoff delay, before which the workload is not started.
     pub until: Option<BootScopedInstant>,
-    /// Number of consecutive short runs and failed starts. The restart delay doubles with each one.
+    /// Number of consecutive times that the container failed to start or exited before it was
+    /// considered stable. The restart delay doubles each time.
     pub exponent: u32,
     /// Number of consecutive start attempts that did not result in a running container.
     pub failures: u32,
@@ -237,7 +239,8 @@ pub struct Errors {
     /// When the workload's most recent error occurred, in Unix milliseconds, or 0 if there was
     /// none.
     pub last_at_ms: u64,
-    /// The last failed update. It is kept until there is a newer generation or a retry succeeds.
+    /// The workload's last failed update. The agent keeps this record until the manifest changes
+    /// again or a retry of the update succeeds.
     pub failed_update: Option<FailedUpdate>,
 }
 
@@ -290,8 +293,8 @@ pub enum Retry {
 /// The last lines of output from a container whose update failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FailureOutput {
-    /// The output of a failed update still has to be read from this container before the container
-    /// is removed.
+    /// The agent still has to read the output of this container, whose update failed, before
+    /// removing the container.
     Pending(ContainerId),
     /// The output that was read from the failed update's container. Empty if the container wrote
     /// nothing or its log was unreadable.

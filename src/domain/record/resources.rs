@@ -14,8 +14,9 @@ pub struct AppliedResources {
     /// Resource limits that were sent to the engine without a definite response, so the container
     /// may or may not have them.
     pub unconfirmed: Option<Resources>,
-    /// Set after the engine rejected a change of the container's resource limits. No further change
-    /// is sent before this time, except along with a start.
+    /// The earliest time at which the agent tries again to change the container's resource limits,
+    /// after the engine rejected a change. Limits that are sent along with a container start do not
+    /// wait for this time.
     pub retry_at: Option<BootInstant>,
 }
 

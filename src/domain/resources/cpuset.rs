@@ -16,7 +16,8 @@ pub struct ExclusiveCpuRequest<'a, K> {
     pub key: K,
     /// The amount of dedicated CPU requested, in thousandths of a CPU.
     pub cpus_milli: u32,
-    /// The CPUs that the workload runs on now, such as `0-1,3`. It keeps them if possible.
+    /// The CPUs that the workload runs on now, such as `0-1,3`. The new assignment reuses these
+    /// CPUs if possible.
     pub current_cpuset: Option<&'a str>,
 }
 
@@ -43,7 +44,8 @@ pub fn assign<K: Ord + Clone>(
         *users.entry(cpu).or_default() += 1;
     }
     let mut assigned = BTreeMap::new();
-    // Serve workloads that already have CPUs first, so that a new request never displaces them.
+    // Assign CPUs first to the workloads that already have dedicated CPUs, so that a new workload
+    // never pushes them onto other CPUs.
     let (mut first, last): (Vec<_>, Vec<_>) =
         requests.iter().partition(|request| request.current_cpuset.is_some());
     first.sort_by(|a, b| a.key.cmp(&b.key));

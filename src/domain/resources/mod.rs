@@ -135,9 +135,9 @@ impl ResourceManager {
             cx.out.conditions.clear(ConditionType::InsufficientCpu);
             return;
         }
-        // A workload that is being removed keeps its exclusive CPUs until it is gone, unless others
-        // need them. If there are still too few, for example because CPUs went offline, no workload
-        // gets exclusive CPUs.
+        // A workload that is being removed keeps its exclusive CPUs until the removal completes,
+        // unless other workloads need those CPUs. If the node still has too few CPUs, for example
+        // because some went offline, no workload gets exclusive CPUs.
         let cpusets =
             records().filter_map(|record| record.manifest.spec.resources.cpuset.as_deref());
         let named: Vec<u32> = cpusets.flat_map(cpuset::parse).collect();
@@ -164,9 +164,9 @@ impl ResourceManager {
         cx.workloads.mark_if(|workload| {
             let cores =
                 exclusive.get(workload.uid()).map(|cpus| cpus.as_str().into()).or(pool.clone());
-            // When no workload has exclusive CPUs, a container of the desired spec may run on any
-            // CPU again. A container of an older spec would keep its recorded CPU restriction, so
-            // it is given all CPUs explicitly.
+            // When no workload has exclusive CPUs, every container may use all CPUs again. A
+            // container created from an older spec would keep its recorded CPU restriction, so the
+            // agent assigns all CPUs to that container explicitly.
             let is_older =
                 workload.record().current.is_some() && !workload.current_has_desired_spec();
             let cores = cores.or_else(|| is_older.then(|| all_cpus.clone()));

@@ -1,15 +1,16 @@
 //! The identity of a container engine and the ways in which engines differ.
 
-/// The differences between engines that affect the reconciler's decisions. The defaults describe
-/// Docker and apply until an engine has identified itself.
+/// The differences between container engines that affect the reconciler's decisions. The default
+/// values describe Docker, and the agent uses them until it has connected to an engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Capabilities {
-    /// True if containers keep running while the engine restarts. A container exit discovered after
-    /// an engine outage then follows the restart policy and is not blamed on the outage.
+    /// True if containers keep running while the engine restarts. If the agent then finds an exited
+    /// container after an engine outage, it applies the restart policy instead of assuming that the
+    /// outage stopped the container.
     pub live_restore: bool,
-    /// True if an exited container cannot be started again and keeps its ports until it is removed.
-    /// Each restart then creates a new container, and a new one is never created while the old one
-    /// runs.
+    /// True if the engine cannot start an exited container again, and the container keeps its ports
+    /// until it is removed. On such an engine, the agent creates a new container for each restart,
+    /// and never creates one while the old container is running.
     pub recreate_on_restart: bool,
     /// True if the agent runs the health checks defined in manifests, because the engine cannot be
     /// relied on to run them.

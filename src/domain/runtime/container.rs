@@ -6,7 +6,8 @@ use crate::domain::ids::{
 };
 use crate::domain::runtime::health::{Health, HealthResult};
 
-/// The last reliable information from the engine about one container.
+/// Whether a container exists, according to the engine's last reliable response, and the
+/// container's details if it does.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Observation {
     /// The container has not been inspected, or the inspect failed. The agent never starts a second
@@ -115,14 +116,15 @@ pub mod label {
     pub const NAME: &str = "bargee.name";
     /// Container label that holds the name that the agent gave the container.
     pub const INSTANCE: &str = "bargee.instance";
-    /// Label for the manifest generation that the container was created from.
+    /// Container label that holds the generation of the manifest that the container was created
+    /// from.
     pub const GENERATION: &str = "bargee.generation";
-    /// Label for the hash of the spec that the container was created from.
+    /// Container label that holds the hash of the spec that the container was created from.
     pub const SPEC_HASH: &str = "bargee.spec-hash";
     /// Container label that holds the ID of the state store of the agent that created the
     /// container.
     pub const STORE: &str = "bargee.store";
-    /// Label for the name of the node that created the container.
+    /// Container label that holds the name of the node on which the agent created the container.
     pub const NODE: &str = "bargee.node";
     /// Container label that says where the workload's manifest came from: the API or the manifests
     /// directory.
@@ -162,12 +164,13 @@ pub struct ContainerSummary {
     pub state: ContainerState,
     /// The labels that bargee set at creation to identify the container's owner.
     pub labels: OwnerLabels,
-    /// True if the container's name differs from the name in its labels. It was either renamed, or
-    /// created from an image that was committed from one of our containers and inherited the
-    /// labels.
+    /// True if the container's name differs from the name in its bargee labels. Either a user
+    /// renamed the container, or it inherited the labels from an image that `docker commit` made of
+    /// a bargee container.
     pub misnamed: bool,
     /// The container's health, parsed from the human-readable status in the engine's container
-    /// list. This only hints at a missed event and is never the basis for a decision.
+    /// list. The agent uses this value only to notice that it may have missed a health event, never
+    /// to decide on an action.
     pub health: Option<Health>,
 }
 
@@ -181,19 +184,21 @@ pub struct ContainerDetails {
     /// The agent's labels, or `None` if the container does not belong to bargee.
     pub labels: Option<OwnerLabels>,
     /// When the container last started, in Unix nanoseconds on the engine's clock, or 0 if it never
-    /// did. Together with the container ID, this identifies one run.
+    /// did. Together with the container ID, this time identifies one execution of the container,
+    /// from start to exit.
     pub started_at_ns: u64,
-    /// When the container's last run ended, in Unix nanoseconds on the engine's clock. 0 if it is
-    /// still running, never ran, or the engine does not report it. After an immediate exit this may
-    /// be earlier than the start time, which Docker and Podman record only when the start call
-    /// completes.
+    /// When the container last exited, in Unix nanoseconds on the engine's clock. 0 if the
+    /// container is still running or never ran, or if the engine does not report the time.
+    ///
+    /// If the container exited immediately, this may be earlier than its start time, because Docker
+    /// and Podman record the start time only when the start call completes.
     pub ended_at_ns: u64,
-    /// Exit code of the container's last run.
+    /// The exit code with which the container last exited.
     pub exit_code: i32,
     /// True if the kernel's OOM killer killed the container.
     pub oom_killed: bool,
-    /// True if the container died together with the process that supervises it, so the reported
-    /// exit code is not real.
+    /// True if the container died together with its supervisor process, such as Podman's conmon.
+    /// The exit code that the engine reports then did not come from the container.
     pub exit_code_unreliable: bool,
     /// The engine's error message if the container failed to start.
     pub error: String,
@@ -213,9 +218,9 @@ pub struct ContainerDetails {
 }
 
 impl ContainerDetails {
-    /// Returns true if an engine that creates containers in two steps has completed only the first,
-    /// such as a CRI sandbox without its container. If an abandoned create call is still running,
-    /// the second part may appear even after the first was removed.
+    /// Returns true if the engine has only partly created the container, for example a CRI pod
+    /// sandbox that has no container in it yet. If a create call that the agent gave up on is still
+    /// running, the container may appear even after its sandbox was removed.
     pub fn is_partially_created(&self) -> bool {
         self.state == ContainerState::Dead && self.started_at_ns == 0
     }

@@ -78,13 +78,14 @@ pub fn select_engine(candidates: &[Candidate], search: DetectionContext) -> Dete
         }
         _ => None,
     });
-    // If several engines match equally well by which of this agent's containers they have, prefer
-    // the first.
+    // Prefer an engine that has containers from this agent's store, then one that has other bargee
+    // containers of this node. On a tie, choose the first candidate.
     if let Some((n, ownership)) = usable.rev().max_by_key(|(_, ownership)| *ownership) {
         let may_still_start =
             |candidate: &Candidate| candidate.expected && candidate.found.is_err();
-        // If the store has workloads, any engine that is still starting could have their
-        // containers. Otherwise only wait for engines with a higher preference.
+        // If the store has workloads, engine detection waits for every engine that is still
+        // starting, because any of them could have the containers. Otherwise it waits only for
+        // engines that come earlier in the order of preference.
         let worth_waiting_for = if search.has_workloads { candidates } else { &candidates[..n] };
         let is_certain = search.known.is_some() || ownership == Ownership::SameStore;
         let timed_out = search.waited >= Millis(limits::ENGINE_SEARCH_MS);

@@ -3,7 +3,7 @@
 use crate::domain::message::Message;
 use crate::limits;
 
-/// The health status of a container's current run.
+/// The health status of a container since its latest start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Health {
     /// The health check has no result yet.
@@ -66,7 +66,7 @@ pub struct HealthResult {
     /// Whether the container is still starting, healthy or unhealthy.
     pub health: Health,
     /// Exit code and output of the last failed health probe, as one line of bounded length. Empty
-    /// if there is no failure that counts against the container's health.
+    /// if no probe has failed, or if the failure no longer affects the container's health.
     pub last_failure: Message,
 }
 

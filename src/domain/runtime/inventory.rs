@@ -1,6 +1,6 @@
-//! The inventory of images and named volumes on the device, and what uses them. A user is any
-//! container, even one that bargee did not create, or any workload that may still create a
-//! container.
+//! The inventory of images and named volumes on the device, and of the containers and workloads
+//! that use them. Every container counts, even one that bargee did not create. A workload counts if
+//! it may still create a container.
 
 use std::collections::BTreeSet;
 

@@ -14,7 +14,7 @@ pub struct ProbeTarget {
     pub container: ContainerId,
     /// When the container started, in Unix nanoseconds on the engine's clock.
     pub started_at_ns: u64,
-    /// When the agent first observed this run of the container.
+    /// When the agent first saw the container running after its latest start.
     pub since: BootInstant,
     /// The manifest that the container was created from, which contains the health check.
     pub manifest: Arc<WorkloadManifest>,
@@ -31,13 +31,13 @@ impl ProbeTarget {
     }
 }
 
-/// The health of one container run, as determined by the agent's own probes.
+/// The health of a container since it was started, as determined by the agent's own probes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProbeResult {
     /// The container in which the health probes ran.
     pub container: ContainerId,
-    /// When the probed container started, in Unix nanoseconds. Distinguishes this run from earlier
-    /// runs of the same container.
+    /// When the probed container started, in Unix nanoseconds. Distinguishes these probe results
+    /// from results obtained before the container was restarted.
     pub started_at_ns: u64,
     /// The container's health according to the probes so far, with the last probe failure.
     pub health: HealthResult,

@@ -1,9 +1,10 @@
-//! Workload sources: where desired state comes from besides the API.
+//! Workload sources: where desired state comes from besides the API. Currently the only one is the
+//! manifests directory.
 //!
-//! A source sends complete snapshots of what it defines. Whenever no other change is being
-//! committed, the reconciler asks the sources for the changes that their latest snapshots imply,
-//! and commits them like an apply. To add a source, add a [`Source`] variant and a field of
-//! `Sources`.
+//! A source always sends the complete set of its definitions. When no other change is being
+//! committed, the reconciler asks each source how its latest definitions differ from the desired
+//! state, and commits the differences as it would for an API request. To add a source, add a
+//! [`Source`] variant and a field of `Sources`.
 
 use crate::domain::admission::ChangeSet;
 use crate::domain::ids::Source;
@@ -46,8 +47,9 @@ impl Sources {
         }
     }
 
-    /// Makes the workload sources reevaluate the manifests that they rejected, because a workload,
-    /// dependency or registry that may have caused a rejection has changed.
+    /// Makes the workload sources, such as the manifests directory, reevaluate the manifests that
+    /// they rejected. Called after a change to a workload, dependency or registry that may have
+    /// caused a rejection.
     pub fn reconsider_rejected(&mut self) {
         self.directory.request_rescan();
     }

@@ -28,14 +28,15 @@ pub enum Condition {
     Failed,
 }
 
-/// How a workload is treated while one of its dependencies is replaced by a new revision.
+/// How the agent treats a workload while one of the workloads that it depends on is being updated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OnUpdate {
-    /// The dependent is stopped before the dependency's update and started again after it.
+    /// The agent stops the dependent workload before updating its dependency, and starts the
+    /// dependent workload again afterward.
     Restart,
-    /// The dependency's update waits until the dependent has exited.
+    /// The agent delays a dependency's update until the workload that depends on it has exited.
     Wait,
-    /// The dependent keeps running during the dependency's update.
+    /// The dependent workload keeps running while its dependency is updated.
     Ignore,
 }
 
@@ -69,8 +70,8 @@ impl Condition {
         }
     }
 
-    /// Returns true if the condition requires a running dependency, as opposed to one that has
-    /// exited.
+    /// Returns true if this dependency condition requires the dependency to be running, and false
+    /// if it requires the dependency to have finished or failed.
     pub fn requires_running(self) -> bool {
         matches!(self, Self::Running | Self::Healthy)
     }

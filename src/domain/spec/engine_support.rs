@@ -1,9 +1,9 @@
-//! The table of which engine supports which manifest field. Every apply and every create is checked
-//! against it. `docs/manifest.md` shows the same table, and the conformance suite has a case for
-//! each natively supported field.
+//! The table of which engine supports which manifest field. The agent checks the table whenever it
+//! applies a manifest or creates a container. `docs/manifest.md` shows the same table, and the
+//! conformance suite has a case for each natively supported field.
 //!
-//! A non-default value that the engine does not support is rejected. The default value of such a
-//! field is simply not sent to the engine.
+//! If the engine does not support a field, the agent rejects any non-default value and does not
+//! send the default value to the engine.
 
 use self::Support::{Emulated, Native, Unsupported};
 use super::security::SecurityOpt;
@@ -32,8 +32,9 @@ pub struct FieldSupport {
     pub values: &'static str,
     /// How each engine supports the manifest field, in the order of [`EngineKind::ALL`].
     pub support: [Support; 3],
-    /// Tests whether a spec uses the manifest field or values in question. Always present if some
-    /// engine rejects them.
+    /// A function that returns true if a spec uses the manifest field, or the values, that this row
+    /// of the engine support table covers. Always set if some engine rejects the field or those
+    /// values.
     pub is_used: Option<fn(&Spec) -> bool>,
 }
 

@@ -11,8 +11,9 @@ use super::security::{SecurityContext, SecurityOpt, Ulimit};
 use super::workload::{MountSource, Network, WorkloadManifest};
 use crate::domain::ids::SpecHash;
 
-/// Version of the rules for computing the spec hash. Change it whenever the rules change. A
-/// container whose hash has another version is adopted and left alone until the next apply.
+/// Version of the rules for computing the spec hash. Change the version whenever the rules change.
+/// If a container's hash has another version, the agent keeps that container unchanged until the
+/// workload's manifest is next applied.
 pub const VERSION: &str = "2";
 
 /// Returns the hash of the settings that a container is created from. Labels, `pull`, `restart`,

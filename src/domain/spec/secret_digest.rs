@@ -37,7 +37,7 @@ fn hmac(key: &[u8; KEY_BYTES], parts: &[&str]) -> [u8; 32] {
 mod tests {
     use super::*;
 
-    /// The expected value was computed with another implementation of RFC 2104.
+    /// The expected HMAC value was computed with an independent implementation of RFC 2104.
     #[test]
     fn hmac_matches_reference_implementation() {
         let mut key = [0; KEY_BYTES];

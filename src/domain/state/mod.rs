@@ -30,12 +30,13 @@ pub(crate) struct Env {
     pub timing: Timing,
     /// How the connected engine differs from Docker. Only `EngineMonitor` changes this.
     pub capabilities: Capabilities,
-    /// Whether containers keep the manifest that they were created from. They do if the engine
-    /// recreates containers to restart them, if the agent runs the health checks, or if no engine
-    /// has responded yet. Only `EngineMonitor` changes this.
+    /// Whether each container's record keeps the manifest that the container was created from. The
+    /// manifest is kept if restarting a container means recreating it, if the agent runs the health
+    /// checks, or if no engine has responded yet. Only `EngineMonitor` changes this field.
     pub old_manifests: OldManifests,
-    /// True while reconciliation is paused or the agent is stopping all workloads. No new engine
-    /// work starts then, except inspects and those stops. Only `NodeMode` changes this.
+    /// True while reconciliation is paused or the agent is stopping all workloads. The agent then
+    /// starts no engine operations except to inspect containers and to carry out that stop. Only
+    /// `NodeMode` changes this field.
     pub suspended: bool,
 }
 
@@ -47,7 +48,8 @@ impl Env {
     }
 }
 
-/// Whether existing containers keep their own copy of the manifest when a workload's spec changes.
+/// Whether the record of an existing container keeps a copy of the old manifest when the workload's
+/// spec changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OldManifests {
     /// Each container record keeps its manifest, because the container may have to be recreated
@@ -105,8 +107,8 @@ impl Cx {
         id
     }
 
-    /// Queues a workload's record for the next batched write to the store if it has unsaved
-    /// changes, and brings that write forward if the workload requires it.
+    /// Queues a workload's record for the next batched write to the store if the record has unsaved
+    /// changes. If the workload has requested an early write, the batch is also written sooner.
     pub fn queue_flush_if_dirty(&mut self, uid: &Uid) {
         let Some(workload) = self.workloads.get_mut(uid) else { return };
         if workload.is_dirty() {

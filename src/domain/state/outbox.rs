@@ -1,4 +1,5 @@
-//! Collects the effects of the event that the reconciler is handling.
+//! Collects the effects, such as engine operations and log lines, that the reconciler produces
+//! while it handles one event.
 
 use std::mem;
 
@@ -51,16 +52,16 @@ impl Outbox {
         OperationId(self.last_operation_id)
     }
 
-    /// Sends an engine operation without waiting for a store commit first, and returns the
-    /// operation's ID.
+    /// Sends an operation to the container engine without waiting for any state to be saved to the
+    /// store first. Returns the operation's ID.
     pub fn run(&mut self, kind: OperationKind) -> OperationId {
         let id = self.next_operation_id();
         self.emit(Effect::Run(Operation { id, after: None, kind }));
         id
     }
 
-    /// Takes all effects that the reconciler has collected for the current event, with API
-    /// responses last.
+    /// Removes and returns all effects, such as engine operations and log lines, that the
+    /// reconciler has collected for the current event. API responses come last.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         self.effects.append(&mut self.responses);
         mem::take(&mut self.effects)

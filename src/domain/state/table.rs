@@ -49,7 +49,8 @@ pub(crate) struct WorkloadTable {
     /// The workloads that are being removed, by `application/name`.
     removals: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
     by_container: FxHashMap<ContainerId, Uid>,
-    /// The workloads that need to be reconciled, in the order in which the next pass handles them.
+    /// The queue of workloads that need to be reconciled, in the order in which the reconciler
+    /// handles them.
     due: BTreeSet<QueueKey>,
     /// The time at which each workload must be reconciled again.
     requeue_deadlines: PriorityQueue<Uid, BootInstant>,
@@ -73,12 +74,12 @@ impl WorkloadTable {
         self.all.len()
     }
 
-    /// Iterates over all workloads, in an arbitrary order that is the same in every run.
+    /// Iterates over all workloads, in an arbitrary but deterministic order.
     pub fn iter(&self) -> impl Iterator<Item = &Workload> {
         self.all.values().map(Box::as_ref)
     }
 
-    /// Iterates over all workloads, in an arbitrary order that is the same in every run.
+    /// Iterates mutably over all workloads, in an arbitrary but deterministic order.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Workload> {
         self.all.values_mut().map(Box::as_mut)
     }
@@ -175,8 +176,8 @@ impl WorkloadTable {
         }
     }
 
-    /// Returns the workload that each container belongs or once belonged to. This is only a hint,
-    /// to be checked against the workload's record.
+    /// Returns a map from container ID to the UID of the workload that owns or once owned the
+    /// container. Entries may be stale, so callers must check them against the workload's record.
     pub fn container_owners(&self) -> &FxHashMap<ContainerId, Uid> {
         &self.by_container
     }
@@ -186,8 +187,9 @@ impl WorkloadTable {
         self.by_container.insert(id.clone(), uid.clone());
     }
 
-    /// Removes one of a workload's containers, selected by `slot`, from the container-to-workload
-    /// index after the container is gone. This is safe because engines never reuse container IDs.
+    /// Removes a workload's container from the container-to-workload index after the container is
+    /// gone. `slot` selects the current, next, previous or retired container. This is safe because
+    /// engines never reuse container IDs.
     pub fn unindex_container(&mut self, uid: &Uid, slot: Slot) {
         if let Some(id) = self.all.get(uid).and_then(|owner| owner.container_id(slot)) {
             self.by_container.remove(id);
@@ -199,7 +201,7 @@ impl WorkloadTable {
         self.by_container.remove(id);
     }
 
-    /// Queues a workload so that the next pass reconciles it.
+    /// Adds a workload to the reconcile queue.
     pub fn mark(&mut self, uid: &Uid) {
         self.due.extend(self.get(uid).map(QueueKey::of));
     }
@@ -234,9 +236,9 @@ impl WorkloadTable {
         self.due.pop_first().map(|queue_key| queue_key.uid)
     }
 
-    /// Takes the first of a workload's dependencies that is waiting in the reconcile queue out of
-    /// that queue. Returns `None` if the workload has already been allowed to start, because its
-    /// dependencies no longer matter then.
+    /// Removes the first queued dependency of the workload `uid` from the reconcile queue, and
+    /// returns that dependency. Returns `None` if the workload has already been allowed to start,
+    /// because it then no longer waits for its dependencies.
     pub fn pop_due_dependency(&mut self, uid: &Uid) -> Option<Uid> {
         let workload = self.get(uid).filter(|workload| !workload.is_admitted())?;
         let keys = workload.record().manifest.spec.depends_on.keys();
@@ -267,14 +269,16 @@ impl WorkloadTable {
         self.requeue_deadlines.lowest()
     }
 
-    /// Returns a counter that increases with every event and every engine operation sent. It tells
-    /// whether a container list predates a workload's latest activity.
+    /// Returns a counter that increases with every event and every engine operation sent. The
+    /// reconciler uses the counter to detect that a container list from the engine is older than a
+    /// workload's latest event or operation.
     pub fn activity_seq(&self) -> u64 {
         self.activity_seq
     }
 
-    /// Increments the counter that orders events and engine operations relative to container lists,
-    /// and returns its new value.
+    /// Increments the counter of events and sent engine operations, and returns the new value. The
+    /// reconciler uses the counter to detect that a container list from the engine is older than a
+    /// workload's latest event or operation.
     pub fn advance_activity_seq(&mut self) -> u64 {
         self.activity_seq += 1;
         self.activity_seq

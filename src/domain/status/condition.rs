@@ -50,7 +50,7 @@ impl fmt::Display for ConditionType {
     }
 }
 
-/// A node condition that currently holds.
+/// A node condition that is currently active.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Condition {
     /// The type of the node condition. A node has at most one condition of each type.
@@ -61,7 +61,7 @@ pub struct Condition {
     pub since: BootInstant,
 }
 
-/// The node conditions that currently hold, at most one of each type.
+/// The node conditions that are currently active, at most one of each type.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Conditions(BTreeMap<ConditionType, Condition>);
 

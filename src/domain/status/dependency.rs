@@ -15,8 +15,8 @@ impl Condition {
             Self::Healthy => {
                 status.state == State::RunningOk && status.health == Some(Health::Healthy)
             }
-            // If a dependency's update failed, its successful exit belongs to the previous revision
-            // and does not satisfy the `succeeded` condition.
+            // If a dependency's update failed, the successful exit came from the container of the
+            // older manifest, so it does not satisfy the `succeeded` condition.
             Self::Succeeded => {
                 status.state == State::SucceededOk && status.rollout.failed_update.is_none()
             }

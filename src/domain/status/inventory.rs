@@ -5,9 +5,9 @@ use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::spec::MountSource;
 use crate::domain::status::workload::WorkloadStatus;
 
-/// Returns the images and volumes that a workload needs, for its desired manifest and for any
-/// revision it may roll back to. `image_id` resolves an image reference to its ID, or to an empty
-/// string if the image is missing; its errors are passed on.
+/// Returns the images and volumes that a workload needs, for its desired manifest and for any older
+/// manifest that it may be rolled back to. `image_id` resolves an image reference to its ID, or to
+/// an empty string if the image is missing. Errors from `image_id` are returned to the caller.
 pub fn workload_usage<E>(
     status: &WorkloadStatus,
     mut image_id: impl FnMut(&str) -> Result<String, E>,

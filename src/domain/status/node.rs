@@ -19,7 +19,8 @@ pub struct NodeStatus {
     /// The kind of engine that responded most recently, including to earlier agent processes.
     /// `None` if none ever has.
     pub engine_kind: Option<EngineKind>,
-    /// Named volumes that the user has agreed to leave behind in a migration to another engine.
+    /// Named volumes whose data stays on the old engine in a migration to another engine, with the
+    /// user's consent.
     pub abandoned_volumes: BTreeSet<String>,
     /// Engines that the agent migrated away from, and that still have containers to remove.
     pub old_engines: BTreeSet<EngineKind>,
@@ -54,7 +55,8 @@ pub struct NodeStatus {
 /// The progress of the journal replay at startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplayProgress {
-    /// The number of journal entries whose replay no longer keeps the agent from accepting changes.
+    /// The number of journal entries that the startup replay no longer waits for. The agent accepts
+    /// changes only after the replay.
     pub done: usize,
     /// The number of readable journal entries found at startup.
     pub total: usize,
@@ -89,7 +91,8 @@ pub struct LastPull {
     /// The result of the last pull from the registry: `ok`, the reason for the failure, or `failed`
     /// if the reason is unknown.
     pub result: &'static str,
-    /// Since when every pull from the registry has had the same result as the last one.
+    /// When pulls from the registry began to have their current result, such as `ok` or a
+    /// particular error.
     pub since: Now,
 }
 

@@ -24,9 +24,10 @@ pub enum StatusReason {
     NotInspected,
     /// The workload cannot start until these dependencies are met.
     WaitingForDependencies(Vec<UnmetDependency>),
-    /// A host path to mount is missing. Holds the path and the error.
+    /// A host path that the workload mounts is missing. The string contains the path and the error.
     HostPathUnavailable(String),
-    /// A removed workload with the same name still has a container.
+    /// A workload with the same name is being removed and still has a container, so the new
+    /// workload cannot start yet.
     WaitingForOldWorkload,
     /// The container with this name belongs to the workload, but was created by an agent with a
     /// different state store.
@@ -40,10 +41,11 @@ pub enum StatusReason {
     Pulling(Pull),
     /// The workload waits to start because the limit on concurrent container starts is reached.
     StartQueued,
-    /// The container is about to be started, for the first time or after something like a reboot
-    /// stopped it.
+    /// The agent is about to start the container, either for the first time or after an
+    /// interruption such as a reboot.
     AboutToStart {
-        /// True if an earlier run was ended by something like a reboot or a requested stop.
+        /// True if the container ran before and was interrupted, for example by a reboot or a
+        /// requested stop.
         interrupted: bool,
     },
     /// The engine is creating the container.
@@ -83,7 +85,8 @@ pub enum StatusReason {
         /// How long the new container must stay running, or healthy, to complete the rollout.
         period: Millis,
     },
-    /// The update to `generation` failed, and the previous revision is running.
+    /// The update to manifest generation `generation` failed, and the agent rolled the workload
+    /// back to its previous manifest.
     RolledBack {
         /// The generation of the manifest that could not be rolled out.
         generation: u64,
@@ -98,7 +101,7 @@ pub enum StatusReason {
     },
     /// The container exited and will be restarted.
     Restarting {
-        /// How the container's last run ended.
+        /// The container's last exit, which caused the upcoming restart.
         exit: Exit,
         /// The workload's restart count once the upcoming restart has happened.
         restart: u64,
@@ -106,7 +109,7 @@ pub enum StatusReason {
     /// The container is in a crash loop: it has exited and been restarted many times in a short
     /// period.
     CrashLoop {
-        /// How the crash-looping container's last run ended.
+        /// The last exit of the container that is in a crash loop.
         exit: Exit,
         /// The workload's restart count once the upcoming restart has happened, or `None` if the
         /// agent gave up on the crash loop.
@@ -144,8 +147,8 @@ pub enum StatusReason {
     EngineRestarting,
     /// The container was paused outside the agent.
     Paused,
-    /// The engine reports a container state that the agent does not recognize. Holds the state's
-    /// name.
+    /// The engine reports a container state that the agent does not recognize. The string is the
+    /// state's name.
     UnknownState(String),
 }
 
@@ -156,11 +159,13 @@ pub enum StopCause {
     Request,
     /// The user removed the workload.
     Removal,
-    /// The health check failed. The container is restarted or, with `rollback`, rolled back.
+    /// The container's health check failed. The agent restarts the container, or rolls back its
+    /// update if `rollback` is true.
     Unhealthy {
         /// The health check failure, which may include probe output.
         error: Message,
-        /// True if the update is rolled back, false if the container is restarted.
+        /// True if the failed health check makes the agent roll back an update, false if the agent
+        /// only restarts the container.
         rollback: bool,
     },
     /// A job started by `bargee run` exceeded its timeout.
@@ -176,7 +181,8 @@ pub enum StopCause {
 pub enum Replacement {
     /// The user requested a new container for the same spec.
     Rebuild,
-    /// The container is replaced because its spec changed. Holds the new manifest generation.
+    /// The container is replaced because its spec changed. The number is the new manifest
+    /// generation.
     Update(u64),
 }
 

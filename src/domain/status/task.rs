@@ -75,11 +75,11 @@ display_as_serialized!(TaskAction);
 pub enum TaskState {
     /// The task was accepted but has not started.
     Pending,
-    /// An engine operation for the task was sent.
+    /// The agent has sent the engine an operation that carries out the task.
     Running,
-    /// The task reached the requested state.
+    /// The task succeeded: the requested action, such as a stop or an image pull, is complete.
     Done,
-    /// The task cannot reach the requested state without user action.
+    /// The task failed: the agent cannot complete the requested action unless the user intervenes.
     Failed,
     /// A newer action on the same workload replaced the task.
     Superseded,

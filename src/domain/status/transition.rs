@@ -35,8 +35,8 @@ pub enum TransitionReason {
 }
 
 impl TransitionReason {
-    /// Returns a more specific reason for a state transition by comparing the workload's status
-    /// before and after it.
+    /// Returns a more specific reason for a state transition by comparing the workload's old status
+    /// with its new status.
     pub(crate) fn refine(self, before: Option<&WorkloadStatus>, after: &WorkloadStatus) -> Self {
         let is_waiting_on_others = |status: &WorkloadStatus| {
             !status.waits.unmet_dependencies.is_empty()
@@ -70,8 +70,8 @@ pub struct Transition {
     pub at_ms: u64,
     /// When the transition happened, on the boot clock.
     pub at: BootInstant,
-    /// ID of the boot during which the state transition happened, which gives its boot clock time
-    /// `at` a meaning.
+    /// ID of the device boot during which the state transition happened. The boot-clock time `at`
+    /// is only meaningful within that boot.
     pub boot: BootId,
     /// The kind of event that caused the state change.
     pub reason: TransitionReason,

@@ -26,7 +26,7 @@ pub struct WorkloadStatus {
     pub desired: Desired,
     /// The generation of the desired manifest.
     pub generation: u64,
-    /// The generation that the running container matches, or 0 if there is none.
+    /// The generation of the manifest that the running container matches, or 0 if there is none.
     pub observed_generation: u64,
     /// The `State(Substate)` that is shown to users and used to evaluate dependencies.
     pub state: State,
@@ -47,7 +47,8 @@ pub struct WorkloadStatus {
     pub container: ContainerStatus,
     /// The image pull that the workload is waiting for, and why the last one failed.
     pub pull: PullStatus,
-    /// The dependencies, dependents or pause of reconciliation that hold up the workload.
+    /// The reasons why the workload is waiting: unmet dependencies, dependent workloads that must
+    /// stop first, or paused reconciliation.
     pub waits: WaitStatus,
     /// The workload's errors, restarts and failed start attempts.
     pub failures: FailureStatus,
@@ -66,16 +67,17 @@ pub struct ContainerStatus {
     pub limits: Resources,
     /// When the engine reported the last change of the container. `None` until it is inspected.
     pub observed_at: Option<BootInstant>,
-    /// True if engine calls for the container time out, so the engine's container list does not
-    /// confirm its state.
+    /// True if engine calls for this container time out. The agent then does not treat the
+    /// container's appearance in the engine's container list as confirmation of its state.
     pub is_unresponsive: bool,
     /// PID of the container's main process, or 0 if it is not running.
     pub pid: u32,
     /// When the container last started, in Unix milliseconds on the engine's clock, or 0 if it
     /// never did.
     pub started_at_ms: u64,
-    /// The boot clock and wall clock when the running container was first observed in this boot.
-    /// Used to correct its start time if the wall clock has been set since.
+    /// The boot-clock and wall-clock times at which the agent first saw the container running since
+    /// the device booted. The agent uses them to correct the container's start time if the wall
+    /// clock has been changed since.
     pub run_observed_at: Option<Now>,
     /// The container's IP address, if it has one.
     pub ip: Option<String>,
@@ -85,7 +87,7 @@ pub struct ContainerStatus {
     pub image: Option<String>,
     /// The engine's ID of the image that the container runs. Empty if unknown.
     pub image_id: String,
-    /// Exit code of the container's last run.
+    /// The exit code with which the container last exited.
     pub exit_code: Option<i32>,
     /// The error message of the container's last exit, if any.
     pub exit_error: String,
@@ -104,7 +106,8 @@ pub struct PullStatus {
     pub error_reason: Option<PullErrorReason>,
 }
 
-/// The dependencies, dependents or pause of reconciliation that hold up a workload.
+/// The reasons why a workload is waiting: unmet dependencies, dependent workloads that must stop
+/// first, or paused reconciliation.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct WaitStatus {
     /// True if the workload has pending work that is deferred because reconciliation is paused.
@@ -135,16 +138,17 @@ pub struct FailureStatus {
 pub struct RolloutStatus {
     /// How far the rollout of the desired generation has come.
     pub phase: RolloutPhase,
-    /// True if an update is not stable yet, so the previous revision is kept for rollback.
+    /// True if an update's new container has not run long enough to complete the update, so the
+    /// agent can still roll the update back.
     pub is_verifying: bool,
-    /// Manifests of older revisions that may still be needed to recreate a container, on engines
+    /// The workload's older manifests that may still be needed to recreate a container, on engines
     /// that cannot restart containers.
     pub rollback_manifests: Vec<Arc<WorkloadManifest>>,
-    /// IDs of images that are needed to recreate a container and that no existing container may be
-    /// using.
+    /// IDs of images that must not be pruned because the agent needs them to recreate a container,
+    /// even if no existing container uses them.
     pub kept_images: Vec<String>,
-    /// Container ID and PID of the rollback container, if the engine reports it as running although
-    /// it should be stopped.
+    /// The ID and PID of the old container that is kept for rolling back an update, if the engine
+    /// reports that container as running although it should be stopped.
     pub previous_process: Option<(ContainerId, u32)>,
     /// The last change of the container's resource limits that the engine rejected since the agent
     /// started.
@@ -174,8 +178,8 @@ impl WorkloadStatus {
         matches!(self.state, SucceededOk | StoppedOk | FailedExecFailed | FailedLost)
     }
 
-    /// Returns true if no container of the desired generation has run yet, and the agent has not
-    /// given up on that generation.
+    /// Returns true if no container has run with the workload's latest manifest yet, and the update
+    /// to that manifest has not failed.
     pub fn is_updating(&self) -> bool {
         self.desired == Desired::Running
             && self.observed_generation < self.generation
@@ -202,9 +206,11 @@ pub enum RolloutPhase {
     /// No container of the workload's desired generation has started yet, or a rebuild is in
     /// progress.
     Progressing,
-    /// The new container has started, and is rolled back if it fails before it is stable.
+    /// The update's new container has started. The agent rolls the update back if that container
+    /// fails before it has run long enough to complete the update.
     Verifying,
-    /// The workload's desired generation has started and can no longer be rolled back.
+    /// The container for the workload's latest manifest has started, and the update can no longer
+    /// be rolled back.
     Complete,
     /// The update failed, and is not being retried at the moment.
     RolledBack,

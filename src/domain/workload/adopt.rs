@@ -20,14 +20,15 @@ impl Workload {
         self.observed.untracked.retain(|summary| !is_being_removed(&summary.labels.container_name));
     }
 
-    /// Among the containers that have the workload's labels but are not in its record, adopts the
-    /// best one if it is better than the current container, and queues the others for removal.
-    /// Returns the names of those duplicates.
+    /// Handles containers that have the workload's labels but are not in its record. The agent
+    /// adopts the best of them if it is better than the current container, and queues the others
+    /// for removal. Returns the names of the queued containers.
     pub fn resolve_untracked(&mut self, context: Context) -> Vec<String> {
         let mut untracked = std::mem::take(&mut self.observed.untracked);
         untracked.sort_by_key(|summary| (self.preference_for(summary), summary.labels.generation));
-        // A planned container that has a reserved name but does not exist yet does not prevent an
-        // adoption, so that a running container is not given up for it.
+        // Adopt a container that is missing from the workload's record even if a name is already
+        // reserved for a new one. Otherwise the agent would remove a running container in favor of
+        // one that does not exist yet.
         let may_adopt =
             self.container_id(Slot::Next).is_none() && self.record.desired != Desired::Deleted;
         if let Some(best) = untracked.pop_if(|best| may_adopt && self.is_better(best)) {
@@ -39,8 +40,8 @@ impl Workload {
         untracked.iter().map(|summary| summary.labels.container_name.to_string()).collect()
     }
 
-    /// Returns true if `hash` is the desired spec hash. A spec whose update failed and is backing
-    /// off does not count.
+    /// Returns true if `hash` is the hash of the workload's desired spec. Returns false while a
+    /// failed update to that spec is waiting to be retried.
     pub(super) fn is_desired_spec(&self, hash: &SpecHash) -> bool {
         *hash == self.desired_hash && !self.update_in_backoff()
     }
@@ -76,15 +77,16 @@ impl Workload {
             && (self.rebuild_pending()
                 || self.needs_update() && current.spec_hash != found.spec_hash)
         {
-            // The adopted container is the new container of an update that was never recorded. It
-            // is still rolled back if it fails before it is stable.
+            // The adopted container was created for an update that is missing from the workload's
+            // record. The agent still rolls that update back if the container fails before it is
+            // stable.
             self.retire_slot(Slot::Next);
             self.record.next = Some(found);
             self.set_observation(Slot::Next, Observation::Unknown);
             return;
         }
-        // If the workload's recorded container was stopped by an engine outage, assume that the
-        // container being adopted was too.
+        // If an engine outage stopped the container in the workload's record, assume that the
+        // outage also stopped the container that the agent is adopting in its place.
         let exit = self.record.runs.last_exit.as_ref();
         self.observed.missed_events |=
             exit.is_some_and(|exit| exit.forces_restart() && exit.code().is_none());
@@ -127,7 +129,8 @@ impl Workload {
     }
 }
 
-/// Ranks the candidates for a workload's current container. The highest-ranked one is kept.
+/// The sort key that decides which container the agent keeps when several have the same workload's
+/// labels. The container with the greatest key is kept.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Preference {
     has_desired_spec: bool,

@@ -67,9 +67,9 @@ impl Workload {
         }
     }
 
-    /// Handles a container list from the engine that may predate the workload's latest activity, by
-    /// inspecting the workload's containers instead. A container that is not in the workload's
-    /// record can only be found by another list, and nothing is started until that list arrives.
+    /// Handles a container list from the engine that may be outdated, by inspecting the workload's
+    /// containers instead. If the workload may have a container that is missing from its record,
+    /// the agent starts nothing until it has a newer list.
     fn on_outdated_list(&mut self, summaries: &[&ContainerSummary]) {
         let has_untracked = summaries.iter().any(|summary| !self.is_tracked(summary));
         let has_created = self.record.containers().any(|container| container.id.is_some());
@@ -85,8 +85,9 @@ impl Workload {
         self.record.containers().any(|container| container.matches(summary))
     }
 
-    /// Compares the workload's container in the role `slot` with its entry in the engine's
-    /// container list. Returns true if the workload's next action has to be planned again.
+    /// Compares one of the workload's containers with its entry in the engine's container list.
+    /// Returns true if the workload's next action has to be planned again. `slot` says which
+    /// container, such as the current one or its replacement.
     fn compare_slot(
         &mut self,
         slot: Slot,
@@ -123,10 +124,10 @@ impl Workload {
         true
     }
 
-    /// Assumes without an inspect that the current container has kept running since it was
-    /// recorded, so that a restarted agent makes no engine calls for unchanged containers. Returns
-    /// false if the recorded run was seen to exit or is from another boot, or if the container's
-    /// state decides whether an update succeeds.
+    /// Assumes that the workload's current container is still running as recorded, so that a
+    /// restarted agent need not inspect unchanged containers. Returns false if the container was
+    /// seen to exit, was started in another boot, or belongs to an update that is still being
+    /// verified.
     fn trust_recorded_run(&mut self, listed: &ContainerSummary, context: Context) -> bool {
         let run = self.container(Slot::Current).and_then(|current| current.run.as_ref());
         let run = run.filter(|run| run.since.boot == *context.boot && run.pid != 0);

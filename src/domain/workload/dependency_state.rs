@@ -19,12 +19,13 @@ use crate::domain::workload::{Slot, Workload};
 /// A workload's current relation to its dependencies and dependents.
 #[derive(Debug, Default)]
 pub struct DependencyState {
-    /// The generation whose dependencies were met, so that it was allowed to start. Its restarts do
-    /// not wait for dependencies again, unless the workload was stopped on request or interrupted.
+    /// The last manifest generation that was allowed to start because the workload's dependencies
+    /// were ready. Restarts of that generation do not wait for dependencies, unless the workload
+    /// was stopped on request or interrupted.
     admitted_generation: Option<u64>,
-    /// The revision that was last observed running. If it is older than the desired revision, the
-    /// restart policy restarts it without waiting for dependencies, unless it was stopped on
-    /// request or interrupted.
+    /// The spec hash of the workload's container that was last observed running. Even if the
+    /// manifest has changed since, the agent restarts that container without waiting for
+    /// dependencies, unless the workload was stopped on request or interrupted.
     last_running_revision: Option<SpecHash>,
     /// True if the old revision exited while the desired revision was waiting for its dependencies.
     /// The old revision is kept running until the desired one may start.
@@ -32,8 +33,8 @@ pub struct DependencyState {
 
     /// The unmet dependencies that keep the workload from starting.
     pub unmet: Vec<UnmetDependency>,
-    /// When a workload that was stopped for a dependency's update gives up waiting for all its
-    /// dependencies again. Only applies if the workload had been allowed to start before.
+    /// The deadline for a workload that had already started and was then stopped for a dependency's
+    /// update. Until this time, its restart waits for all its dependencies to be ready.
     pub wait_expires_at: Option<BootInstant>,
     /// The dependents that block this workload's removal or stop.
     pub blocking_dependents: Vec<WorkloadKey>,
@@ -84,7 +85,8 @@ pub struct Readiness {
     pub update_pending: bool,
     /// True if the workload needs its own dependencies, because it is running or about to start.
     pub needs_dependencies: bool,
-    /// True if the workload is running and its next revision is not ready to start yet.
+    /// True if the workload is running while its update is still being prepared, so the new
+    /// container cannot start yet.
     pub preparing_update: bool,
 }
 
@@ -169,8 +171,8 @@ impl Workload {
         should_run && needs_next && !is_ready
     }
 
-    /// Returns true if the workload's update is in progress and nothing is known that would delay
-    /// it for long.
+    /// Returns true if the workload's container is being replaced, and no failure, image pull or
+    /// other wait is delaying the replacement.
     pub fn is_being_replaced(&self) -> bool {
         let is_due = self.needs_update() || self.record.current.is_none();
         let is_failing = self.record.backoff.failures > 0
@@ -209,7 +211,7 @@ impl Workload {
         self.dependencies.blocking_dependents = dependents;
     }
 
-    /// Records that no dependency keeps the workload from beginning a new run.
+    /// Records that no dependency keeps the workload from starting.
     pub fn on_dependencies_met(&mut self) {
         self.dependencies.unmet.clear();
     }
@@ -219,9 +221,8 @@ impl Workload {
         self.dependencies.blocking_dependents.clear();
     }
 
-    /// Records that the workload's container in the role `slot` may start, so that its restarts do
-    /// not wait for dependencies again. Does nothing for a workload that was stopped for a
-    /// dependency's update.
+    /// Records that the workload may start a container, so that later restarts do not wait for
+    /// dependencies again. Does nothing if the workload is stopped for a dependency's update.
     pub fn admit_start(&mut self, slot: Slot) {
         if !self.dependencies.stopped_for.is_empty() {
             return;
@@ -232,8 +233,8 @@ impl Workload {
         self.dependencies.wait_expires_at = None;
     }
 
-    /// Stores the workload's readiness as its dependents see it. A revision that is running is
-    /// marked as allowed to start, so that its restarts do not wait for dependencies.
+    /// Stores the workload's readiness as its dependents see it. If the workload is running, also
+    /// records that later restarts of this revision need not wait for dependencies.
     pub fn publish_readiness(&mut self, readiness: Readiness) {
         self.dependencies.readiness = readiness;
         if self.status().is_some_and(|status| status.state == State::RunningOk) {
@@ -259,7 +260,8 @@ impl Workload {
         self.dependencies.dependents_wait_deadline = deadline;
     }
 
-    /// Takes the dependents that the workload's update affected, once it is over or postponed.
+    /// Returns and clears the list of dependents that blocked the workload's update or were stopped
+    /// for it. Called when the update is finished or postponed.
     pub fn take_affected_dependents(&mut self) -> BTreeSet<Uid> {
         std::mem::take(&mut self.dependencies.affected_dependents)
     }

@@ -62,9 +62,9 @@ impl Workload {
         EventOutcome::Removed
     }
 
-    /// Handles a report that the process of the workload's container in the role `slot` is gone.
-    /// The container is inspected once more, because it may have exited normally and only the event
-    /// was missed.
+    /// Handles a report that the main process of one of the workload's containers is gone. The
+    /// agent inspects the container once more, because the process may have exited normally and
+    /// only the exit event was missed.
     pub fn on_process_gone(&mut self, slot: Slot, activity_seq: u64) {
         self.mark_stale(slot);
         self.observed.last_activity_seq = activity_seq;
@@ -90,9 +90,9 @@ impl Workload {
         self.observed.start_expected.take_if(|expected| expected.container == *id).is_some()
     }
 
-    /// Records that the engine should report the agent's start of a container on the event stream,
-    /// unless it already has. A missing event shows that the stream is unreliable. There is no
-    /// `deadline` while the event stream is down.
+    /// Records that the agent started a container and expects the engine's start event by
+    /// `deadline`, unless the event has already arrived. A missing event shows that the event
+    /// stream is unreliable. `deadline` is `None` while the stream is down.
     pub fn expect_start_event(&mut self, id: &ContainerId, deadline: Option<BootInstant>) {
         let is_received = std::mem::take(&mut self.observed.start_event_received);
         let expected = deadline.map(|deadline| ExpectedStart { container: id.clone(), deadline });

@@ -46,28 +46,30 @@ pub use schedule::{Deferral, DrainRank};
 pub use start::{BlockedOn, FollowUp};
 pub use stop::UserSignal;
 
-/// Identifies one of a workload's containers by its role.
+/// Selects one of a workload's containers: the current one, the next one that will replace it, the
+/// previous one kept for rollback, or a retired one that awaits removal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Slot {
     /// The workload's active container.
     Current,
-    /// The workload's new container, which is being created to become the current one.
+    /// The new container that is being created to replace the workload's current one, or to be its
+    /// first.
     Next,
-    /// The first of the containers that are awaiting removal.
+    /// The first container in the workload's queue of old containers that await removal.
     Retired,
     /// The container to roll back to until an updated container has become stable.
     Previous,
 }
 
 impl Slot {
-    /// Every role that a workload's container can have, in the order in which the containers are
-    /// inspected.
+    /// A workload's current, next, previous and retired containers, in the order in which the agent
+    /// inspects them.
     pub const ALL: [Self; 4] = [Self::Current, Self::Next, Self::Previous, Self::Retired];
-    /// The roles of a workload's containers that are not awaiting removal.
+    /// A workload's current, next and previous containers: all except those that await removal.
     pub const IN_USE: [Self; 3] = [Self::Current, Self::Next, Self::Previous];
 
-    /// Returns true if a container in this role is allowed to run. Containers that await removal or
-    /// are kept for rollback are meant to be stopped.
+    /// Returns true for a workload's current and next container, which are allowed to run.
+    /// Containers that await removal or are kept for rollback are meant to be stopped.
     pub fn may_run(self) -> bool {
         matches!(self, Self::Current | Self::Next)
     }
@@ -137,8 +139,9 @@ impl Workload {
         &self.record.manifest.key
     }
 
-    /// Returns the workload's container in the role `slot`. Returns `None` if there is none, or
-    /// only a saved spec from which a container will be recreated.
+    /// Returns one of the workload's containers. Returns `None` if there is none, or only a saved
+    /// spec from which a container will be recreated. `slot` says which container, such as the
+    /// current one or its replacement.
     pub fn container(&self, slot: Slot) -> Option<&ContainerRecord> {
         let is_created = |container: &&ContainerRecord| container.id.is_some();
         match slot {
@@ -151,7 +154,8 @@ impl Workload {
         }
     }
 
-    /// Returns the role, such as current or next, of the workload's container with this ID.
+    /// Returns whether the container with this ID is the workload's current, next, previous or
+    /// retired container.
     pub fn slot_of(&self, id: &ContainerId) -> Option<Slot> {
         Slot::ALL.into_iter().find(|&slot| self.container_id(slot) == Some(id))
     }
@@ -165,14 +169,14 @@ impl Workload {
         }
     }
 
-    /// Returns the ID of the workload's container in the role `slot`, if the engine has reported
-    /// it.
+    /// Returns the ID of one of the workload's containers, if the engine has reported it. `slot`
+    /// says which container, such as the current one or its replacement.
     pub fn container_id(&self, slot: Slot) -> Option<&ContainerId> {
         self.container(slot)?.id.as_ref()
     }
 
-    /// Returns the manifest that the workload's container in the role `slot` was created from, if
-    /// it is still known.
+    /// Returns the manifest that one of the workload's containers was created from, if it is still
+    /// known. `slot` says which container, such as the current one or its replacement.
     fn manifest_of(&self, slot: Slot) -> Option<&Arc<WorkloadManifest>> {
         let container = self.container(slot)?;
         let is_old =
@@ -200,9 +204,9 @@ impl Workload {
         self.status = Some(status);
     }
 
-    /// Updates the workload's in-memory state after a committed change to its record, which
-    /// `action` caused if a user requested one. The new desired state takes priority over pending
-    /// waits and retries.
+    /// Updates the workload's in-memory state after a change to its desired state was committed,
+    /// canceling pending waits and retries. `action` is the user's request that caused the change,
+    /// if any.
     pub fn reset_for_new_spec(&mut self, action: Option<&WorkloadAction>) {
         match action {
             Some(WorkloadAction::Rebuild) => {

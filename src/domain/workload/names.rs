@@ -99,14 +99,14 @@ impl Workload {
         }
     }
 
-    /// Keeps the crash-recovery journal entry for the container name `name` from being resolved,
-    /// because the name is used again.
+    /// Keeps the crash-recovery journal entry for the container name `name` open, because the agent
+    /// is using the name again.
     pub fn keep_journal_entry(&mut self, name: &ContainerName) {
         self.names.resolved.retain(|resolved| resolved != name);
     }
 
-    /// Drops the container names without a crash-recovery journal entry from those waiting to be
-    /// resolved. Returns true if any journal entries remain to be resolved.
+    /// Filters the container names whose crash-recovery journal entries are about to be closed,
+    /// keeping only names that have an entry. Returns true if any names remain.
     pub fn retain_resolved_names(&mut self, has_entry: impl Fn(&ContainerName) -> bool) -> bool {
         self.names.resolved.retain(has_entry);
         !self.names.resolved.is_empty()
@@ -124,8 +124,9 @@ impl Workload {
         std::mem::take(&mut self.names.recheck)
     }
 
-    /// Replays an entry of the crash-recovery journal by queuing the container that it names for
-    /// removal. If the workload's record owns that container, the entry is only marked as resolved.
+    /// Replays a crash-recovery journal entry by queuing the container that the entry names for
+    /// removal. If the workload's record still uses that container, the container is kept and the
+    /// entry is closed.
     pub fn replay(&mut self, intent: &Intent) {
         let Some(name) = intent.container_name() else { return };
         let has_name = |container: &ContainerRecord| container.name == *name;
@@ -136,8 +137,8 @@ impl Workload {
                 self.names.unconfirmed_creates.push(name.clone());
                 self.retire_slot(Slot::Next);
             }
-            // The interrupted replacement did not take effect and the old container is still the
-            // current one, so remove the new container, whatever its state.
+            // The agent was interrupted before it replaced the workload's container. The old
+            // container is still the current one, so remove the new container, whatever its state.
             Intent::Replace { new, .. } if self.record.current.as_ref().is_some_and(has_name) => {
                 self.names.resolved.push(name.clone());
                 self.retire_by_name(new);

@@ -70,31 +70,33 @@ pub(super) struct ExpectedStart {
 }
 
 impl Workload {
-    /// Returns the last observed state of the workload's container in the role `slot`, such as
-    /// current or next.
+    /// Returns the last observed state of the workload's current, next, previous or retired
+    /// container, as `slot` selects.
     pub fn observation(&self, slot: Slot) -> &Observation {
         &self.observed.slots[slot as usize].observation
     }
 
-    /// Returns the last observed details of the workload's container in the role `slot`, if the
-    /// engine found it.
+    /// Returns the last observed details of one of the workload's containers, if the engine found
+    /// it. `slot` says which container, such as the current one or its replacement.
     pub fn details(&self, slot: Slot) -> Option<&ContainerDetails> {
         self.observation(slot).details()
     }
 
-    /// Returns true if the workload's container in the role `slot` was last observed in `state`.
+    /// Returns true if the given container of the workload was last observed in `state`. `slot`
+    /// says which container, such as the current one or its replacement.
     pub fn is_in_state(&self, slot: Slot, state: &ContainerState) -> bool {
         self.details(slot).is_some_and(|details| details.state == *state)
     }
 
-    /// Returns true if the engine reported that the workload's container in the role `slot` does
-    /// not exist.
+    /// Returns true if the engine reported that the given container of the workload does not exist.
+    /// `slot` says which container, such as the current one or its replacement.
     pub fn is_absent(&self, slot: Slot) -> bool {
         *self.observation(slot) == Observation::Absent
     }
 
-    /// Returns true if the workload's container in the role `slot` may have a live process,
-    /// including when its state is unknown.
+    /// Returns true if the given container of the workload may have a live process, including when
+    /// its state is unknown. `slot` says which container, such as the current one or its
+    /// replacement.
     pub fn may_be_running(&self, slot: Slot) -> bool {
         match self.observation(slot) {
             Observation::Unknown => self.container(slot).is_some(),
@@ -103,8 +105,8 @@ impl Workload {
         }
     }
 
-    /// Returns true if the workload's container in the role `slot` must be inspected before any
-    /// decision about it is made.
+    /// Returns true if the given container of the workload must be inspected before any decision
+    /// about it is made. `slot` says which container, such as the current one or its replacement.
     pub fn needs_inspect(&self, slot: Slot) -> bool {
         let is_outdated = self.is_stale(slot) || *self.observation(slot) == Observation::Unknown;
         is_outdated && self.container(slot).is_some()
@@ -114,21 +116,21 @@ impl Workload {
         self.observed.slots[slot as usize].stale
     }
 
-    /// Marks the observed state of the workload's container in the role `slot` as outdated, so that
-    /// it is inspected again.
+    /// Marks the observed state of one of the workload's containers as outdated, so that it is
+    /// inspected again. `slot` says which container, such as the current one or its replacement.
     pub fn mark_stale(&mut self, slot: Slot) {
         self.observed.slots[slot as usize].stale = true;
     }
 
-    /// Replaces the observed state of the workload's container in the role `slot`, and returns the
-    /// old state.
+    /// Replaces the observed state of one of the workload's containers, and returns the old state.
+    /// `slot` says which container, such as the current one or its replacement.
     pub(super) fn set_observation(&mut self, slot: Slot, observation: Observation) -> Observation {
         let state = SlotState { observation, stale: false };
         std::mem::replace(&mut self.observed.slots[slot as usize], state).observation
     }
 
-    /// Clears the observed state of a container that leaves the role `slot`. Returns that state, or
-    /// `Unknown` if it was outdated.
+    /// Clears and returns the observed state of the workload's current, next, previous or retired
+    /// container, as `slot` selects. Returns `Unknown` if that state was outdated.
     pub(super) fn take_observation(&mut self, slot: Slot) -> Observation {
         let SlotState { observation, stale } =
             std::mem::take(&mut self.observed.slots[slot as usize]);
@@ -140,8 +142,9 @@ impl Workload {
         self.observed.external_removal == ExternalRemoval::Stuck
     }
 
-    /// Handles an inspect that found the workload's container in the role `slot`. If the engine's
-    /// events were missed, the container may have exited because the engine went down.
+    /// Handles an inspect that found one of the workload's containers. If the engine's events were
+    /// missed, the container may have exited because the engine went down. `slot` says which
+    /// container, such as the current one or its replacement.
     pub fn on_container_found(
         &mut self,
         slot: Slot,
@@ -154,7 +157,8 @@ impl Workload {
         self.promote_if_created();
     }
 
-    /// Updates the workload with the result of inspecting its container in the role `slot`.
+    /// Updates the workload with the result of inspecting one of its containers. `slot` says which
+    /// container, such as the current one or its replacement.
     pub(super) fn observe(&mut self, slot: Slot, mut details: ContainerDetails, context: Context) {
         use ContainerState::{Dead, Exited, ProcessLost, Removing, Running, Stopping};
         self.add_probe_result(slot, &mut details, context);
@@ -206,8 +210,9 @@ impl Workload {
             container.id = Some(details.id.clone());
             let name = container.name.clone();
             self.persist.dirty = true;
-            // The missing part of a partially created container may still appear, even after the
-            // first part is removed, so its create stays unconfirmed.
+            // A partially created container, such as a pod sandbox without its container, does not
+            // confirm the create. The engine may still create the missing part, even after the
+            // agent has removed the rest.
             if !(details.is_partially_created() && self.names.unconfirmed_creates.contains(&name)) {
                 self.confirm_create(slot, name);
             }
@@ -218,8 +223,9 @@ impl Workload {
         }
     }
 
-    /// Records the container's run, which is identified by container ID and start time. A run is
-    /// counted the first time it is observed, even if it has already exited.
+    /// Records one execution of a container, from start to exit, identified by container ID and
+    /// start time. Each execution is counted when the agent first observes it, even if it has
+    /// already ended.
     fn record_run(&mut self, slot: Slot, details: &ContainerDetails, context: Context) {
         let since = BootScopedInstant::after(Millis(0), context);
         let Some(container) = self.container_mut(slot) else { return };
@@ -258,8 +264,8 @@ impl Workload {
         }
     }
 
-    /// Updates the workload after an inspect found that its container in the role `slot` does not
-    /// exist.
+    /// Updates the workload after an inspect found that one of its containers does not exist.
+    /// `slot` says which container, such as the current one or its replacement.
     pub fn observe_absent(&mut self, slot: Slot, context: Context) {
         self.operation.reset_retries();
         match slot {
@@ -293,9 +299,9 @@ impl Workload {
         }
     }
 
-    /// Tracks an external removal of the current container. Engines sometimes never finish a
-    /// removal, so after a timeout the container's last exit is handled as if the removal were not
-    /// happening.
+    /// Tracks a removal of the workload's current container that the agent did not request. Engines
+    /// sometimes never finish a removal, so after a timeout the agent stops waiting and handles the
+    /// container's last exit as usual.
     fn track_external_removal(&mut self, state: &ContainerState, context: Context) {
         let now = context.now.instant;
         self.observed.external_removal = match (state, self.observed.external_removal) {

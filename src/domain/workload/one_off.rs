@@ -54,8 +54,8 @@ impl Workload {
         Exit { reason, interrupted: false, ..exit }
     }
 
-    /// Returns true if the workload has run before, which shows that everything it needs to start
-    /// once existed and can be expected to return.
+    /// Returns true if the workload has run before. In that case everything it needs to start once
+    /// existed, so anything that is missing now is likely to come back.
     pub(super) fn ran_before(&self) -> bool {
         let exit = self.record.runs.last_exit.as_ref();
         self.record.current_run().is_some() || exit.is_some_and(|exit| exit.started_at_ns.is_some())

@@ -60,7 +60,7 @@ pub enum Dispatch {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 
 pub enum InFlightKind {
-    /// Inspects the workload's container that has this role, such as current or next.
+    /// Inspects the given container of the workload, such as the current one or its replacement.
     Inspect(Slot),
     /// Checks that the host paths which the container mounts exist.
     CheckPaths,
@@ -69,17 +69,18 @@ pub enum InFlightKind {
     Preflight(u64),
     /// Creates the workload's new container under the name that was reserved for it.
     Create,
-    /// Starts the workload's container that has this role, such as current or next.
+    /// Starts the given container of the workload, such as the current one or its replacement.
     Start(Slot),
-    /// Sends the stop signal or SIGKILL to the workload's container that has this role, such as
-    /// current or next.
+    /// Sends the stop signal or SIGKILL to the given container of the workload, such as the current
+    /// one or its replacement.
     Signal(Slot),
     /// Changes the resource limits of the current container.
     Resize,
     /// Sends a signal that a user requested with `bargee kill`. The task with this ID reports the
     /// result.
     Kill(TaskId),
-    /// Reads a failed container's output, giving up at this time.
+    /// Reads the log output of a container whose update failed. The agent abandons the read at the
+    /// given time.
     ReadOutput(BootInstant),
     /// Removes the first of the containers that are queued for removal.
     Remove,
@@ -104,8 +105,8 @@ enum LastTimeout {
 }
 
 impl LastTimeout {
-    /// Returns which kind of engine call, if any, counts as timing out after a call of type `kind`
-    /// has finished.
+    /// Returns whether a workload's read-only or modifying engine calls count as timing out, given
+    /// the result of its latest call, of type `kind`.
     fn after(self, kind: InFlightKind, timed_out: bool) -> Self {
         let is_read = matches!(
             kind,
@@ -155,7 +156,8 @@ impl Workload {
         self.operation.retry_at.is_some_and(|at| at > now) || self.persist.commit_pending
     }
 
-    /// Keeps the workload from acting before `at`, unless an event arrives.
+    /// Delays the workload's next engine operation until `at`, unless an engine event arrives
+    /// first.
     pub fn postpone_until(&mut self, at: BootInstant) {
         self.operation.retry_at = Some(at);
     }
@@ -190,16 +192,17 @@ impl Workload {
         }
     }
 
-    /// Handles the failure of the store commit that must precede the engine operation `id`. Returns
-    /// true if the operation was still waiting and is now canceled. Otherwise only the workload's
-    /// record has to be written again.
+    /// Handles a failed store commit that had to precede the engine operation `id`. Returns true if
+    /// the operation had not been sent and is now canceled. In either case, the workload's record
+    /// must be written again.
     pub fn on_write_ahead_failed(&mut self, id: OperationId, context: Context) -> bool {
         self.persist.dirty = true;
         let is_waiting = |op: &mut InFlight| op.id == id && op.dispatch != Dispatch::Sent;
         let Some(canceled) = self.operation.in_flight.take_if(is_waiting) else { return false };
         if matches!(canceled.kind, InFlightKind::Signal(_)) && !self.stop.is_repeated {
-            // The stop signal was never sent. An exit from now on is the container's own, and a
-            // container that becomes healthy before the retry is not stopped.
+            // The stop signal was never sent, so drop the stop request. A later exit then does not
+            // count as requested, and an unhealthy container that recovers before the retry keeps
+            // running.
             self.record.requests.stop = None;
         }
         self.stop.deadline = None;
@@ -250,8 +253,9 @@ impl Workload {
             Some(context.now.instant + Millis(context.timing.retry.0 * factor));
     }
 
-    /// Handles an engine call with an unknown result for the workload's container in the role
-    /// `slot`. The container must be inspected before anything else is decided.
+    /// Handles an engine call with an unknown result for one of the workload's containers. The
+    /// container must be inspected before anything else is decided. `slot` says which container,
+    /// such as the current one or its replacement.
     pub fn inspect_later(&mut self, slot: Slot, context: Context) {
         self.mark_stale(slot);
         self.on_unknown_result(context);

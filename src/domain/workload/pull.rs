@@ -74,9 +74,9 @@ impl Workload {
         manifest.spec.image_ref()
     }
 
-    /// Returns true if the image must be pulled before a container is created: once per rebuild,
-    /// and once per generation with `pull: always`. A generation that has already run was pulled,
-    /// possibly by an earlier agent process.
+    /// Returns true if the image must be pulled before a container is created: once per `bargee
+    /// rebuild`, and with `pull: always` once per manifest generation. A generation that has
+    /// already run counts as pulled, even if an earlier agent process pulled it.
     pub fn must_pull_before_create(&self) -> bool {
         let record = &self.record;
         let rebuild =
@@ -145,9 +145,9 @@ impl Workload {
         self.leave_pull();
     }
 
-    /// Counts a failed image pull once no engine operation is in flight. Failing the attempt may
-    /// change which container is the workload's current one, so the result of an in-flight
-    /// operation would otherwise be attributed to the wrong container.
+    /// Records a failed image pull as a failed attempt, but only once no engine operation is in
+    /// flight. Recording the failure may switch the workload's current container, and an
+    /// operation's result would then be applied to the wrong container.
     pub fn apply_pull_error(&mut self, context: Context) {
         let failure = self.pull.failure.take_if(|_| self.operation.in_flight.is_none());
         let Some(FailedPull { image, error }) = failure else { return };

@@ -15,8 +15,9 @@ use crate::domain::workload::restart::backoff;
 use crate::domain::workload::{Slot, Workload};
 
 impl Workload {
-    /// Returns the resource limits that `container` should have. It keeps its own limits if it
-    /// belongs to another revision, or if the engine rejected the desired ones.
+    /// Returns the resource limits that `container` should have. A container keeps its existing
+    /// limits if it was created from a different spec than the desired one, or if the engine
+    /// rejected the desired limits.
     fn desired_limits_for(&self, container: &ContainerRecord) -> Resources {
         let limits = if self.is_desired_spec(&container.spec_hash) {
             &self.record.manifest.spec.resources
@@ -53,8 +54,9 @@ impl Workload {
         std::mem::replace(&mut self.assigned_cpus, cpus) != self.assigned_cpus
     }
 
-    /// Records that the resource limits `sent` are about to be applied to the workload's container
-    /// in the role `slot`. Its actual limits are unknown until the engine responds.
+    /// Records that the resource limits `sent` are about to be applied to one of the workload's
+    /// containers. Its actual limits are unknown until the engine responds. `slot` says which
+    /// container, such as the current one or its replacement.
     pub(super) fn mark_limits_unconfirmed(&mut self, slot: Slot, sent: Resources) {
         if let Some(container) = self.container_mut(slot) {
             container.resources.resized = true;
@@ -88,8 +90,9 @@ impl Workload {
         Resources { cpuset, cpu_bind: false, ..limits.clone() }
     }
 
-    /// Returns the change of resource limits that the workload's container in the role `slot`
-    /// needs, or `None` if it already has the right limits.
+    /// Returns the change of resource limits that one of the workload's containers needs, or `None`
+    /// if it already has the right limits. `slot` says which container, such as the current one or
+    /// its replacement.
     fn pending_resize(&self, slot: Slot) -> Option<ResourceUpdate> {
         let container = self.container(slot)?;
         let desired = self.desired_limits_for(container);
@@ -98,8 +101,8 @@ impl Workload {
         differs.then(|| ResourceUpdate::new(&container.resources, desired))
     }
 
-    /// Returns the resource limits to apply before the workload's container in the role `slot` is
-    /// started, if any.
+    /// Returns the resource limits to apply before one of the workload's containers is started, if
+    /// any. `slot` says which container, such as the current one or its replacement.
     pub(super) fn limits_for_start(&self, slot: Slot) -> Option<ResourceUpdate> {
         let container = self.container(slot)?;
         let reapply =
@@ -128,8 +131,9 @@ impl Workload {
         is_running && self.pending_resize(Slot::Current).is_some()
     }
 
-    /// Records that the engine applied the resource limits `sent`, if there were any, to the
-    /// workload's container in the role `slot`.
+    /// Records that the engine applied the resource limits `sent`, if there were any, to one of the
+    /// workload's containers. `slot` says which container, such as the current one or its
+    /// replacement.
     pub fn on_resize_applied(&mut self, slot: Slot, sent: Option<ResourceUpdate>) {
         let Some(ResourceUpdate { to: limits, .. }) = sent else { return };
         let desired_hash = self.desired_hash.clone();
@@ -138,8 +142,8 @@ impl Workload {
             AppliedResources { limits, resized: true, unconfirmed: None, retry_at: None };
         let uses_desired_spec = slot == Slot::Current && container.spec_hash == desired_hash;
         if uses_desired_spec && self.failed_update().is_some() && !self.update_in_backoff() {
-            // The workload's recorded failed update was the engine's earlier rejection of the
-            // resource limits that have now been applied, so clear it.
+            // The engine has now accepted the resource limits that it rejected earlier, so clear
+            // the failed update that recorded the rejection.
             self.record.errors.failed_update = None;
             self.record.errors.current = Message::default();
         }
@@ -182,9 +186,9 @@ impl Workload {
         let is_user_requested =
             desired.cpuset.is_some() || without_cpuset(old_limits) != without_cpuset(desired);
         if !self.is_desired_spec(&container.spec_hash) || !is_user_requested {
-            // The user did not request the rejected change of resource limits: it either restored
-            // the container's old limits or moved it off other workloads' dedicated CPUs. Leave the
-            // container as it is and retry much later.
+            // The engine rejected a change of resource limits that the agent made on its own,
+            // either to restore the old limits or to move the container off other workloads'
+            // dedicated CPUs. Leave the container as it is and retry in an hour.
             let at = context.now.instant + backoff::update_delay(u32::MAX);
             if let Some(container) = self.container_mut(Slot::Current) {
                 container.resources.unconfirmed = None;
@@ -209,9 +213,8 @@ impl Workload {
         let resize_pending = self.needs_resize() || self.update_in_backoff();
         let is_resizing = self.record.pre_resize_manifest.is_some();
         if is_resizing && self.pending_resize(Slot::Current).is_none() {
-            // The new resource limits were applied, so drop the manifest saved for undoing the
-            // change, unless the container only kept its old limits because the new ones were
-            // rejected.
+            // Drop the manifest that was saved for undoing a change of resource limits, now that
+            // the new limits are applied. Keep that manifest if the engine rejected the new limits.
             self.record.pre_resize_manifest.take_if(|_| !resize_pending);
         }
         let has_run = self.details(Slot::Current).is_some_and(|details| details.started_at_ns != 0);

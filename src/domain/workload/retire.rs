@@ -11,8 +11,8 @@ use crate::domain::time::BootInstant;
 /// Progress in removing a workload's old containers and its network.
 #[derive(Debug, Default)]
 pub struct CleanupState {
-    /// When the first container awaiting removal is force-removed after its stop signal, or when a
-    /// failed removal is retried.
+    /// The next deadline for the first container in the workload's removal queue: either its forced
+    /// removal after the stop signal, or the retry of a failed removal.
     pub retired_deadline: Option<BootInstant>,
     /// No container is removed before this time, because the store failed to write the journal
     /// entry for the removal.
@@ -106,7 +106,8 @@ impl Workload {
         self.mark_stale(Slot::Retired);
     }
 
-    /// Queues the workload's container in the role `slot` for removal.
+    /// Queues one of the workload's containers for removal. `slot` says which container, such as
+    /// the current one or its replacement.
     pub(super) fn retire_slot(&mut self, slot: Slot) {
         if slot == Slot::Next {
             self.release_reserved_name();
@@ -142,8 +143,8 @@ impl Workload {
         self.cleanup.failed_removals = 0;
     }
 
-    /// Queues the workload's container in the role `slot` for removal because it is no longer
-    /// wanted, and lets a container that is already created take its place.
+    /// Queues an unwanted container of the workload for removal. If a replacement has already been
+    /// created, the replacement can become the current container.
     pub fn discard(&mut self, slot: Slot) {
         if slot == Slot::Current && self.needs_update() {
             // The old revision's restart backoff does not apply to the new revision.
@@ -159,9 +160,9 @@ impl Workload {
         self.set_observation(Slot::Current, Observation::Unknown);
     }
 
-    /// Postpones a container removal that cannot be written to the crash-recovery journal now,
-    /// without blocking the workload's other operations. The workload's record is written again,
-    /// which shows when the store has recovered.
+    /// Postpones a container removal because the store cannot write it to the crash-recovery
+    /// journal. The workload's other operations continue. The agent also rewrites the workload's
+    /// record, to detect when the store works again.
     pub fn postpone_removal(&mut self, until: BootInstant) {
         self.cleanup.removal_retry_at = Some(until);
         self.persist.dirty = true;

@@ -18,8 +18,8 @@ pub(super) struct ScheduleState {
 /// Why the last reconcile pass put off a workload's pending work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Deferral {
-    /// The maximum number of concurrent container starts is in flight, or another workload must
-    /// start first.
+    /// The workload's start is postponed because too many containers are starting at once, or
+    /// because another workload must start first.
     StartSlot,
     /// Reconciliation is paused.
     Quiesced,
@@ -100,8 +100,8 @@ impl Workload {
         self.schedule.drain_rank = Some(self.drain_rank().max(after));
     }
 
-    /// Resets the workload's position in the order in which a drain stops all workloads to the one
-    /// that its start order gives it.
+    /// Resets the workload's position in the order for stopping all workloads to the default, which
+    /// is the reverse of the start order.
     pub fn reset_drain_rank(&mut self) {
         self.schedule.drain_rank = None;
     }

@@ -157,8 +157,8 @@ impl Workload {
         self.postpone_until(context.now.instant + Millis(limits::HOST_PATH_POLL_INTERVAL_MS));
     }
 
-    /// Records that the workload's container in the role `slot` is about to be started, and returns
-    /// the engine call to make.
+    /// Records that one of the workload's containers is about to be started, and returns the engine
+    /// call to make. `slot` says which container, such as the current one or its replacement.
     pub fn prepare_start(&mut self, slot: Slot, context: Context) -> Option<OperationKind> {
         let id = self.container_id(slot)?.clone();
         let manifest = self.manifest_of(slot).cloned();
@@ -172,8 +172,9 @@ impl Workload {
         Some(OperationKind::Start(id, manifest, update.map(Box::new)))
     }
 
-    /// Returns true if `details` shows that starting the workload's container in the role `slot`
-    /// took effect. Engines have been seen to report success without starting the container.
+    /// Returns true if `details` shows that starting the given container of the workload took
+    /// effect. Engines have been seen to report success without starting the container. `slot` says
+    /// which container, such as the current one or its replacement.
     pub fn has_started(&self, slot: Slot, details: &ContainerDetails) -> bool {
         let run = self.container(slot).and_then(|container| container.run.as_ref());
         details.state.is_live() || details.started_at_ns != run.map_or(0, |run| run.started_at_ns)
@@ -205,7 +206,8 @@ impl Workload {
         }
     }
 
-    /// Handles a failed start of the workload's container in the role `slot`.
+    /// Handles a failed start of one of the workload's containers. `slot` says which container,
+    /// such as the current one or its replacement.
     pub fn on_start_failed(&mut self, slot: Slot, error: &EngineError, context: Context) {
         match error.kind {
             kind if kind.is_result_unknown() => return self.inspect_later(slot, context),
@@ -236,8 +238,9 @@ impl Workload {
         self.on_attempt_failed(slot, error, context);
     }
 
-    /// Handles an image pull, create or start that failed with a definite error for the workload's
-    /// container in the role `slot`.
+    /// Handles an image pull, create or start that failed with a definite error for one of the
+    /// workload's containers. `slot` says which container, such as the current one or its
+    /// replacement.
     pub(super) fn on_attempt_failed(&mut self, slot: Slot, error: &EngineError, context: Context) {
         let recreates = self.recreates_same_revision();
         if slot == Slot::Next && self.needs_update() && !recreates {
@@ -259,7 +262,8 @@ impl Workload {
         }
     }
 
-    /// Cancels the backoff after a failed start whose cause may be gone. Returns true if it did.
+    /// Cancels the backoff after a failed container start, because the cause may be gone. Returns
+    /// true if there was a backoff to cancel.
     pub fn retry_failed_start(&mut self) -> bool {
         let backoff = &mut self.record.backoff;
         let retries =

@@ -13,13 +13,14 @@ use crate::limits;
 pub struct StopState {
     /// When SIGKILL follows the stop signal that was sent to the container.
     pub deadline: Option<BootInstant>,
-    /// True if the latest container stop was already in the workload's record when it was planned,
-    /// so its signal may have been sent before.
+    /// True if the agent is repeating a container stop that was already in the workload's record,
+    /// so the stop signal may have been sent before.
     pub(super) is_repeated: bool,
-    /// The container run that was sent SIGKILL because it did not exit after its stop signal.
+    /// The ID and start time of the container that was sent SIGKILL because it did not exit after
+    /// its stop signal.
     killed: Option<StopRequest>,
-    /// Set while the workload's record has a leftover stop request for a container that should now
-    /// keep running. An exit before this time is attributed to that request.
+    /// The deadline for a leftover stop request on a container that should now keep running. If the
+    /// container exits before this time, the agent counts the exit as requested and not as a crash.
     pub(super) unconfirmed_until: Option<BootInstant>,
     /// When SIGKILL follows the stop signal sent to the container kept for rollback, which was
     /// started outside the agent.
@@ -44,17 +45,17 @@ impl Workload {
         &self.stop
     }
 
-    /// Returns the stop signal configured for the workload's container in the role `slot`. The
-    /// manifest's signal does not apply to containers that await removal or are kept for rollback,
-    /// which may come from older manifests.
+    /// Returns the stop signal configured for one of the workload's containers. The manifest's
+    /// signal does not apply to containers that await removal or are kept for rollback, because
+    /// they may come from older manifests.
     pub fn stop_signal(&self, slot: Slot) -> Option<&String> {
         let configured = self.record.manifest.spec.stop.signal.as_ref().filter(|_| slot.may_run());
         configured.or_else(|| self.details(slot)?.stop_signal.as_ref())
     }
 
-    /// Records that the stop signal is about to be sent to the workload's container in the role
-    /// `slot`, and returns the container's ID. While all workloads are being stopped (a drain),
-    /// `drain_grace` replaces the manifest's grace period.
+    /// Records that the stop signal is about to be sent to one of the workload's containers, and
+    /// returns the container's ID. When the agent is stopping all workloads, `drain_grace` replaces
+    /// the manifest's grace period.
     pub fn prepare_stop(
         &mut self,
         slot: Slot,
@@ -80,8 +81,8 @@ impl Workload {
         Some(id)
     }
 
-    /// Records that SIGKILL is about to be sent to the workload's container in the role `slot`, and
-    /// returns the container's ID.
+    /// Records that SIGKILL is about to be sent to one of the workload's containers, and returns
+    /// the container's ID. `slot` says which container, such as the current one or its replacement.
     pub fn prepare_kill(&mut self, slot: Slot, now: BootInstant) -> Option<ContainerId> {
         let id = self.details(slot)?.id.clone();
         *self.stop_deadline_mut(slot) = Some(now + Millis(limits::KILL_RETRY_MS));
@@ -91,8 +92,8 @@ impl Workload {
         Some(id)
     }
 
-    /// Handles a failed attempt to send a stop signal or SIGKILL to the workload's container in the
-    /// role `slot`.
+    /// Handles a failed attempt to send a stop signal or SIGKILL to one of the workload's
+    /// containers. `slot` says which container, such as the current one or its replacement.
     pub fn on_signal_failed(&mut self, slot: Slot, error: &EngineError, context: Context) {
         match error.kind {
             // The signal failed because the container is no longer running. Inspect it to confirm
@@ -136,8 +137,8 @@ impl Workload {
         self.stop.deadline = None;
     }
 
-    /// Returns true if the workload's record has a stop request for exactly the last observed run
-    /// of its container in the role `slot`.
+    /// Returns true if the workload's record has a stop request that matches the ID and last
+    /// observed start time of the given container.
     pub fn stop_is_recorded(&self, slot: Slot) -> bool {
         let stop = self.record.requests.stop.as_ref().zip(self.details(slot));
         stop.is_some_and(|(stop, run)| {
@@ -156,10 +157,10 @@ impl Workload {
         self.stop.killed.is_some() && self.stop.killed == self.record.requests.stop
     }
 
-    /// Expires a container stop request left by an agent that crashed while stopping all workloads
-    /// or during an update, and whose signal may never have been sent. An exit soon afterward is
-    /// attributed to the request. If the container outlasts the grace period, the request is
-    /// dropped and a later exit counts normally.
+    /// Expires a container stop request left by an agent that crashed during an update or while
+    /// stopping all workloads. The stop signal may never have been sent. An exit within the grace
+    /// period counts as requested. After that period the request is dropped, and an exit counts
+    /// normally.
     pub(super) fn expire_unconfirmed_stop(&mut self, context: Context) {
         let still_running =
             self.stop_is_recorded(Slot::Current) && self.may_be_running(Slot::Current);

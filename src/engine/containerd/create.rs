@@ -160,8 +160,8 @@ fn handle_start_error(client: &Client, rpc: &Rpc, status: Status) -> EngineResul
         Code::NotFound if client.verbose_status(rpc.object)?.is_none() => ContainerNotFound,
         Code::InvalidArgument | Code::PermissionDenied => InvalidSpec,
         _ if is_invalid_command(&status.message) => InvalidSpec,
-        // The cpuset names CPUs that the device does not have. The matched text is the name of the
-        // kernel's cgroup file.
+        // The container's cpuset names CPUs that the device does not have. containerd's error then
+        // mentions the kernel's cgroup file for the cpuset, so match that file name.
         _ if status.message.contains("cpuset.cpus: ") => InvalidSpec,
         _ => Transient,
     };

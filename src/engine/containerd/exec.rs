@@ -268,8 +268,8 @@ impl exec::Exec for Exec {
             return Ok(Some(Output::Err(format!("{}\n", start_error.message).into_bytes())));
         }
         let deadline_ms = clock::boot_ms_after(wait);
-        // The command's final output passes through containerd's shim and can arrive after the exit
-        // code.
+        // The final output of a command executed in a container passes through containerd's shim,
+        // and can arrive after the exit code.
         let wait = if self.exit_code.is_some() { wait.max(MIN_WAIT) } else { wait };
         let read = self.outputs.read(wait).map_err(|error| {
             let message = format!("failed to read the command's output: {error}");

@@ -94,8 +94,9 @@ fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> EngineResult
             continue;
         };
         match container.map(|item| item.state) {
-            // The first container to start gets the host port. A created container whose sandbox is
-            // stopped to free the port finds that out when it is started.
+            // When two containers publish the same host port, the first to start gets the port. If
+            // the other one has not been started, its pod sandbox is stopped to free the port, and
+            // its own start fails later.
             None | Some(state::CREATED | state::EXITED) => {
                 remove::stop_sandbox(client, &sandbox.id)?;
             }

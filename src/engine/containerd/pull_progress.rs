@@ -261,8 +261,8 @@ mod tests {
         assert_eq!(totals(&progress), (1, 10));
         assert!(progress.origin.label.ends_with(".r1"));
         assert!(ProgressTracker::new("[::1]/shop/web").origin.label.ends_with(".::1"));
-        // Another pull's active download does not delay reporting that this pull's download is
-        // complete.
+        // An image pull reports its download as complete even while another image's pull is still
+        // downloading.
         assert!(progress.update(&[ingest("c", 4, 10)], &[], false, 3));
         assert_eq!(totals(&progress), (10, 10));
     }

@@ -55,8 +55,8 @@ pub(super) fn build_patch(spec: &Spec, hostname: &str) -> Option<String> {
     if !resources.is_empty() {
         linux.insert("resources".into(), resources.into());
     }
-    // The sandbox uses the host network and therefore the host's hostname, so the container needs
-    // namespaces of its own.
+    // The pod sandbox uses the host's network and hostname, so give the container its own Linux
+    // namespaces through the OCI spec patch.
     let has_no_network = spec.network == Network::None;
     if has_no_network || spec.network == Network::Host && security.hostname.is_some() {
         let network = has_no_network.then(|| json!({"type": "network"}));

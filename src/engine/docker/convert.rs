@@ -52,7 +52,8 @@ pub(super) fn container_details(container: wire::Container) -> Result<ContainerD
     let state = container.state;
     let config = container.config.unwrap_or_default();
     let container_state = parse_state(&state.status);
-    // While a restarted container is running, `FinishedAt` still holds the end of its previous run.
+    // While a restarted container is running, Docker's `FinishedAt` is still the time of the
+    // container's previous exit.
     let ended_at = Some(&state.finished_at).filter(|_| !container_state.is_live());
     let stop_signal = config.stop_signal.filter(|signal| !signal.is_empty());
     Ok(ContainerDetails {

@@ -53,8 +53,8 @@ pub(super) struct Exec {
     container: ContainerId,
     id: String,
     output: Frames<Chain<Cursor<Vec<u8>>, UnixStream>>,
-    /// Whether the command has stdin and a terminal. With a terminal, the output is a raw stream
-    /// without multiplexing frames.
+    /// Whether the exec command has stdin and a terminal. With a terminal, Docker sends the output
+    /// as raw bytes and not as stdout and stderr frames.
     attach: Attach,
     phase: ExecPhase,
 }
@@ -90,8 +90,8 @@ pub(super) fn start(
         "DetachKeys": DETACH_KEYS,
         "Cmd": command,
     });
-    // Create the exec with the short timeout for read-only calls, because callers do not wait as
-    // long for a command as for a container.
+    // Create the exec with the short timeout of read-only calls, because a caller expects an exec
+    // command to start faster than a container.
     let request = ApiRequest::post(CALL, container.as_str(), target).json(create);
     let request = request.with_timeout_class(TimeoutClass::Read);
     let created: IdResponse =
@@ -196,9 +196,8 @@ impl Exec {
         }
     }
 
-    /// Classifies a chunk of output as stdout or stderr. Docker writes the reason for a failed
-    /// start to stdout, so this detects that case on the first chunk and reports the text as
-    /// stderr.
+    /// Classifies a chunk of an exec command's output as stdout or stderr. If the command fails to
+    /// start, Docker writes the reason to stdout; this function reports that text as stderr.
     fn classify_output(&mut self, stream: u8, bytes: Vec<u8>) -> EngineResult<Output> {
         if self.phase == ExecPhase::NoOutputYet {
             self.phase = ExecPhase::Streaming;
@@ -229,7 +228,8 @@ impl exec::Exec for Exec {
             self.phase = ExecPhase::Finished;
             return Ok(Some(Output::Exited(code)));
         }
-        // A command can keep running after it has closed its output, so poll until it exits.
+        // An exec command can keep running after closing its output, so poll the engine until the
+        // command exits.
         let mut pause_ms = ENGINE_STATE_LAG_POLL_INTERVAL_MS;
         loop {
             let state = self.inspect()?;
@@ -268,7 +268,8 @@ impl exec::Exec for Exec {
         }
         let deadline_ms = clock::boot_ms() + ENGINE_STATE_LAG_MS;
         let mut state = self.inspect()?;
-        // Docker can forward a command's first output before it has recorded the PID.
+        // Wait for the exec command's PID: Docker can forward the command's first output before
+        // recording the PID.
         while state.running && state.pid == 0 && clock::boot_ms() < deadline_ms {
             thread::park_timeout(Duration::from_millis(ENGINE_STATE_LAG_POLL_INTERVAL_MS));
             state = self.inspect()?;

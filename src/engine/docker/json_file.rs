@@ -15,9 +15,11 @@ use crate::engine::cancel_set::CancelSet;
 use crate::engine::logs::files::{ExitCheck, Follower, Log};
 use crate::os::http::stdcopy;
 
-/// Follows a container's whole log from its `json-file` files. Returns `None` if Docker's logs API
-/// must be used instead: the request has a tail, the files are not readable (for example from
-/// another mount namespace), or rotation does not keep them as written.
+/// Follows a container's whole log by reading Docker's `json-file` log files.
+///
+/// Returns `None` if Docker's logs API must be used instead: only the last lines were requested,
+/// the agent cannot read the files (for example from another mount namespace), or log rotation does
+/// not keep the files unchanged.
 pub(super) fn follow(
     container: &wire::Container,
     request: LogRequest,

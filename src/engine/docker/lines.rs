@@ -13,8 +13,8 @@ const RETAINED_BYTES: usize = 8 << 10;
 pub(super) struct Lines<R> {
     reader: BufReader<R>,
     line: Vec<u8>,
-    /// Whether the buffered line has been returned to the caller. If not, the buffer holds the part
-    /// of a line read before an error.
+    /// Whether the line reader has returned the line in its buffer to the caller. If not, the
+    /// buffer contains a partial line that was read before an I/O error.
     is_returned: bool,
     /// Whether the rest of a line that is too long is being skipped.
     is_skipping: bool,

@@ -105,9 +105,9 @@ impl Docker {
             // `/info` may be blocked, for example by a socket proxy that allows only some
             // endpoints.
             Ok(_) => Ok(None),
-            // Treat a timeout of `/info` as an unknown engine identity, because all other work
-            // waits for this call. Engines have been seen to hang only in `/info`, where they query
-            // all plugins and drivers.
+            // If `/info` times out, report the engine's ID as unknown instead of failing, because
+            // all other work of the agent waits for this call. Engines have been seen to hang only
+            // in `/info`, where they query all plugins and drivers.
             Err(error) if error.kind == Timeout => Ok(None),
             Err(error) => Err(error),
         }
@@ -220,8 +220,8 @@ impl Docker {
                 reply = self.transport.call(&request)?;
             }
         } else if reply.status == 400 && self.deduplicate_network(id).unwrap_or(false) {
-            // The start failed because several networks had the same name. The duplicates are
-            // removed now, so retry.
+            // The container failed to start because several networks had the same name. The
+            // duplicates are removed now, so retry.
             reply = self.transport.call(&request)?;
         }
         // On container start, status 304 means that the container is already running.
@@ -255,8 +255,9 @@ impl Docker {
         let path = url::container(id.as_str());
         let target = format!("{path}/kill?signal={}", url::escape(signal));
         let request = ApiRequest::post("signal container", id.as_str(), target);
-        // Use the short read timeout, because the engine sends the signal immediately. Only after
-        // SIGKILL does it wait for the exit, first for 10 s and then indefinitely.
+        // Use the short read timeout for the kill request, because the engine sends the signal and
+        // responds immediately. The exception is SIGKILL, after which the engine waits for the
+        // container to exit, first for 10 s and then indefinitely.
         let request = request.with_timeout_class(TimeoutClass::Read);
         let errors = [(400, InvalidSpec), (404, ContainerNotFound), (409, Conflict)];
         self.transport.call(&request)?.check(&request, &[200, 204], &errors).map(drop)

@@ -129,14 +129,14 @@ impl Docker {
         limits: &ResourceUpdate,
     ) -> EngineResult<()> {
         if self.is_podman() {
-            // Wait for Podman's cleanup of the container's previous run, which would otherwise undo
-            // the container's initialization and its new resource limits.
+            // Wait until Podman has cleaned up after the container's last exit. A late cleanup
+            // would undo the container's initialization and its new resource limits.
             self.inspect_after_cleanup(id.as_str(), podman::awaits_cleanup)?;
             let target = format!("/libpod{}/init", url::container(id.as_str()));
             let request = ApiRequest::post("initialize container", id.as_str(), target);
             let reply = self.call_restoring_network(&request)?;
-            // Podman's HTTP 304 means that the container is already initialized, by an agent that
-            // then crashed.
+            // HTTP 304 from Podman means that the container is already initialized. This happens if
+            // a previous agent process crashed between initializing and starting the container.
             reply.check(&request, &[204, 304], &[(404, ContainerNotFound)])?;
         }
         self.update_resources(id, limits)

@@ -347,8 +347,9 @@ impl Transport {
         Err(reply.classify(request, errors))
     }
 
-    /// Streams `source` to the engine as a POST body and reads the whole response, for which it
-    /// allows a long time. Fails with `InvalidSpec` if reading `source` fails.
+    /// Streams `source` to the engine as a POST body and reads the whole response. The timeout for
+    /// the response is `SILENT_PULL_TIMEOUT_MS`, as for unpacking a pulled image. Fails with
+    /// `InvalidSpec` if reading `source` fails.
     pub fn upload(&self, request: &ApiRequest, source: &mut dyn Read) -> EngineResult<Reply> {
         let target = format!("/v{}{}", self.version()?, request.target);
         let Timeouts { connect, stall: chunk, .. } = self.timeouts;

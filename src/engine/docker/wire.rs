@@ -98,7 +98,8 @@ pub(super) struct State {
 pub(super) struct Health {
     #[serde(deserialize_with = "lenient")]
     pub status: String,
-    /// The last five health probes, oldest first. They may be from earlier runs of the container.
+    /// The results of the container's last five health probes, oldest first. Some may be from
+    /// before the container was last restarted.
     #[serde(deserialize_with = "lenient")]
     pub log: Vec<Probe>,
 }
@@ -384,8 +385,8 @@ mod tests {
         assert_eq!(listed.labels.into_iter().collect::<Vec<_>>(), [("a".into(), "1".into())]);
     }
 
-    /// The format of the engine ID must not change: the agent stores the ID, and takes a different
-    /// one to mean that the engine was replaced.
+    /// The format of the engine ID must not change: the agent stores the ID, and concludes that the
+    /// engine was replaced if the ID differs later.
     #[test]
     fn engine_id_format_is_unchanged() {
         let info: Info = serde_json::from_str(r#"{"ID":"A:B","DockerRootDir":"/data"}"#).unwrap();

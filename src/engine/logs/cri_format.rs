@@ -61,8 +61,8 @@ impl LineSplitter {
             self.consumed += length + 1;
             return Some(&self.buffer[start..start + length]);
         }
-        // A line of exactly `limit` bytes may still be followed by its newline, so wait for more
-        // input.
+        // A log line that is exactly as long as the length limit may still be followed by its
+        // newline, so wait for more input before splitting the line.
         if rest.len() <= limit {
             return None;
         }

@@ -17,8 +17,8 @@ pub struct LogEntries {
     /// The timestamp and text of the last stdout and stderr log line, used to detect lines that the
     /// engine sends twice. `None` if the engine never repeats lines.
     last_lines: Option<[(u64, Vec<u8>); 2]>,
-    /// A log line that is held back because a `PossibleDuplicates` marker was returned first. The
-    /// iterator returns it next.
+    /// A log line that the engine may have sent twice. The iterator has just returned a
+    /// `PossibleDuplicates` warning for this line, and returns the line itself next.
     pending: Option<LogItem>,
 }
 
@@ -37,8 +37,9 @@ impl LogEntries {
         let Some(last_lines) = &mut self.last_lines else { return LogItem::Text(line.0, line.1) };
         let last =
             std::mem::replace(&mut last_lines[usize::from(stream == stdcopy::ERR)], line.clone());
-        // The parts of one long log line share a timestamp, so a part identical to the previous one
-        // only counts as a duplicate if it ends with a newline.
+        // The engine splits a long log line into parts that share one timestamp, and two parts can
+        // have the same text. A repeated part therefore only counts as a duplicate if it ends with
+        // a newline.
         let may_be_repeat =
             line.0 != 0 && (line.0 < last.0 || line == last && line.1.ends_with(b"\n"));
         let line = LogItem::Text(line.0, line.1);

@@ -185,9 +185,9 @@ fn encode_cri_line(line: &[u8], with_timestamps: bool, out: &mut VecDeque<u8>) {
     parts.into_iter().for_each(|part| out.extend(part));
 }
 
-/// Drops and seeks the log files in `files`, ordered newest first, so that only the container's
-/// last `tail` output lines remain. The files are scanned backward, so the cost depends on `tail`
-/// and not on their size.
+/// Positions a container's log files so that reading them yields only the last `tail` output lines.
+/// `files` is ordered newest first, and files that are not needed are removed from it. The files
+/// are scanned backward, so the cost depends on `tail` and not on their size.
 fn keep_tail(files: &mut Vec<File>, mut tail: u64) {
     let mut is_last = true;
     let found = files.iter().enumerate().find_map(|(age, file)| {
@@ -266,8 +266,9 @@ pub(crate) struct Follower {
     /// For a single-file log, the temporary name of each new file before it is renamed over the
     /// current one.
     temp_name: Option<String>,
-    /// How often a single-file log was replaced by rotation, minus how often the reader switched to
-    /// a new file. More than 1 means that a file was missed.
+    /// For a log that keeps only one file: the number of times that log rotation replaced the file,
+    /// minus the number of times that the reader opened the replacement. More than 1 means that the
+    /// reader missed a file.
     unread_files: i64,
 }
 
@@ -313,9 +314,9 @@ impl Follower {
         })
     }
 
-    /// Enables gap detection for a single-file log whose replacement files are first written as
-    /// `temp_name`. Counting those renames is the only way to notice that a file was replaced
-    /// before it was read.
+    /// Enables the detection of lost lines in a log that keeps only one file. Log rotation creates
+    /// each new file as `temp_name` and renames it over the old one. Counting those renames is the
+    /// only way to notice that a file was replaced before being read.
     pub fn with_temp_name(self, temp_name: String) -> Self {
         Self { temp_name: Some(temp_name), ..self }
     }
@@ -334,8 +335,8 @@ impl Follower {
     /// file was skipped.
     fn record_file_switch(&mut self) -> bool {
         let has_skipped = self.unread_files > 1;
-        // The count of unread log files goes negative if the newest file appeared after the last
-        // processed directory change.
+        // The count of unread log files becomes -1 if the reader switches to a new file before
+        // inotify has reported that file.
         self.unread_files = self.unread_files.min(1) - 1;
         has_skipped
     }
@@ -351,8 +352,9 @@ impl Follower {
                 _ => return,
             }
         }
-        // The log file was closed by a rotation and not by the container exiting, so forget the
-        // close. Otherwise the next rotation would not wait for its own file to be closed.
+        // The log file was closed because of log rotation, not because the container exited, so
+        // clear the record of that close. Otherwise the reader would not wait for the next rotated
+        // file to be closed.
         self.fast_poll_until_ms = 0;
     }
 

@@ -98,8 +98,8 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<Spec> {
     let members = field.members(&schema::SPEC)?;
     let (env, env_files) = members.or_default("env", env::env);
     let image = members.required("image", strings::image);
-    // If `spec.restart` is invalid, the restart policy is unknown, so that fields validated against
-    // it, such as `rerun`, get no follow-up errors.
+    // If `spec.restart` is invalid, treat the restart policy as unknown. Fields that are validated
+    // against the policy, such as `rerun`, then report no follow-up errors.
     let restart =
         members.get("restart").map_or(Some(RestartSpec::default()), |field| restart(&field));
     let policy = restart.map(|restart| restart.policy);

@@ -23,8 +23,8 @@ pub fn depends_on(
     field: &Field,
     context: &mut ParseContext,
 ) -> Option<BTreeMap<WorkloadKey, Dependency>> {
-    // If the workload's own name is invalid, that error is already reported. Resolve its
-    // dependencies in a placeholder application that matches no other.
+    // Dependency names default to the workload's own application. If the workload's name is
+    // invalid, which has already been reported, use a placeholder application and keep validating.
     let own_application = context.application().unwrap_or_else(DnsLabel::lowest);
     let members = field.mapping("a mapping such as {db: running}")?;
     let count = members.all().count();

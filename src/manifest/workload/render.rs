@@ -121,8 +121,8 @@ fn with_security(json: Object, security: &SecurityContext) -> Object {
 
 fn resources_json(resources: &Resources) -> Object {
     Object::default()
-        // Converting millicores to a fractional number of CPUs is exact when printed, because an
-        // `f64` has 15 significant digits and a `u32` has at most 10.
+        // Converting the CPU limit from thousandths of a CPU to an `f64` loses no digits, because
+        // an `f64` has 15 significant digits and a `u32` has at most 10.
         .with("cpus", resources.cpus_milli.map(|milli| f64::from(milli) / 1_000.0))
         .with("memory", resources.memory_bytes.map(format_size))
         .with("memoryReservation", resources.memory_reservation_bytes.map(format_size))

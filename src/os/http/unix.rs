@@ -351,8 +351,8 @@ mod tests {
             AfterResponse::Close
         });
         let agent = agent(&server.socket(), LONG);
-        // The stub server closes each connection after responding, but may do so only after the
-        // client has already reused it. Some requests are therefore allowed to fail.
+        // The stub server closes each connection after responding, but the client may already have
+        // sent its next request on that connection. Some requests are therefore allowed to fail.
         let succeeded = (0..100).filter(|_| get(&agent, LONG).is_ok()).count();
         assert!(succeeded >= 50, "{succeeded}");
         assert_eq!(server.connections(), server.requests().len());

@@ -28,7 +28,7 @@ pub struct Files {
     pub database: PathBuf,
     /// `store-id`, which holds a copy of the store's random ID.
     pub id: PathBuf,
-    /// `workloads.json`, a snapshot of the desired state.
+    /// `workloads.json`, a backup copy of the desired state.
     pub snapshot: PathBuf,
     /// The file that reserves disk space. It is deleted to free that space when the disk is full.
     pub reserve: PathBuf,

@@ -195,9 +195,9 @@ impl Opener<'_> {
         })
     }
 
-    /// Returns the highest journal sequence number that must not be reused. If the database may
-    /// have lost commits, numbering continues after the numbers that `workloads.json` reserved in
-    /// advance.
+    /// Returns the highest sequence number that a journal entry may already have used. If the
+    /// database may have lost commits, this includes the numbers that were reserved in advance in
+    /// `workloads.json`.
     fn load_last_seq(
         &self,
         connection: &Connection,

@@ -117,8 +117,8 @@ fn check_contents(connection: &Connection, store_existed: bool) -> rusqlite::Res
     let version = database::header_number(connection, "user_version")?;
     let stored = match database::get_meta(connection, Meta::Schema) {
         Ok(stored) => stored.and_then(|text| text.parse::<i64>().ok()),
-        // A database with a newer schema might not have the `meta` table, so failing to read the
-        // table is not corruption. Every older schema has it.
+        // A database with a newer schema might not have the `meta` table, so a failure to read that
+        // table does not mean corruption. All schemas up to the current one have the table.
         Err(_) if version > migrate::latest_version() => None,
         Err(error) => return Err(error),
     };
@@ -178,8 +178,9 @@ pub struct RepairPlan {
 }
 
 impl RepairPlan {
-    /// Compares the database rows with `workloads.json`. The database wins, except where it lost
-    /// data: a damaged row, or changes that only the file has.
+    /// Plans a database repair by comparing the rows with the backup file `workloads.json`. The
+    /// file's data is used only if the database lost data, because a row is damaged or the file has
+    /// newer changes.
     pub fn new(rows: Rows, snapshot: Option<&Snapshot>, parse: StoredManifestParser<'_>) -> Self {
         let Rows { records, damaged, revision } = rows;
         let mut plan = Self { records, quarantine: damaged, ..Self::default() };
@@ -206,8 +207,8 @@ impl RepairPlan {
         parse: StoredManifestParser<'_>,
     ) {
         let existing: HashSet<Uid> = self.records.iter().map(|record| record.uid.clone()).collect();
-        // A damaged row's UID cannot be trusted, so any workload without a row might be the damaged
-        // one.
+        // The UID in a damaged database row cannot be trusted, so that row might belong to any
+        // workload that has no valid row.
         let may_have_lost_rows = revision.is_none() || !self.quarantine.is_empty();
         // If `workloads.json` is at least as new as the database, every workload that it lists
         // should have a row, except those marked as deleted.

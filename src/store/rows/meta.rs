@@ -11,8 +11,8 @@ use crate::domain::time::BootInstant;
 pub enum Meta {
     /// The random ID of the store.
     Id,
-    /// The key whose value is `1` once the store has a record of every container that the agent
-    /// created with it.
+    /// The `meta` table key whose value is `1` once the database has a record of every container
+    /// that the agent created while using this store.
     Complete,
     /// Counts changes to the desired state, to tell whether the database or `workloads.json` is
     /// newer.

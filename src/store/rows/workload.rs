@@ -263,8 +263,8 @@ struct FailedUpdateRow {
     generation: u64,
     cause: String,
     at_ms: u64,
-    /// After a failed update, the ID of the failed container, as long as its last output lines have
-    /// yet to be read.
+    /// The ID of the container that failed during an update. Set only until the agent has read that
+    /// container's last output lines.
     #[serde(skip_serializing_if = "is_default")]
     output_of: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -337,8 +337,9 @@ impl<'a> RecordRow<'a> {
             uid,
             source: common::parse_source(&submission.source)?,
             origin: submission.origin.map(OriginRow::into_domain),
-            // The manifest from before a change of resource limits differs from the current one
-            // only in those limits, so both have the same digests of secret files.
+            // The manifest saved before a change of resource limits differs from the current
+            // manifest only in those limits. The current digests of secret files are therefore
+            // valid for both manifests.
             pre_resize_manifest: self.pre_resize_manifest.and_then(|manifest| {
                 common::parse_manifest(manifest, self.secret_digests.clone(), parse).ok()
             }),
@@ -402,9 +403,9 @@ impl<'a> ContainerRow<'a> {
         })
     }
 
-    /// Converts a container's stored form to its record. If the container's stored manifest no
-    /// longer passes validation, the manifest is dropped: it cannot be rolled back to, and must not
-    /// invalidate the whole workload row.
+    /// Converts a container's stored form to its record. A stored manifest that no longer passes
+    /// validation is dropped, so that the rest of the workload's row stays usable. The agent then
+    /// cannot roll back to that manifest.
     fn into_domain(self, parse: StoredManifestParser<'_>) -> ContainerRecord {
         ContainerRecord {
             name: ContainerName::new(self.name),
@@ -529,8 +530,8 @@ impl ExitRow {
             code: exit.code(),
             oom_killed: exit.oom_killed,
             error: exit.error().into(),
-            // The stored form of a container exit has a single flag for both cases that force a
-            // restart: the run was interrupted, or a start was requested.
+            // A stored container exit has one flag that forces a restart. The flag is set if the
+            // container was interrupted, for example by a reboot, or if a start was requested.
             interrupted: exit.forces_restart(),
             unhealthy: exit.unhealthy,
             maybe_shutdown: exit.maybe_shutdown,

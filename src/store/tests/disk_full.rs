@@ -151,8 +151,8 @@ fn store_opens_on_full_disk() {
     assert_eq!(opened.notices.len(), 1, "{:?}", opened.notices);
     assert!(opened.notices[0].contains("released the reserved space"), "{:?}", opened.notices);
     drop(opened);
-    // The disk space that the store released is still free, but it is not enough for the store to
-    // reserve that space again.
+    // The store deleted its file that reserves disk space. That space is still free, but the store
+    // needs more free space than that to create the file again.
     let opened = open_at(&disk.dir()).unwrap();
     assert!(!disk.has_reserve());
     assert!(opened.notices.iter().any(|n| n.contains("failed to create")), "{:?}", opened.notices);

@@ -82,9 +82,9 @@ fn stale_snapshot_does_not_resurrect_removed_workload() {
     let with_pending_removal = fs::read(test_dir.file("workloads.json")).unwrap();
     commit_ok(&mut opened.store, false, vec![Write::Delete(removing.uid)]);
     drop(opened);
-    // Try two stale versions of the backup file `workloads.json`: one that lists the workload's
-    // removal as pending, and one from before the removal, as after a kill between the commit and
-    // the file's rewrite.
+    // Try two stale versions of the backup file `workloads.json`. One lists the workload's removal
+    // as pending. The other predates the removal, as if the agent was killed after the database
+    // commit but before rewriting the file.
     for text in [with_pending_removal, old] {
         overwrite(&test_dir.file("workloads.json"), &text);
         let opened = test_dir.open();
@@ -197,8 +197,8 @@ fn meta_values_with_bad_checksum_are_ignored() {
     // must no longer trust the flag.
     test_dir.sql("UPDATE meta SET sum = 'x' WHERE key = 'whole'");
     assert!(!test_dir.open().is_complete);
-    // If the store trusted this corrupt revision (its counter of desired-state changes), it would
-    // not notice the missing workload row.
+    // Corrupt the database's counter of desired-state changes. If the store trusted the corrupt
+    // value, it would not notice the missing workload row.
     test_dir.sql("UPDATE meta SET value = '999' WHERE key = 'revision'");
     test_dir.sql("DELETE FROM workloads");
     assert_eq!(test_dir.open().records, [rebuilt(&full_record(1))]);

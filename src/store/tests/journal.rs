@@ -1,5 +1,5 @@
-//! Tests that journal entries round-trip, that sequence numbers are never reused, and that only the
-//! owning process can resolve an entry.
+//! Tests that journal entries are read back unchanged, that sequence numbers are never reused, and
+//! that only the agent process that owns an entry can mark it as finished.
 
 use proptest::prelude::*;
 
@@ -119,8 +119,8 @@ fn seq_continues_after_database_rebuild() {
     let mut highest = 0;
     for round in 1..=3 {
         let mut opened = test_dir.open();
-        // Use more journal sequence numbers than the store reserves at a time, without changing the
-        // desired state.
+        // Append enough journal entries to exceed the upper bound on sequence numbers that is
+        // recorded in `workloads.json`, without changing the desired state.
         for step in 0..SEQ_BLOCK * 2 / 100 {
             let from = opened.next_seq.0 + step * 100;
             let writes = (from..from + 100).map(append_entry).collect();
@@ -200,8 +200,8 @@ fn duplicate_seq_is_rejected() {
     assert!(opened.records.is_empty());
 }
 
-/// Commits `writes` and asserts that the commit fails with the given problem for the journal entry
-/// `expected`.
+/// Commits `writes` and asserts that the commit fails with `expected_problem` for the journal entry
+/// whose sequence number is `expected`.
 fn assert_entry_error(
     store: &mut Store,
     writes: Vec<Write>,

@@ -181,8 +181,9 @@ fn next_commit_undoes_commit_with_unknown_outcome() {
         false,
         vec![update(&observed), append_entry(5), Write::JournalResolve(Seq(1))],
     );
-    // A successful write has replaced the update whose outcome was unknown, so the store again
-    // refuses to overwrite a newer workload generation with an older one.
+    // An earlier update of the workload's row had an unknown outcome. Once the row is rewritten
+    // successfully, the store trusts its generation again and refuses to overwrite it with an older
+    // one.
     commit_ok(&mut opened.store, false, vec![update(&newer)]);
     commit_ok(&mut opened.store, false, vec![update(&observed)]);
     drop(opened);

@@ -9,8 +9,8 @@ const AGENT_LOG_TRACKED_LINES: usize = 32;
 /// How many times the same info-level log line is written per hour before further repeats are only
 /// counted.
 const AGENT_LOG_MAX_INFO_REPEATS: u32 = 12;
-/// How many times the same warning or error is logged per hour, if other lines come in between,
-/// before further repeats are only counted.
+/// How many times per hour the same warning or error may be written to the log. Further repeats are
+/// only counted. Consecutive repeats are never written.
 const AGENT_LOG_MAX_WARNING_REPEATS: u32 = 3;
 /// The window in which repeats of the same log line are counted instead of written.
 const AGENT_LOG_REPEAT_MS: u64 = 3_600_000;

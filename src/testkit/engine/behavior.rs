@@ -9,9 +9,9 @@ pub struct EngineBehavior {
     pub name: &'static str,
     /// Length of container ids in hex digits, a multiple of 16. Short ids keep traces readable.
     pub id_digits: usize,
-    /// Whether a container that has exited or failed to start must be recreated to run again. Each
-    /// container then has its own sandbox, which is created first, removed with it, and stopped by
-    /// a reboot.
+    /// Whether a container that has exited or failed to start must be recreated to run again, as on
+    /// CRI engines. If so, each container has its own pod sandbox. The sandbox is created before
+    /// the container, removed with the container, and stopped by a reboot.
     pub recreate_on_restart: bool,
     /// Containers keep running when the engine stops.
     pub live_restore: bool,

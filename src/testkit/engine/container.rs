@@ -30,15 +30,16 @@ pub struct FakeContainer {
     /// The container's last exit time in Unix nanoseconds, or 0. As on Docker, a restart does not
     /// reset it.
     pub ended_at_ns: u64,
-    /// The exit code of the container's last run.
+    /// The exit code of the container's most recent process.
     pub exit_code: i32,
-    /// The process id of the container's last run.
+    /// The PID that the container's process got when the container was last started.
     pub last_pid: u32,
     /// How many times the container was started successfully.
     pub runs: u32,
-    /// Health of the last run; `None` if the container has no health check.
+    /// The container's health status since it was last started; `None` if it has no health check.
     pub health: Option<Health>,
-    /// The agent runs the health check, so the engine does not report `health`.
+    /// Whether the bargee agent, and not the engine, runs this container's health check. If so, the
+    /// engine reports no health status.
     pub agent_runs_check: bool,
     /// The container's current resource limits.
     pub limits: Resources,

@@ -196,8 +196,8 @@ impl FakeEngine {
         }
         let container = self.find_mut(id).expect("check_start found the container");
         container.state = ContainerState::Running;
-        // Add a small offset to keep start times unique, since a start time identifies one run of a
-        // container.
+        // Add a small offset so that each start of a container has a unique time, because the agent
+        // tells starts apart by their times.
         container.started_at_ns = wall_ns + counter % 1_000_000 + 1;
         container.exit_code = 0;
         container.health = container.health.map(|_| Health::Starting);

@@ -83,8 +83,9 @@ fn unwritable_log_disk_is_reported_and_agent_keeps_working() {
         disk.fill();
         let before = read(&file);
         trigger_engine_outage(&device);
-        // Retry filling the disk if the log file still grew, which happens when a line logged just
-        // after the padding left free space in the file's last page.
+        // If the log file grew although the disk was full, its last page still had free space
+        // because the agent logged a line during the test's setup. In that case, fill the disk
+        // again.
         if read(&file) == before {
             break before;
         }

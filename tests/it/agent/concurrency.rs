@@ -85,9 +85,9 @@ fn lower_schedules_start_first() {
     let mut order: Vec<_> =
         names.iter().map(|name| (device.container(name).started, *name)).collect();
     order.sort_unstable();
-    // Container start requests are sent in order but run in parallel, so a request can only
-    // overtake those that are in flight when it is sent. A slow request can be overtaken by any
-    // number of later ones.
+    // The agent sends container start requests in order, but several run in parallel. A container
+    // can therefore start early by fewer positions than the limit on concurrent starts. It can
+    // start late by any number of positions.
     for (at, (_, name)) in order.iter().enumerate() {
         let expected_position = names.iter().rev().position(|other| other == name).unwrap();
         assert!(expected_position < at + limits::MAX_CONCURRENT_STARTS, "{order:?}");
@@ -159,9 +159,9 @@ fn stalled_pull_releases_its_slot_and_is_retried() {
     device.until_running(&["a"]);
 }
 
-/// During a host shutdown, containers are signaled at the same time as the agent, so an exit just
-/// before the agent stops counts as an interruption and not as a crash. In this test, completed
-/// jobs stay completed, because the host did not actually reboot.
+/// A host shutdown signals the containers and the agent at the same time. The agent therefore does
+/// not count a container exit just before its own shutdown as a crash. Completed jobs stay
+/// completed in this test, because the host does not actually reboot.
 #[test]
 fn exit_just_before_agent_shutdown_counts_as_interruption() {
     let job = service("job").replace("restart: {delay: 1s}", "restart: {policy: never}");
@@ -175,8 +175,8 @@ fn exit_just_before_agent_shutdown_counts_as_interruption() {
     pause(Duration::from(device.timing().shutdown_exit) * 2);
     let before = device.fingerprint();
     device.sigterm();
-    // Use a very long shutdown window, so that every later container exit is attributed to the
-    // agent's next shutdown.
+    // Make the agent treat every container exit as caused by the agent's next shutdown, no matter
+    // how long before that shutdown the container exits.
     device.set_timing(Timing { shutdown_exit: NEVER, ..TIMING });
     device.start();
     device.engine.exit(&device.container("job").name, 0);

@@ -107,8 +107,8 @@ fn full_disk_rejects_changes_and_keeps_workloads_running() {
     device.expect_logged("store writes have recovered", 1);
     device.deploy(&large("big"));
     device.until_running(&["a", "b", "big"]);
-    // The store must have caught up with the engine, so that a restarted agent changes no
-    // container.
+    // Now that the disk has space again, the agent must have stored the current state of all
+    // containers. Restarting the agent must therefore change no container.
     let fingerprint = device.fingerprint();
     device.allow_batched_writes();
     device.kill9();

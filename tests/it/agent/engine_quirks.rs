@@ -167,8 +167,8 @@ fn agent_crash_during_create_yields_one_container() {
     device.engine.clear_faults();
     device.start();
     device.until_running(&["web"]);
-    // The agent died before it recorded the first container's ID, so it removes that container and
-    // creates a new one.
+    // The agent was killed before it stored the ID of the container that it had created. The
+    // restarted agent removes that container and creates a new one.
     assert_eq!(device.engine.count(Route::Create), 2);
     let containers = device.engine.containers();
     assert!(containers.len() == 1 && containers[0].id != container.id, "{containers:?}");

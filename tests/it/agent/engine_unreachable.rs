@@ -152,11 +152,11 @@ fn check_outage(outage: &Outage) {
     assert!(lines[0].contains("connected to container engine"), "{lines:?}");
 }
 
-/// Waits for new log lines after byte offset `logged`, and returns them.
+/// Waits for new lines in the agent's log after byte offset `logged`, and returns them.
 ///
-/// Lines about the event stream are left out in the two cases where the agent logs them separately:
-/// when only list requests fail, and when the stream was cut while reconnecting just before the
-/// engine went down.
+/// Omits lines that report the engine's event stream as a separate problem. The agent logs such
+/// lines if only container list requests fail. It also logs them if the stream is cut during a
+/// reconnect just before the engine goes down.
 fn lines_since(device: &Device, logged: usize, outage: &Outage) -> Vec<String> {
     let was_cut = |line: &str| line.contains("the connection was lost");
     let is_separate_stream_line =

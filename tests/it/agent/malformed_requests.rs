@@ -127,8 +127,8 @@ fn oversized_body_is_rejected_immediately() {
     }
 }
 
-/// Returns a keep-alive connection that has already received one response. Such a connection has
-/// its own server thread, which makes it predictable which connection occupies which thread.
+/// Returns a keep-alive connection to the agent that has already received one response. The HTTP
+/// server has assigned a thread to such a connection, so the test knows which threads are in use.
 fn established_connection(device: &Device) -> UnixStream {
     let mut stream = connect(device);
     stream.write_all(b"GET /health/live HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();

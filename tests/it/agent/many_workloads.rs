@@ -86,16 +86,16 @@ fn check_full_compare(device: &mut Device) {
     assert_eq!((device.bytes_written(), device.files()), before);
 }
 
-/// Asserts that handling one container exit takes only an inspect to classify the exit, a start, an
-/// inspect of the new run, and a ping.
+/// Asserts that the agent handles one container exit with only four engine requests: an inspect to
+/// classify the exit, a start, an inspect of the restarted container, and a ping.
 fn check_single_exit(device: &mut Device) {
     let before = device.container("w500");
     let workloads_before = device.workloads();
     device.engine.clear_requests();
     device.engine.exit(&before.name, 1);
     device.until_started_again("w500", &before);
-    // Add the restarted container's process to the fake `/proc`. Otherwise the agent, which sees
-    // all the other containers' processes, would consider it lost.
+    // Add the restarted container's process to the fake `/proc`. Otherwise the agent would find the
+    // processes of all other containers there, and conclude that this container's process has died.
     device.use_fake_proc();
     device.until("w500", |workload| {
         workload.state == wire::State::Running && workload.restart_count == 1

@@ -48,8 +48,8 @@ fn assert_routine_operations_work(device: &Device) {
 #[test]
 fn two_hundred_slow_stops_block_nothing_else() {
     let device = Device::running_with(Timing { stable: SHORT, ..TIMING }, &["crashes"]);
-    // The task queue cannot hold 200 stop requests, so only 60 containers are stopped explicitly
-    // and the other 140 by an update.
+    // The agent cannot queue 200 stop requests from clients. The test therefore sends stop requests
+    // for 60 workloads, and updates the other 140, which also stops their containers.
     let (stopped, updated) = (names("stopped", 60), names("updated", 140));
     device.deploy(&(ignoring_sigterm(&stopped, "") + &ignoring_sigterm(&updated, "")));
     until_running(&device, 201);

@@ -59,8 +59,8 @@ const DAMAGE_NEEDING_REBUILD: [(&str, Damage); 7] = [
     }),
 ];
 
-/// Kinds of database damage that may not need a rebuild: after a crash the write-ahead log can
-/// repair them, and they may only affect unused data.
+/// Kinds of damage after which the agent may not have to rebuild its database. The damage may
+/// affect only unused data, or SQLite may repair it from the write-ahead log left by a crash.
 const DAMAGE_MAYBE_HARMLESS: [(&str, Damage); 3] = [
     ("half", |device| truncate(&device.data("bargee.db"), |length| length / 2)),
     ("a page", |device| truncate(&device.data("bargee.db"), |_| 4_096)),
@@ -226,8 +226,9 @@ fn agent_with_lost_store_leaves_containers_alone() {
         pause(Duration::from_secs(1));
         assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.request_summary());
 
-        // An unchanged manifest adopts its container, a changed one waits, and a new workload
-        // starts without delay.
+        // Redeploy after the store was lost. The agent adopts the existing container of the
+        // unchanged workload `a`. The changed workload `b` waits, because its old container still
+        // exists. The new workload `c` starts immediately.
         let other = service("b").replace("[serve]", "[serve, else]");
         device.deploy(&(service("a") + &other + &service("c")));
         device.until_running(&["a", "c"]);

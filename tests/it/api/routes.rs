@@ -408,8 +408,8 @@ fn truncated_body_is_not_applied() {
     let head = format!("POST {APPLY} HTTP/1.1\r\nHost: x\r\nContent-Length: 4000\r\n\r\nkind");
     short.send(head.as_bytes());
     drop(short);
-    // If the server mistook the truncated request body for a complete manifest, it would apply it
-    // before the following request.
+    // Send a complete manifest and check that only this one is applied. If the server had accepted
+    // the earlier, truncated request body, that manifest would have been applied first.
     assert_eq!(post(&test_server.socket, APPLY, "application/yaml", b"whole").status, 200);
     test_server.fake.set(|state| {
         assert!(state.applied.iter().all(|(files, _)| files[0].text == "whole"));

@@ -70,7 +70,8 @@ fn replacement_wins_over_workload_being_removed() {
     };
     assert_eq!(resolve_uid(&[WEB], "shop/web").as_deref(), Ok(DB));
     assert_eq!(resolve_uid(&[WEB], WEB).as_deref(), Ok(WEB));
-    // A workload that is being removed can still be selected while no replacement has its name.
+    // The name of a workload that is being removed still resolves to that workload, unless a new
+    // workload has the same name.
     assert_eq!(resolve_uid(&[JOB], "lab/web").as_deref(), Ok(JOB));
     assert_eq!(resolve_uid(&[WEB, DB], "shop/web"), Err(409));
     assert_eq!(resolve_uid(&[JOB], "web"), Err(409));

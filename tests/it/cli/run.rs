@@ -133,8 +133,8 @@ fn closed_stdout_removes_the_workload_even_if_the_agent_is_busy() {
     let server = agent(job(0, ""), &[frame(OUT, "a\n")]);
     let busy = BackendError::Rejected(Rejection::Busy("too many tasks".to_owned()));
     server.fake.set(|state| state.action_error = Some(busy));
-    // The agent rejects the removal as busy for longer than the CLI would wait for an unreachable
-    // agent.
+    // For 90 seconds, the fake agent answers the CLI's request to remove the job with a "busy"
+    // error. That is longer than the CLI would wait for an unreachable agent.
     let terminal = Terminal::of(&server).on_sleep(|now| {
         server.fake.set(|state| state.action_error.take_if(|_| now > 90_000));
     });

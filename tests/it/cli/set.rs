@@ -20,8 +20,8 @@ fn changes_only_the_given_limits() {
 #[test]
 fn reports_a_rejection_only_for_its_own_generation() {
     for (generation, expected) in [(2, "failed to set limits: too small"), (1, "concurrently")] {
-        // The agent undoes the rejected change of resource limits in the workload's generation 2 by
-        // creating generation 3.
+        // Simulate that the engine rejected the new resource limits of the workload's generation 2.
+        // The agent restores the old limits as generation 3.
         let rejected_resize = Some(RejectedResize { generation, message: "too small".into() });
         let web = modified(view("shop", "web", WEB), |status| {
             status.generation = 2;

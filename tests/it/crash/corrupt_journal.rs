@@ -91,8 +91,8 @@ fn unreadable_entries_are_kept_and_counted_until_dropped() {
     insert(&database, &[unknown, broken, bad_direction, foreign, damaged.clone()]);
     corrupt(&database, &damaged);
     device.start();
-    // The only valid journal entry was written by another agent process. The agent resolves it,
-    // because the container that it asks to remove does not exist.
+    // The journal's only valid entry comes from another agent process and asks to remove a
+    // container. That container does not exist, so the agent treats the entry as finished.
     until("the valid entry to be resolved", || {
         (seqs(&device.journal()) == [SEQ, SEQ + 1, SEQ + 2, SEQ + 4]).then_some(())
     });
@@ -208,8 +208,8 @@ fn hanging_entry_can_be_dropped() {
         remaining.iter().all(|entry| entry.seq.to_string() != seq).then_some(())
     });
     device.until_running(&["web", "new"]);
-    // The workload's record is still marked for removal, so this agent or the next one finishes the
-    // removal after inspecting the container again.
+    // The store still records that the workload `old` is to be removed. The current or the
+    // restarted agent therefore inspects its container again and finishes the removal.
     device.kill9();
     device.engine.clear_faults();
     device.launch();

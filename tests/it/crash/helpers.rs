@@ -7,9 +7,9 @@ use crate::support::scripted_engine::Route;
 use crate::support::timing::SHORT;
 use bargee::domain::timing::Timing;
 
-/// Short agent delays, so that a restarted agent empties its journal quickly. Use them only if no
-/// container create request of the killed agent can still complete: the new agent soon stops
-/// checking for that.
+/// Short delays that let a restarted agent finish its journaled operations quickly. Do not use them
+/// if the engine may still be creating a container for the killed agent, because the restarted
+/// agent would stop looking for that container too early.
 pub const QUICK_RECOVERY: Timing = Timing { stable: SHORT, late_create: SHORT, ..TIMING };
 
 /// Kills and restarts the agent, and asserts that the new agent changes nothing.

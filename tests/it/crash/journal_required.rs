@@ -1,11 +1,10 @@
-//! Shows that the journal of unfinished operations is necessary: without its entries, a container
-//! is left on the engine. The tests delete an entry while the agent is stopped, at a point where
-//! the entry is the only record of the container. At all other points the workload's record holds
-//! the same information.
+//! Shows that the journal of unfinished operations is necessary. Each test deletes a journal entry
+//! while the agent is stopped, and checks that a container is then left behind on the engine. The
+//! tests pick a moment at which only the entry refers to the container. At all other times, the
+//! workload's record refers to the container too.
 //!
-//! No such point exists for `replace-workload` entries. The workload's record lists the old
-//! container as awaiting removal from the commit that writes the entry until the commit that
-//! resolves it.
+//! `replace-workload` entries cannot be tested this way. For as long as such an entry exists, the
+//! workload's record also lists the old container as awaiting removal.
 
 use crate::crash::database::delete_entries;
 use crate::crash::late_create::{
@@ -72,9 +71,10 @@ fn late_create_is_cleaned_up_only_with_its_journal_entry() {
     });
 }
 
-/// A container has this store's labels but no workload record. After the orphan grace period
-/// (normally 2 minutes) the agent journals its removal, and is killed during that removal. Without
-/// the journal entry, the grace period starts again.
+/// An orphan is a container with this agent's labels but no workload record. The agent removes an
+/// orphan after a grace period (normally 2 minutes), and this test kills the agent during that
+/// removal. The next agent resumes the removal if the journal entry for it exists, and otherwise
+/// waits for the whole grace period again.
 #[test]
 fn orphan_removal_resumes_only_with_its_journal_entry() {
     run_in_parallel(&CASES, |keep_entry| {

@@ -113,7 +113,8 @@ fn changes_nothing_while_container_list_is_unreliable() {
     });
 }
 
-/// Returns the sequence number, direction and container name of each journal entry.
+/// Returns the sequence number, direction (`create` or `remove`) and container name of each journal
+/// entry.
 fn entry_summaries(entries: &[JournalEntry]) -> Vec<(u64, &str, &str)> {
     entries.iter().map(|entry| (entry.seq, &*entry.direction, &*entry.container_name)).collect()
 }

@@ -110,8 +110,9 @@ fn crash_and_recover(scenario: &Scenario, point: CrashPoint) -> bool {
     let expects_new_run = scenario.expects_new_run
         && (acknowledged || database::has_pending_restart_or_rebuild(&device.data("bargee.db")));
     device.launch();
-    // While the container from before the crash still runs, the system can look converged until the
-    // agent resumes the restart or rebuild, so also wait for a new container start.
+    // The restarted agent may not have resumed the requested restart or rebuild yet, and the old
+    // container would then pass the convergence check. So also wait until the container has been
+    // restarted or replaced.
     let is_new = |state: &SystemState| {
         !expects_new_run || containers_of("web", state) != containers_of("web", &before)
     };

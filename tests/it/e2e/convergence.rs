@@ -32,8 +32,8 @@ fn to_container_snapshot(container: Container) -> EngineContainer {
     EngineContainer { id, name, labels, status, started, network }
 }
 
-/// Returns a snapshot of the agent's state and, once the agent is idle, of its containers, networks
-/// and log. Returns `None` if the agent does not respond.
+/// Reads the agent's current state. If the agent is idle, also reads its containers, networks and
+/// log. Returns `None` if the agent does not respond.
 pub fn read_system_state(agent: &Agent) -> Option<SystemState> {
     thread::park_timeout(POLL_INTERVAL);
     let state = SystemState::read(|path| agent.get(path))?;

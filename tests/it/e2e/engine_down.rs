@@ -108,8 +108,8 @@ fn b31_services_recover_after_engine_crash_without_counting_restarts() {
     engine.kill();
     agent.kill9();
     if engine.kind().has_live_restore() {
-        // With live restore, containers survive the engine's death, so losing all of them implies a
-        // reboot. Change the boot ID to match.
+        // On this engine, containers keep running when the engine is killed, so only a reboot would
+        // stop them all. Simulate that reboot by changing the boot ID.
         agent.set_boot_id("next");
     }
     agent.launch();

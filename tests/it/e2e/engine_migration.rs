@@ -36,9 +36,9 @@ fn condition(agent: &Agent, kind: &str) -> Option<String> {
     all.find(|condition| condition.kind == kind).map(|condition| condition.message)
 }
 
-/// Restarts the agent with another engine in its configuration. It uses SIGKILL, because on a
-/// graceful shutdown the agent reclassifies container crashes from the last few seconds as
-/// interruptions.
+/// Restarts the agent with another engine in its configuration. Uses SIGKILL, because on a graceful
+/// shutdown the agent would blame container exits of the last few seconds on the shutdown and no
+/// longer count them as crashes.
 fn restart_with(agent: &mut Agent, kind: Kind) {
     agent.kill9();
     agent.set_env("BARGEE_ENGINE", kind.name());
@@ -83,8 +83,8 @@ fn preserved_fields(workload: &Workload) -> (String, String, u64, u64) {
 fn migration_preserves_workload_state_and_counters() {
     let engines = [Kind::Docker, Kind::Podman, Kind::Containerd].map(shared_of);
     let mut agent = start_agent_with_engines(&engines);
-    // The `crashed` workload crashes only on its first run; a marker file on the host prevents
-    // later crashes.
+    // The workload `crashed` crashes only the first time it is started; a marker file on the host
+    // prevents later crashes.
     let dir = tempfile::tempdir().unwrap();
     let marker_dir = dir.path().display().to_string();
     let line = "[ -e /m/crashed ] || { touch /m/crashed; exit 3; }; \

@@ -68,13 +68,14 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     let web = agent.until_state("web", "Pending(WaitingToStart)");
     assert_eq!(web.reason, wire::Reason::EngineReplaced);
     assert!(web.next_attempt_at > 0, "{web:?}");
-    // A newly deployed workload starts normally, while the existing ones keep waiting for the
-    // engine's data, even across an agent restart.
+    // While the engine runs on the wrong data directory, the agent starts a newly deployed workload
+    // normally. The existing workloads keep waiting for the original directory, even after an agent
+    // restart.
     agent.deploy(&[Manifest::service("new").bridged()]);
     agent.until_running(&["new"]);
     agent.kill9_and_start();
-    // Podman is slow to report its engine identity, so after the agent's restart the
-    // `EngineReplaced` condition may take a moment to show the same message as before.
+    // Podman is slow to report its engine ID. The restarted agent may therefore need a moment
+    // before it reports the same `EngineReplaced` condition as before its restart.
     until("the same condition", || (wait_for_replaced_condition(&agent) == message).then_some(()));
     agent.until_running(&["new"]);
     let containers = agent.containers();
@@ -104,15 +105,17 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     assert_eq!(again.len(), 4);
     for name in ["web", "db", "new", "job"] {
         let workload = agent.workload(name);
-        // On engines whose containers survive an engine restart, a missing container counts as
-        // removed externally, and so as one restart.
+        // If the engine's containers normally survive an engine restart, the agent assumes that a
+        // missing container was removed outside bargee. Recreating the container then counts as one
+        // restart.
         let vanished = name == "new" && engine.kind().has_live_restore();
         let expected = if vanished { (1, "the container vanished") } else { (0, "") };
         assert_eq!((workload.restart_count, workload.last_error.as_str()), expected, "{name}");
     }
 
-    // Simulate a replaced disk, which the user must confirm. The alternative data directory still
-    // has a container of the workload `new`, so delete the directory to get an empty disk.
+    // Simulate that the engine's data disk was replaced with an empty one, which the user must
+    // confirm to the agent. The test's second engine data directory still has a container of the
+    // workload `new`, so delete that directory first.
     agent.ok(&["rm", "new"]);
     shut_down(&engine);
     fs::remove_dir_all(&data_dirs(&engine)[1]).unwrap();

@@ -52,7 +52,8 @@ fn b118_secret_file_is_reread_and_its_value_never_stored() {
     let first = agent.until_state("web", "Running(Ok)");
     assert_eq!(password_in(&first.container_id), "hunter2-first");
 
-    // The secret file did not exist at the first deploy, so deploying again counts as a change.
+    // Deploying the same manifest again creates a new generation, because its secret file did not
+    // exist at the first deploy and exists now.
     agent.deploy(&[manifest()]);
     let first = agent.until("web", "on generation 2", |web| web.observed_generation == 2);
     let redeploy = |agent: &Agent| agent.deploy_with(&[], &[manifest()]).expect(0, &["deploy"]);

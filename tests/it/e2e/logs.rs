@@ -78,8 +78,8 @@ fn follow_includes_output_of_update_that_fails_immediately() {
     agent.deploy(&[logging_workload("one", "")]);
     let log = agent.follow(&["logs", "-f", "web"]);
     assert_eq!(log.next().as_deref(), Some("one"));
-    // Fetching the failed container's last log lines races with the rollback to the old container,
-    // so repeat the update several times.
+    // After a failed update, the agent reads the failed container's last log lines while it rolls
+    // back to the old container. Repeat the update several times to expose a race between the two.
     for generation in 2..5 {
         let message = format!("no config {generation}");
         agent.deploy(&[Manifest::shell("web", &format!("echo {message}; exit 1"))]);
@@ -188,8 +188,8 @@ fn secret_in_health_check_output_is_redacted_everywhere() {
     let web = Manifest::service("web").with("env", json!({"PW": {"file": file}}));
     agent.deploy(&[web.with("healthCheck", check)]);
     agent.until("web", "healthy", |workload| workload.health == Some(wire::Health::Healthy));
-    // Change the secret file and the manifest, so that only the running container still records the
-    // old value and the fact that it is a secret.
+    // Change the secret file, and deploy a manifest without the secret. Only the running container
+    // then shows that the old value is a secret, which the agent must still redact.
     write_file(&file, b"another");
     agent.deploy(&[Manifest::service("web").with("volumes", json!(["/no/such/path:/x"]))]);
     agent.ok(&["exec", "web", "--", "touch", "/broken"]);

@@ -149,8 +149,8 @@ fn states_and_restart_counts_match_on_every_engine() {
     agent.kill9_and_start();
     wait_for_table(&agent, &counted);
 
-    // Docker's containers die with the daemon, while those of Podman and containerd keep running.
-    // Neither case counts as a restart.
+    // Killing the engine stops the containers on Docker, but not on Podman or containerd. The
+    // workloads' restart counts must stay the same on all three engines.
     engine_down::kill9(&engine);
     until("the engine to be unreachable", || (!agent.status().engine.up).then_some(()));
     engine.start_again();

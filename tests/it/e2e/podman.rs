@@ -68,14 +68,14 @@ fn b131_recreates_container_killed_together_with_conmon() {
 #[ignore = "test.sh --full podman"]
 fn container_without_conmon_keeps_running_and_can_be_stopped() {
     let agent = Agent::on(shared_of(Kind::Podman));
-    // Deploy a second workload too: finding a container's process in `/proc` is how the agent
-    // learns that it can see the engine's processes.
+    // Deploy a second workload that keeps running. The agent relies on `/proc` to detect a dead
+    // container only if it finds the process of at least one container there.
     agent.deploy(&[Manifest::service("web"), Manifest::service("other")]);
     agent.until_running(&["web", "other"]);
     let (web, process) = (agent.container("web"), pid(&agent, "web"));
     kill9(conmon_pid(&agent, "web"));
-    // With conmon dead, the agent cannot use its shortcut of running a command without Podman, but
-    // `bargee exec` must still work.
+    // The agent normally bypasses Podman to run a command in a container. That is impossible once
+    // the container's conmon process is dead, but `bargee exec` must still work.
     assert_eq!(agent.ok(&["exec", "web", "--", "echo", "heard"]), "heard\n");
     agent.ok(&["stop", "web"]);
     agent.until_state("web", "Stopped(Ok)");

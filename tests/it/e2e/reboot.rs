@@ -36,9 +36,9 @@ fn deploy_all(agent: &Agent) {
     agent.ok(&["stop", "stopped"]);
 }
 
-/// Waits until the store records that a workload has crashed and will be restarted. Container exits
-/// are written at most once per `Timing::row_write` interval. An exit that is lost in a power cut
-/// is treated as an interruption after the reboot, and its restart is not counted.
+/// Waits until the store records that a workload has crashed and will be restarted. The agent
+/// stores container exits at most once per `Timing::row_write` interval. If a power cut came first,
+/// the agent would blame the exit on the reboot and not count the restart.
 fn until_crash_is_stored(agent: &Agent) {
     let path = agent.data_dir().join("bargee.db");
     let store = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY).unwrap();

@@ -128,8 +128,9 @@ fn crash_loop_is_reported_then_given_up_or_retried_by_policy() {
         "the workload with `stuck: hold` must not be restarted again"
     );
 
-    // The rebuild's result is ignored: if the new container exits before the agent inspects it, the
-    // agent rolls back to the previous one. Either container crash-loops again.
+    // Ignore the result of `bargee rebuild`, which depends on timing: if the new container exits
+    // before the agent inspects it, the agent rolls back to the old container. The workload
+    // crash-loops again in both cases.
     agent.run(&["rebuild", "held"]);
     let again = agent.until("held", "stuck again", |workload| {
         workload.runtime_state == wire::RuntimeState::StuckInRestart

@@ -118,8 +118,9 @@ impl Fixture {
         assert_eq!(agent.workload("web").restart_count, 0);
     }
 
-    /// Restarts the killed agent and waits for it to converge. A request to restore externally
-    /// changed resource limits is not persisted, so it is sent again if it was among `actions`.
+    /// Restarts the killed agent and waits for it to converge. If `actions` included a request to
+    /// restore resource limits that were changed outside bargee, sends that request again, because
+    /// the agent does not persist it.
     fn recover(&mut self, actions: &[Action], context: &str) {
         self.agent.start();
         self.agent.ok(&["resume"]);

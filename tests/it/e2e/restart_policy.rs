@@ -89,7 +89,7 @@ fn restart_policy_decides_whether_exit_causes_restart() {
     }
     let failed = agent.until_state("never-7", "Failed(ExecFailed)");
     assert_eq!((failed.exit_code, failed.restart_count), (Some(7), 0));
-    // The workloads that have finished were started exactly once.
+    // The containers of the workloads that have finished must have been started exactly once.
     for name in ["on-failure-0", "never-0", "never-7"] {
         let id = agent.container(name).id;
         assert!(history.as_ref().is_none_or(|history| history.start_count(&id) == 1), "{name}");
@@ -119,8 +119,8 @@ fn b08_recovers_containers_removed_killed_or_stopped_externally() {
             now.state == wire::State::Running && now.started_at != workload.started_at
         });
         assert_eq!(again.restart_count, 1, "{}", workload.name);
-        // A container that still exists is restarted in place, unless the engine cannot restart
-        // exited containers.
+        // After its container was stopped or killed outside bargee, a workload keeps that
+        // container, unless the engine cannot restart exited containers.
         let is_kept = !recreate_on_restart && workload.name != "removed";
         assert_eq!(again.container_id == workload.container_id, is_kept, "{}", workload.name);
         assert!(agent.container(&workload.name).is_running());

@@ -163,8 +163,8 @@ fn assert_rolls_back_from(line: &str, deploy: impl FnOnce(&Agent, Manifest)) {
     let (total, failed) = load.finish();
     let down = downtime(history.as_ref(), &agent);
     assert!(history.is_none_or(|history| start_count(&history, &agent) == 3));
-    // The downtime covers only starting the new container and restarting the old one. The rollback
-    // must not wait for the restart delay.
+    // During a rollback, the service may be down only while the new container starts and the old
+    // one restarts. The agent must not wait for the restart delay.
     assert!(down < RESTART_DELAY, "down for {down:?}, {failed} of {total} requests failed");
     agent.ok(&["rm", "web"]);
     agent.assert_engine_clean();
@@ -217,8 +217,7 @@ fn b109_update_with_stalled_pull_causes_no_downtime() {
         .with("ports", json!([format!("127.0.0.1:{port}:80")]));
     agent.deploy(&[pulled]);
     agent.until("web", "half pulled", |workload| workload.reason == wire::Reason::PullingImage);
-    // The update fails once the pull has made no progress for so long that the agent abandons it as
-    // stalled.
+    // The agent fails the update when it abandons the image pull for making no progress.
     assert_rolled_back(&agent, &old, "stalled");
     assert_eq!(
         agent.container("web").started_at,
@@ -271,7 +270,8 @@ fn update_with_host_port_in_use_causes_no_downtime() {
 
 /// A crash of the agent or of the engine while an update's new container is not yet stable must not
 /// count as a failure of the update.
-// Not on containerd: there, an exit while the engine is down counts as a crash.
+// Not on containerd, where the agent treats a container exit that happens while the engine is down
+// as a crash of that container.
 #[test]
 #[ignore = "test.sh --full docker podman"]
 fn update_under_verification_survives_agent_and_engine_crash() {

@@ -1,7 +1,7 @@
 //! Tests of `bargee run`, which runs a one-off container and waits for it to exit.
 //!
-//! With `BARGEE_RUNS=1000`, the stress test starts that many runs, fifty at a time, and kills the
-//! agent five times.
+//! With `BARGEE_RUNS=1000`, the stress test runs 1000 such containers, fifty at a time, and kills
+//! the agent five times.
 
 use std::collections::VecDeque;
 
@@ -55,9 +55,10 @@ fn run_forwards_output_and_exit_code() {
 #[ignore = "test.sh --full docker podman containerd"]
 fn run_prints_each_line_once_across_log_rotation() {
     let agent = Agent::on(shared());
-    // Each output line takes 75 bytes of log on Docker and 55 on Podman, so the log rotates on
-    // both. The command sleeps before its output because Podman keeps no rotated file, and after it
-    // because containerd before 1.6.22 may drop output written just before an exit.
+    // The test prints enough lines to rotate the container's log: each takes 75 bytes on Docker and
+    // 55 on Podman. The command sleeps before printing because Podman keeps no rotated file. It
+    // sleeps after printing because containerd before 1.6.22 may drop output written just before an
+    // exit.
     let output = run(&agent, &["--rm"], "sleep 2; seq 250000; sleep 3");
     let wrong = output.out.lines().zip(1..).find(|(line, n)| *line != n.to_string());
     assert_eq!(

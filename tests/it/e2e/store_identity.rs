@@ -71,8 +71,8 @@ fn adopts_containers_on_request_after_store_is_lost() {
         agent.condition("ForeignContainers").is_none().then_some(())
     });
 
-    // The adopted containers now belong to the agent's new store: they survive an agent restart and
-    // are removed with their workloads.
+    // The containers taken over with `bargee adopt` now belong to the agent's new store: they
+    // survive an agent restart and are removed with their workloads.
     let after = container_runs(&agent);
     agent.kill9_and_start();
     agent.until_running(&NAMES);

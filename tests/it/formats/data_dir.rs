@@ -215,7 +215,8 @@ fn workloads_json_alone_restores_workloads_and_registries() {
     assert_eq!(desired_parts(&restored), desired_parts(&expected));
     assert_eq!(restored.registries, expected.registries);
     assert_eq!(restored.store_id.as_str(), STORE_ID);
-    // Journal sequence numbers continue after the `lastSeq` that `workloads.json` reserves.
+    // After the store is restored from the backup file `workloads.json`, journal sequence numbers
+    // continue after the `lastSeq` value in that file.
     assert_eq!(restored.next_seq, Seq(1_001));
 }
 

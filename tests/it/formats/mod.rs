@@ -1,7 +1,7 @@
 //! Pins the formats that outlive an upgrade: the data directory, spec hashes and container labels.
 //!
 //! The expected values come from an older agent (see `tests/fixtures/README.md`) and must not be
-//! updated. They contain no message that the current code generates.
+//! updated. Rewording one of the agent's messages does not affect them.
 
 mod data_dir;
 mod labels;

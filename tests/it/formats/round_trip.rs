@@ -111,8 +111,8 @@ fn new_database_has_the_schema_of_an_upgraded_one() {
 fn workloads_json_is_rewritten_identically() {
     let directory = DataDir::from_fixture();
     let file = directory.file("workloads.json");
-    // Rewriting `workloads.json` reserves more journal sequence numbers, which changes its
-    // `lastSeq` and checksum, so both are masked.
+    // Each rewrite of the backup file `workloads.json` raises its `lastSeq` (the highest reserved
+    // journal sequence number) and changes its checksum, so leave both out of the comparison.
     let read_masked = || {
         let text = fs::read_to_string(&file).unwrap();
         let json: serde_json::Value = serde_json::from_str(&text).unwrap();
@@ -132,8 +132,7 @@ const MANIFEST: &str = r#"{"apiVersion":"bargee/v1","kind":"Workload",
     "restart":{"policy":"always","delay":"10s","maxDelay":"300s","stuck":"retry"},"rerun":"never",
     "stop":{"grace":"10s"},"schedule":100,"log":{"driver":"","maxSize":"10Mi","maxFiles":3}}}"#;
 
-/// A stored workload record with the JSON keys that no row of the fixture database has at the same
-/// path.
+/// A stored workload record that covers the JSON keys missing from the fixture database.
 const WORKLOAD_ROW: &str = r#"{"manifest":MANIFEST,"source":"local","desired":"running",
     "current":{"name":"bargee-literal-00000001","generation":1,"specHash":"2-0",
         "run":{"startedAtNs":1,"since":{"boot":"b","tickMs":2},"pid":3,"imageId":"sha256:1",

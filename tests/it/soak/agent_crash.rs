@@ -84,8 +84,8 @@ impl Scenario {
         assert_converged(&mut agent, &proxy, &self.expected_states(true), &mut permit);
     }
 
-    /// Runs the crash scenario and kills the agent at the given `moment` of the mutating engine
-    /// request with index `number`.
+    /// Runs the crash scenario and kills the agent at its state-changing engine request with index
+    /// `number`. `moment` says whether the engine executes that request, and when.
     fn run_with_crash(&self, number: usize, moment: KillMoment) {
         let mut permit = CRASH_TEST_PERMITS.acquire();
         let proxy = Proxy::start(&shared().socket());
@@ -119,8 +119,8 @@ impl Scenario {
 }
 
 /// Waits until the test's engine proxy has killed the agent, and returns the engine request that
-/// triggered the kill. That request may only be sent once an updated container has run long enough
-/// to count as stable.
+/// triggered the kill. The wait can be long, because the agent sends some requests only after an
+/// updated container has run long enough to count as stable.
 fn wait_until_agent_killed(proxy: &Proxy, agent: &Agent, permit: &mut Permit<'_>) -> String {
     let line = until("the proxy to kill the agent", || {
         if let Some(state) = SystemState::read(|path| agent.get(path)) {
@@ -132,8 +132,8 @@ fn wait_until_agent_killed(proxy: &Proxy, agent: &Agent, permit: &mut Permit<'_>
     line
 }
 
-/// Returns the manifest of the workload under test. Each distinct `mark` changes the spec and so
-/// causes a new generation.
+/// Returns the manifest of the workload under test, with the environment variable `MARK` set to
+/// `mark`. Changing that value causes a new generation.
 fn web(mark: &str) -> Manifest {
     let web = Manifest::service("web").application("crash").bridged().fast_restart();
     web.with("env", json!({"MARK": mark})).with("stop.grace", "1s")
@@ -295,14 +295,15 @@ fn removes_container_created_after_its_workload_was_removed() {
     assert!(agent.workloads().is_empty());
     proxy.forward_late_request();
     until("the delayed container to be created", || (agent.containers().len() == 1).then_some(()));
-    // The container that the delayed create request produced has no workload. The agent must remove
-    // it long before the regular orphan cleanup would.
+    // The engine executed the delayed create request, so a container exists that belongs to no
+    // workload. The agent must remove it now, without waiting for its regular cleanup of orphaned
+    // containers.
     assert_converged(&mut agent, &proxy, &[], &mut permit);
     assert_eq!(agent.containers(), []);
 }
 
-/// An update during which the agent was killed around one engine request. The test then kills the
-/// engine too.
+/// A test case that kills the agent just before or after one engine request of a workload update,
+/// and then kills the engine too.
 struct InterruptedUpdate {
     proxy: Proxy,
     agent: Agent,

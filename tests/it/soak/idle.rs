@@ -53,8 +53,8 @@ fn idle_agent_only_lists_containers_and_repairs_external_changes() {
     let manifest_for = |name: &String| Manifest::service(name).with("stop.grace", "2s");
     agent.deploy(&names.iter().map(manifest_for).collect::<Vec<_>>());
     agent.until_running(&names.iter().map(String::as_str).collect::<Vec<_>>());
-    // Wait for the one delayed store write that marks each container as stable, so that it does not
-    // happen while the test checks that an idle agent writes nothing.
+    // The agent writes to its store once when a container has run long enough to count as stable.
+    // Wait for those writes before checking that an idle agent writes nothing.
     pause(Duration::from_millis(MIN_STABLE_MS + ROW_WRITE_INTERVAL_MS + 2_000));
     assert_idle(&agent, &proxy);
     assert_repairs_external_changes(&agent, &proxy);

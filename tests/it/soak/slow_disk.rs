@@ -18,8 +18,9 @@ use crate::support::{pause, until, wait_past_shutdown_exit_window};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const CRASHES: u64 = 3;
-/// The maximum time that an API read may take. It is less than a workload needs to be reported as
-/// `STUCK_IN_RESTART`, and well below the 20 s that this test delays each disk sync.
+/// The maximum time that an API read may take. The limit is shorter than the time until a workload
+/// is reported as `STUCK_IN_RESTART`, and well below the 20 s by which the test delays each disk
+/// sync.
 const MAX_READ_TIME: Duration = Duration::from_secs(10);
 
 /// Polls the agent's read-only API routes until `done` is set. Returns the duration of the slowest

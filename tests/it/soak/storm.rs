@@ -24,9 +24,9 @@ mod model;
 
 /// The total number of rounds in the random crash test, unless `BARGEE_STORM_ROUNDS` is set.
 const ROUNDS: u64 = 30;
-/// The number of agents that run in parallel, each taking a share of the crash test rounds. Rounds
-/// mostly wait: after an interrupted create the journal takes 20 s to empty, and an update takes 30
-/// s to become stable.
+/// The number of agents that run in parallel, each executing a share of the crash test rounds. A
+/// round mostly waits: 20 s for the agent to resolve an interrupted container creation, and 30 s
+/// for an updated container to count as stable.
 const PARALLEL_AGENTS: u64 = 10;
 /// The number of CLI commands that each test client sends in one crash test round.
 const COMMANDS_PER_ROUND: usize = 8;
@@ -142,8 +142,8 @@ impl CrashTest {
         );
     }
 
-    /// Removes all remaining workloads and asserts that nothing is left on the engine. Returns the
-    /// number of log lines that show an agent start finding pending journal entries.
+    /// Removes all remaining workloads and asserts that nothing is left on the engine. Returns how
+    /// often the agent logged that it replayed unfinished operations from its journal at startup.
     fn finish(self) -> usize {
         for workload in self.agent.workloads() {
             self.agent.ok(&["rm", &workload.key()]);

@@ -53,7 +53,7 @@ pub struct EngineContainer {
 pub struct ExpectedWorkload {
     key: String,
     /// The acceptable states of the workload, one of which must fully match. There are several if
-    /// the last request got no response, so it may or may not have been applied.
+    /// the test's last request got no response, because the agent may or may not have applied it.
     any_of: Vec<ExpectedState>,
 }
 
@@ -69,8 +69,8 @@ pub enum ExpectedState {
         /// The workload generation that was applied last, and whose update failed.
         desired: u64,
     },
-    /// The workload should run the given generation, but its container cannot be created and there
-    /// is no older one.
+    /// The workload should run the given generation, but the agent cannot create its container and
+    /// has no older generation to roll back to.
     Waiting(u64),
     /// The workload is stopped at the given generation. If it has a container, that container is
     /// not running.
@@ -203,8 +203,8 @@ impl SystemState {
         if found != (desired, state, generation) {
             return Some(format!("the workload is {found:?}"));
         }
-        // A workload that was stopped before its update became stable also keeps its old, exited
-        // container for a rollback.
+        // If a workload is stopped before the new container of its update has run long enough to
+        // count as stable, the agent also keeps the old, exited container for a rollback.
         let stopped = matches!(outcome, ExpectedState::Stopped(_));
         let may_keep_rollback = stopped && containers.iter().all(|item| !item.is_running());
         if containers.len() > 1 + usize::from(may_keep_rollback) {
@@ -252,8 +252,8 @@ impl SystemState {
         let expected = generation.to_string();
         let mut observed = workload.observed_generation.to_string();
         if generation < workload.generation {
-            // After a rollback, do not check the workload's observed generation: the older
-            // generation may have started only after the newer one was applied.
+            // After a rollback, do not check the workload's observed generation: the old
+            // generation's container may have started only after the new manifest was applied.
             observed.clone_from(&expected);
         }
         let mismatch = [

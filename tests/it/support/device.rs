@@ -54,7 +54,7 @@ pub struct Output {
     pub err: String,
 }
 
-/// The name, ID and start time of each container. It changes whenever a container is created,
+/// The name, ID and start time of each container. The list changes whenever a container is created,
 /// started or removed.
 pub type Fingerprint = Vec<(String, String, u64)>;
 

@@ -23,7 +23,7 @@ pub struct Container {
     pub id: String,
     /// The name of the container's workload, taken from its label.
     pub workload: String,
-    /// The container's start time in the engine's format. It identifies one run of the container.
+    /// The time of the container's last start, in the engine's format. A restart changes it.
     pub started_at: String,
     /// The container's exit time in the engine's format.
     pub finished_at: String,

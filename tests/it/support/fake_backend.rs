@@ -563,5 +563,6 @@ pub const TOKEN: &str = "70c3";
 pub const WEB: &str = "11111111-0000-4000-8000-000000000001";
 /// UID of a second test workload.
 pub const DB: &str = "22222222-0000-4000-8000-000000000002";
-/// UID of a third test workload, which shares its first four digits with the UID `DB`.
+/// UID of a third test workload. Its first four digits equal those of the second test workload's
+/// UID, `DB`.
 pub const JOB: &str = "2222aaaa-0000-4000-8000-000000000003";

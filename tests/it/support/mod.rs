@@ -129,8 +129,8 @@ pub fn parse_response<T: DeserializeOwned>(path: &str, response: Option<(u16, St
     }
 }
 
-/// Sleeps until earlier container exits are too old for the agent to attribute them to a shutdown
-/// that follows.
+/// Sleeps long enough that the agent, if it is stopped next, does not count earlier container exits
+/// as part of a system shutdown.
 pub fn wait_past_shutdown_exit_window() {
     pause(Duration::from_millis(bargee::limits::SHUTDOWN_EXIT_MS + 1_000));
 }

@@ -25,8 +25,8 @@ pub struct Permits {
 #[derive(Debug)]
 struct State {
     free: usize,
-    /// The number of test cases that are waiting to get their concurrency permit back. They take
-    /// priority over new cases, so that few are left half finished.
+    /// The number of test cases that are waiting to get their concurrency permit back. These cases
+    /// get a permit before any new case, so that few are left half finished.
     reacquiring: usize,
 }
 
@@ -46,7 +46,7 @@ impl Permits {
     }
 }
 
-/// A semaphore permit that lets one crash test case do work. Dropping it releases it.
+/// A semaphore permit that lets one crash test case do work. The permit is released on drop.
 #[derive(Debug)]
 pub struct Permit<'a> {
     permits: &'a Permits,
@@ -63,9 +63,9 @@ impl Permit<'_> {
         }
     }
 
-    /// Releases the test case's concurrency permit if the agent is only waiting: 30 s for an update
-    /// to become stable, or 20 s before it checks again for a container creation that may complete
-    /// late. Sleeps for one poll interval if the permit is not held.
+    /// Releases the test case's concurrency permit while the agent is only waiting for a timer. The
+    /// agent waits 30 s for an updated container to count as stable, and 20 s for an interrupted
+    /// container creation to complete. If the permit is released, sleeps for one poll interval.
     pub fn release_if_waiting(&mut self, state: &SystemState) {
         let is_verifying_rollout =
             |workload: &Workload| workload.reason == wire::Reason::VerifyingRollout;

@@ -75,7 +75,7 @@ enum Handling {
     Forwarded,
     Dropped,
     /// The proxy forwards the request to the engine even if the client is gone, and discards the
-    /// response. Then it kills the process with this PID, if any.
+    /// response. The proxy then kills the process with this PID, if any.
     ResponseDiscarded(Option<u32>),
 }
 
@@ -310,8 +310,8 @@ impl ResponseInterceptor {
         assert!(!wait.1.timed_out(), "timed out waiting for the engine to respond");
     }
 
-    /// Returns true if the proxy must withhold the data just received from the engine from the
-    /// client. In that case, also wakes the thread that waits for the engine's response.
+    /// Returns true if the proxy must not forward the data that it just received from the engine.
+    /// In that case, also wakes the thread that waits for the engine's response.
     fn intercept(&self) -> bool {
         let mut state = self.state.lock().unwrap();
         if *state == InterceptState::Inactive {

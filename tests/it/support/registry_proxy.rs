@@ -56,8 +56,9 @@ impl RegistryProxy {
         options: &str,
     ) -> Self {
         let upstream = registry.host();
-        // Reuse the test registry's port number for its proxy: the port is taken on the loopback
-        // address, so it is unlikely to be in use on the proxy's address.
+        // The proxy in front of the test registry listens on the registry's port number, but on
+        // another address. That port is already taken on the loopback address, so other tests are
+        // unlikely to use it.
         let (_, port) = upstream.rsplit_once(':').unwrap();
         let relay = Command::new("sh")
             .args(["-c", r#"socat "$0" "$1" & cat; kill $!"#])

@@ -55,7 +55,7 @@ pub const IMAGE: &str = "scripted/image:1";
 /// An image that the fake engine does not have at first, but can pull.
 pub const PULLED_IMAGE: &str = "scripted/pulled:1";
 
-/// Whether the socket file remains when the fake engine becomes unreachable.
+/// Whether the fake engine's socket file remains when the engine becomes unreachable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SocketFile {
     /// The fake engine's socket file is removed, as after a graceful stop.
@@ -277,8 +277,9 @@ impl ScriptedEngine {
         self.change(|state| state.remove(&id, true).unwrap());
     }
 
-    /// Changes the reported state of the live container whose name begins with `name`, to `running`
-    /// or to a word that bargee does not know. The process keeps running.
+    /// Changes the state that the fake engine reports for the running container whose name begins
+    /// with `name`, to `running` or to a state that bargee does not know. The container's process
+    /// keeps running.
     pub fn set_status(&self, name: &str, status: &str) {
         let id = self.container(name).id;
         let phase = match status {

@@ -1,9 +1,9 @@
 //! Shortened intervals and timeouts for agents under test, and the real-time mode that turns the
 //! shortening off.
 //!
-//! A test shortens only the periods that it has to wait for, and sets a period that it must act
-//! within to [`NEVER`]. `scripts/test.sh --full` sets `BARGEE_TEST_REAL_TIME`, which keeps the
-//! production values and also checks the promised upper bounds on wall time.
+//! A test shortens only the periods that it has to wait for. If a timeout must not expire during
+//! the test, the test sets it to [`NEVER`]. `scripts/test.sh --full` sets `BARGEE_TEST_REAL_TIME`,
+//! which keeps the production values and also checks the promised upper bounds on wall time.
 
 use std::env;
 use std::time::Duration;

@@ -64,9 +64,9 @@ impl World {
         ))
     }
 
-    /// Returns true if the container is in no stored workload record, because the store was failing
-    /// when it was created, and a container list has omitted it. The agent may then have created a
-    /// replacement.
+    /// Returns true if the agent cannot know about the container: the store was failing when it was
+    /// created, and the engine has omitted it from a container list. The agent may then have
+    /// created a replacement.
     fn is_hidden_from_agent(&self, container: &FakeContainer) -> bool {
         let record = container.owner().and_then(|uid| self.store.durable.records.get(uid));
         let recorded = record.is_some_and(|record| {
@@ -127,11 +127,14 @@ impl World {
         (!kept && !is_current_manifest).then_some(violation)
     }
 
-    /// Records the containers whose history the agent cannot know: those that an earlier agent
-    /// process was still creating or removing, those created while the store was failing, and those
-    /// that reappeared when the engine's data root directory was swapped back. If `trust_records`
-    /// is false, because the agent was not waiting for that directory, this applies to every
-    /// container.
+    /// Records the containers whose history the agent cannot know:
+    ///
+    /// - those that an earlier agent process was still creating or removing
+    /// - those created while the store was failing
+    /// - those that reappeared when the engine's original data root directory was restored
+    ///
+    /// If `trust_records` is false, records every container. Pass false if the agent was not
+    /// waiting for that directory to return.
     pub fn mark_unknown_history(&mut self, trust_records: bool) {
         let entries = self.store.durable.entries.values();
         let in_flight = entries.filter_map(|entry| entry.intent.container_name());
@@ -184,10 +187,10 @@ impl World {
                 .model
                 .all()
                 .any(|m| is_duplicate(m) && ran_recently(m) && started_externally(m));
-        // Removing a working container is allowed in two more cases. If a container list omitted
-        // it, the agent may have created a duplicate and kept that one. And a container that was in
-        // no stored workload record may be removed no matter how long it ran before the agent found
-        // it.
+        // The agent may remove a working container that was hidden from it. If the engine omitted
+        // the container from a list, the agent may have created a duplicate and kept that instead.
+        // If the container was in no stored workload record, the agent cannot know how long it had
+        // been running.
         let has_unknown_history = self.checkers.unknown_history.contains(&container.name);
         let was_hidden =
             has_unknown_history || self.engine.omitted_from_list.contains(&container.id);
@@ -238,9 +241,10 @@ impl World {
         }
     }
 
-    /// Resets what the agent is expected to know when it dies. A container run that was not yet
-    /// written to the store must again be observed long enough to count as stable, and a vanished
-    /// process whose exit was not recorded must be detected again.
+    /// Updates the invariant checkers when the agent dies and loses what it had not stored. If a
+    /// container's start was not stored, the next agent must again watch the container long enough
+    /// to count it as stable. If the exit of a vanished process was not stored, the next agent must
+    /// detect it again.
     pub fn forget_unwritten_runs(&mut self) {
         let records = &self.store.durable.records;
         for (id, run) in &mut self.engine.runs {
@@ -265,9 +269,9 @@ impl World {
         }
     }
 
-    /// Returns true if the agent reports a journal entry for the container `name`. Such an entry
-    /// was durable at some point, although it may have been deleted since, by an operator's request
-    /// to drop it whose store commit had an unknown result.
+    /// Returns true if the agent reports a journal entry for the container `name`. A reported entry
+    /// was durable at some point. The store may no longer have it, if an operator asked to drop it
+    /// and the agent does not know whether that commit succeeded.
     fn publishes_entry_for(&self, name: &str) -> bool {
         let is_about = |entry: &Arc<Entry>| {
             entry.intent.container_name().is_some_and(|instance| instance.as_str() == name)

@@ -90,7 +90,8 @@ impl World {
         let policy = spec.restart.policy;
         let explains = |ended: Option<(ExitCause, u64, i32)>| match (status.state, ended) {
             (_, Some((ExitCause::Reboot, ..))) => false,
-            // The container was started once more externally, and the agent did not see that run.
+            // The container was restarted outside the agent and exited again without the agent
+            // noticing, so the workload's state still reflects the earlier exit.
             (State::SucceededOk, Some((ExitCause::External, ..) | (_, _, 0))) => {
                 policy != RestartPolicy::Always
             }
@@ -103,11 +104,12 @@ impl World {
             (State::FailedLost, _) => policy == RestartPolicy::Never,
             _ => false,
         };
-        // To explain why a workload is not running, usually only its current container's last run
-        // is relevant. But on engines that cannot restart an exited container, a rolled-back
-        // workload has no container, and any of its runs may have been the last of the restored
-        // version. A run that ended before the engine's data root directory was swapped has no
-        // container either. In both cases, consider all runs of the workload.
+        // To explain why a workload is not running, the checker usually needs only the last exit of
+        // its current container. It considers all containers that the workload ever had in two
+        // cases where the relevant one is gone:
+        //
+        // - The workload was rolled back on an engine that cannot restart an exited container.
+        // - The simulation swapped the engine's data root directory.
         let runs = self.engine.runs.iter();
         let is_owned = |id: &ContainerId| self.engine.owners.get(id) == Some(&status.uid);
         let owned = runs.filter(|(id, _)| match &status.container.id {
@@ -140,9 +142,10 @@ impl World {
             || self.injects_rejection
     }
 
-    /// Checks a workload that has one running container. By now a failed update must have been
-    /// retried and succeeded, because images no longer crash after the faults end. An update that
-    /// the engine rejected as invalid is not retried.
+    /// Checks that a workload with one running container has converged. Test images stop crashing
+    /// once fault injection ends, so the agent must have retried any failed update successfully.
+    /// The exception is an update that the engine rejected as invalid, which the agent does not
+    /// retry.
     fn check_running(&self, status: &WorkloadStatus, container: &FakeContainer) -> Option<String> {
         if status.state != State::RunningOk || status.container.id.as_ref() != Some(&container.id) {
             return Some(format!("{} is running but not published as running", container.name));

@@ -1,10 +1,10 @@
-//! Dependency invariants that are checked during the run: no workload starts before its
+//! Dependency invariants that are checked throughout a simulation: no workload starts before its
 //! dependencies are ready, and no workload is removed while its dependents need it.
 //!
-//! A start is allowed if, at some time since it was requested, all dependency conditions held at
-//! once, both in the published status and on the engine. That permission is not revoked, so
-//! restarts by policy and retries of a failed start do not wait again. A workload that was stopped
-//! for a dependency's update must wait for its conditions again, or for one minute.
+//! The agent may start a workload if all its dependency conditions were met at the same moment
+//! since the start was requested, both in the published status and on the engine. Later restarts by
+//! policy and retries of a failed start do not wait again. A workload that was stopped for a
+//! dependency's update must wait for its conditions again, or for one minute.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -37,10 +37,10 @@ pub struct OrderChecker {
     stopped_for_update: BTreeMap<Uid, u64>,
     /// Workloads whose removal was forced, so it does not wait for their dependents.
     forced: BTreeSet<Uid>,
-    /// Workloads whose forced removal may or may not have been stored, because the request failed
-    /// or the agent died.
+    /// Workloads for which a request to remove them without waiting for dependents may or may not
+    /// have been stored, because the request failed or the agent died.
     maybe_forced: BTreeSet<Uid>,
-    /// The containers that the current reconciler step starts. The `stops` field holds the running
+    /// The containers that the current reconciler step starts. The `stops` field lists the running
     /// containers that the step signals.
     starts: Vec<ContainerId>,
     stops: Vec<ContainerId>,
@@ -60,8 +60,8 @@ impl OrderChecker {
     pub fn on_rejection(&mut self, request: &Request) {
         if let Request::Action(WorkloadAction::RemoveNow, uid) = request {
             self.forced.remove(uid);
-            // The agent may have stored the workload's forced removal even though it rejected the
-            // request.
+            // The agent may have stored a request to remove the workload without waiting for its
+            // dependents, even though it responded with an error.
             self.maybe_forced.insert(uid.clone());
         }
     }
@@ -87,12 +87,14 @@ impl OrderChecker {
         !waits && self.admitted.get(&status.uid) == Some(&status.generation)
     }
 
-    /// Returns true if the agent has certainly accepted a forced removal of the workload.
+    /// Returns true if the agent has certainly accepted a request to remove the workload without
+    /// waiting for its dependents.
     pub fn is_surely_forced(&self, uid: &Uid) -> bool {
         self.forced.contains(uid)
     }
 
-    /// Returns true if the agent may have accepted a forced removal of the workload.
+    /// Returns true if the agent may have accepted a request to remove the workload without waiting
+    /// for its dependents.
     pub fn may_be_forced(&self, uid: &Uid) -> bool {
         self.forced.contains(uid) || self.maybe_forced.contains(uid)
     }
@@ -193,7 +195,8 @@ impl World {
         }
     }
 
-    /// Marks each waiting workload whose dependency conditions now hold as allowed to start.
+    /// Records that a waiting workload may start, for each one whose dependency conditions are now
+    /// met.
     fn admit_ready_workloads(&mut self) {
         let Some(agent) = &self.agent else { return };
         let order = &self.checkers.order;
@@ -222,8 +225,8 @@ impl World {
         dependencies.all(|(key, dependency)| self.condition_holds(key, dependency.condition, since))
     }
 
-    /// Returns true if the workload `key` meets `condition` in its published status, and really met
-    /// it on the engine at some time after `since`.
+    /// Returns true if the agent's published status shows that the workload `key` meets
+    /// `condition`, and the engine's real state confirmed that at some time after `since`.
     pub fn condition_holds(&self, key: &WorkloadKey, condition: Condition, since: u64) -> bool {
         let Some(status) = self.status_by_key(key) else { return false };
         let runs = self.engine.runs.iter();
@@ -254,8 +257,8 @@ impl World {
         status.map(|status| &**status)
     }
 
-    /// Returns true if the workload has to stay stopped for the update of a direct or indirect
-    /// dependency, and that update is pending and waits for nothing else.
+    /// Returns true if the workload has to stay stopped because a direct or indirect dependency has
+    /// a pending update that is ready to proceed.
     fn must_stop_for_update(&self, status: &WorkloadStatus) -> bool {
         // Track visited workloads, because the published dependencies may form a cycle in the
         // middle of a reconciler step.
@@ -321,8 +324,8 @@ impl World {
         let status = agent.statuses.get(container.owner()?)?;
         let key = &status.manifest.key;
         if status.container.id.as_ref() != Some(id) {
-            // A container that is not the workload's current one may be stopped at any time,
-            // because no dependent relies on it.
+            // The agent may stop a workload's other containers at any time, because dependents rely
+            // only on the container shown in the workload's status.
             return None;
         }
         let may_stop =
@@ -335,8 +338,9 @@ impl World {
             dependency
                 .is_some_and(|dependency| agent.draining || dependency.condition.requires_running())
         });
-        // An apply that was in flight when the agent began stopping all workloads for its shutdown
-        // may change the dependency order, so skip dependents with a pending update.
+        // Skip dependents with a pending update while the agent stops all workloads to shut down. A
+        // manifest applied just as the shutdown began may have changed the order in which they must
+        // stop.
         let is_new = |other: &WorkloadStatus| agent.draining && has_pending_update(other);
         let other = others.find(|other| self.keeps_running(other) && !is_new(other))?;
         Some(format!("{} was stopped before its dependent {}", container.name, other.manifest.key))

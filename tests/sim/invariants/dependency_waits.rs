@@ -1,5 +1,6 @@
-//! Decides whether a workload may still be waiting after the system has converged. It must wait for
-//! a condition that really is unmet, and not for a workload that in turn waits for it.
+//! Decides whether a workload may still be waiting after the system has converged. Waiting is valid
+//! only for a dependency condition that really is unmet, and two workloads must never wait for each
+//! other.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +24,8 @@ impl World {
     }
 
     /// Returns true if dependencies explain why a workload is not running again after a reboot, or
-    /// after the agent stopped all workloads to shut down. Either one of its dependencies has not
-    /// come back, or it was pending removal and its dependents have not.
+    /// after the agent stopped all workloads to shut down. Either a dependency has not restarted,
+    /// or the workload was being kept only for dependents that have not restarted.
     pub fn is_blocked_after_restart(&self, uid: &Uid) -> bool {
         let status = self.agent.as_ref().and_then(|agent| agent.statuses.get(uid));
         self.checkers.order.enabled
@@ -51,8 +52,8 @@ impl World {
             .filter(|status| status.manifest.spec.depends_on.contains_key(key))
     }
 
-    /// Returns true if the workload's removal has to wait: a running dependent needs it, the
-    /// removal is not forced, and no other workload has the same application and name.
+    /// Returns true if the workload's removal has to wait for a running dependent. A removal does
+    /// not wait if the user forced it, or if another workload has the same application and name.
     fn removal_is_blocked(&self, status: &WorkloadStatus) -> bool {
         let key = &status.manifest.key;
         let mut statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
@@ -65,9 +66,11 @@ impl World {
         !is_forced && !has_successor && self.dependents(key).any(is_running_dependent)
     }
 
-    /// Returns true if the update of a running workload has to wait: for its dependencies, for
-    /// dependents that cannot be stopped, or for the blocked update of a dependency that it is
-    /// replaced together with.
+    /// Returns true if the update of a running workload has to wait for one of these:
+    ///
+    /// - an unmet dependency condition
+    /// - a dependent that may not be stopped
+    /// - the blocked update of a dependency that must be updated together with this workload
     pub fn update_is_blocked(&self, status: &WorkloadStatus) -> bool {
         self.update_is_blocked_within(status, 9)
     }

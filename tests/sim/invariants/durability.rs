@@ -121,8 +121,8 @@ impl DurabilityChecker {
             {
                 return self.on_cascade_accepted(desired_state_after(&action)?, &uid, statuses);
             }
-            // If the workload targeted by a cascading stop or removal is already gone, the status
-            // no longer shows which dependents were included, so treat the result as unknown.
+            // The checker cannot tell which dependents a cascading stop or removal included if the
+            // targeted workload is already gone. Treat the request's result as unknown.
             (request @ Request::Cascade(..), Response::Accepted(_))
             | (request, Response::Rejected(Rejection::Store(_))) => {
                 self.on_unknown_result(&request)
@@ -132,8 +132,9 @@ impl DurabilityChecker {
         None
     }
 
-    /// Handles an accepted stop or removal that cascades to dependents: checks that running
-    /// dependents were included, and expects the new desired state for all that were.
+    /// Handles a stop or removal that the agent accepted for a workload and its dependents. Checks
+    /// that the agent included all running dependents, and updates the expected desired state of
+    /// each included workload.
     fn on_cascade_accepted(
         &mut self,
         desired: Desired,
@@ -169,9 +170,9 @@ impl DurabilityChecker {
                     );
                     return Some(("responses", text));
                 }
-                // Also follow the cascading request through dependents that are already being
-                // removed: such a removal waits for its own dependents, including those that the
-                // request affects.
+                // When a stop or removal cascades to dependents, also visit dependents that are
+                // already being removed. Their removal waits for their own dependents, which the
+                // request may affect.
                 if [desired, Desired::Deleted].contains(&other.desired) {
                     stack.push(other);
                 }
@@ -322,8 +323,8 @@ impl DurabilityChecker {
         }
     }
 
-    /// Returns the first change that the agent acknowledged to a client but that its workload
-    /// statuses contradict.
+    /// Returns the first workload change that the agent acknowledged to a client but does not show
+    /// in its workload statuses.
     pub fn find_violation(&self, statuses: &Statuses) -> CheckResult {
         self.by_uid.iter().find_map(|(uid, expectation)| {
             let text = expectation.find_violation(statuses.get(uid).map(|status| &**status))?;

@@ -53,8 +53,8 @@ pub struct Checkers {
     /// True if a network could not be removed for a legitimate reason, so leftover networks are not
     /// a violation.
     pub network_leak_allowed: bool,
-    /// Names of the containers that an agent found on the engine without a reliable stored record,
-    /// so it does not know how they behaved before.
+    /// Names of the containers that an agent found on the engine without a reliable stored record.
+    /// The agent cannot know how long they had been running.
     unknown_history: BTreeSet<String>,
     /// Names of the containers whose entries an operator dropped from the agent's journal of
     /// pending operations.

@@ -1,13 +1,14 @@
-//! Invariant: while an acknowledged pause of reconciliation (quiesce) is in effect, the agent sends
-//! only read-only calls to the engine. Operations that were already in flight may finish.
+//! Invariant: once the agent has acknowledged a request to pause reconciliation, it sends only
+//! read-only calls to the engine until the pause ends. Operations that were already in flight may
+//! finish.
 
 use std::collections::BTreeMap;
 
 use bargee::domain::ids::RequestId;
 use bargee::domain::protocol::{Effect, OperationKind, Request, Response};
 
-/// Tracks the pause of reconciliation (quiesce) that the agent has acknowledged to clients. Times
-/// are in simulated milliseconds.
+/// Tracks the pause of reconciliation that the agent has acknowledged to clients. Times are in
+/// simulated milliseconds.
 #[derive(Debug, Default)]
 pub struct QuiesceChecker {
     /// The time until which reconciliation is certainly paused.
@@ -15,8 +16,8 @@ pub struct QuiesceChecker {
     /// Requests to pause or resume reconciliation that have no response yet, each with the end time
     /// of the pause that it would set.
     pending: BTreeMap<RequestId, Option<u64>>,
-    /// True if a rejected request to pause reconciliation may still have stored a different end
-    /// time than the acknowledged one.
+    /// True if the agent responded with an error to a request to pause reconciliation, but may have
+    /// stored that request's end time anyway.
     unconfirmed: bool,
 }
 
@@ -35,8 +36,8 @@ impl QuiesceChecker {
         let Some(until) = self.pending.remove(&request_id) else { return };
         match response {
             Response::Done(_) => self.until = until,
-            // A request to resume reconciliation failed: the agent may resume anyway, and in any
-            // case is not paused for longer than before.
+            // A request to resume reconciliation failed, but the agent may resume anyway, so stop
+            // expecting it to be paused.
             _ if until.is_none() => self.until = None,
             _ => self.unconfirmed = true,
         }

@@ -11,7 +11,8 @@ use crate::world::World;
 /// restarts from before the reboot no longer count.
 const PAUSE_MS: u64 = 660_000;
 
-/// A workload's reported status and number of container runs before a simulated reboot.
+/// A workload's reported status before a simulated reboot, and how often its containers had been
+/// started.
 struct BeforeReboot {
     uid: Uid,
     runs: u32,
@@ -21,8 +22,8 @@ struct BeforeReboot {
 }
 
 impl World {
-    /// Reboots the device without other faults, and checks each workload's state, restart count and
-    /// number of runs.
+    /// Reboots the device without other faults, and checks each workload's state, its restart count
+    /// and how often its containers were started.
     pub fn check_reboot(&mut self) {
         self.trace_line(|| "=== rebooting the device".to_owned());
         let before = self.snapshot_before_reboot();
@@ -57,7 +58,7 @@ impl World {
         all.filter(is_steady).collect()
     }
 
-    /// Returns how often the workload has run, over all its containers including removed ones.
+    /// Returns how often the workload's containers have been started, including removed containers.
     fn total_runs(&self, uid: &Uid) -> u32 {
         let runs = self.engine.runs.iter();
         let owned = runs.filter(|(id, _)| self.engine.owners.get(id) == Some(uid));

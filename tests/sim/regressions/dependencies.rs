@@ -49,8 +49,8 @@ fn retried_update_still_waits_for_dependencies() {
     }
 }
 
-/// Regression: while stopping all workloads for its shutdown, the agent stopped a workload that was
-/// pending removal before the dependents for which it was being kept.
+/// Regression: a removed workload was being kept running for its dependents. While stopping all
+/// workloads to shut down, the agent stopped that workload before those dependents.
 #[test]
 fn drain_stops_dependents_before_a_dependency_pending_removal() {
     let other = TestWorkload { key: 4, depends_on: depends_on(3, Condition::Running), ..DEFAULTS };
@@ -92,8 +92,9 @@ fn waiting_revision_leaves_no_journal_entry() {
     );
 }
 
-/// Regression: a workload version crashed before it became stable and was replaced by the next one,
-/// which wrongly inherited its permission to start without waiting for dependencies.
+/// Regression: a workload version whose dependency conditions had been met crashed soon after
+/// starting, and was replaced. The agent started the next version without waiting for that
+/// version's dependencies.
 #[test]
 fn new_revision_does_not_inherit_permission_to_start() {
     let new =
@@ -108,8 +109,8 @@ fn new_revision_does_not_inherit_permission_to_start() {
     );
 }
 
-/// Regression: a workload was stopped for a dependency's update. A minute later it was started with
-/// a new manifest whose dependency conditions had never been met.
+/// Regression: the agent stopped a workload for a dependency's update. A minute later, the agent
+/// started the workload with a new manifest whose dependency conditions had never been met.
 #[test]
 fn wait_timeout_does_not_start_a_new_revision() {
     let workload = |version, condition| TestWorkload {

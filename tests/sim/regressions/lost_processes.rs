@@ -4,8 +4,8 @@
 use super::*;
 use crate::script::Side;
 
-/// Regression: a container whose process was gone, although the engine reported it as running, was
-/// inspected after every container list even when it was not to be restarted.
+/// Regression: the engine reported a container as running although its process was gone. The agent
+/// inspected that container after every container list, even when no restart was needed.
 #[test]
 fn does_not_keep_inspecting_a_lost_process() {
     for engine in [Docker, LiveRestore, Podman, Cri] {
@@ -30,8 +30,9 @@ fn checker_counts_lost_process_as_running_until_pid_check() {
     );
 }
 
-/// Regression: the name chosen for a container that was never created, and its journal entry, were
-/// kept forever after the workload was changed to never restart.
+/// Regression: the agent chose a container name and wrote a journal entry, but never created the
+/// container. After the workload was changed to never restart, the agent kept the name and the
+/// entry forever.
 #[test]
 fn resolves_reserved_name_when_workload_will_not_restart() {
     let plain = TestWorkload { key: 1, policy: Never, ..DEFAULTS };
@@ -52,8 +53,8 @@ fn resolves_reserved_name_when_workload_will_not_restart() {
     );
 }
 
-/// Regression: a container reappeared when the engine's data root directory was swapped back, after
-/// its workload had been removed. Removing that orphan left its network behind.
+/// Regression: a removed workload's container reappeared when the engine's original data root
+/// directory was restored. The agent removed the container but left its network behind.
 #[test]
 fn removes_network_with_its_last_orphan_container() {
     check_actions(
@@ -68,9 +69,9 @@ fn removes_network_with_its_last_orphan_container() {
     );
 }
 
-/// Regression: a container that was missing from the store, and had been recreated from the
-/// workload's previous manifest, was mistaken for the update's new container. When the update
-/// failed, no manifest was left to roll back to.
+/// Regression: the agent recreated a container from the workload's previous manifest but could not
+/// store that. It later mistook this container for the update's new one. When the update failed, no
+/// manifest was left to roll back to.
 #[test]
 fn recreated_old_revision_is_not_mistaken_for_the_update() {
     let unstartable =
@@ -173,9 +174,9 @@ fn removes_partially_created_container_of_stopped_workload() {
     );
 }
 
-/// Regression: a container created while the store was failing replaced a workload version that had
-/// never run. The agent rolled back to that version, the engine rejected it five times, and those
-/// rejections were counted against the retry of the update.
+/// Regression: while the store was failing, the agent updated a workload whose old version had
+/// never run, and then rolled back to that version. The engine rejected the old version five times,
+/// and the agent counted those rejections as failures of the update.
 #[test]
 fn does_not_roll_back_to_a_revision_that_never_ran() {
     let unstartable = TestWorkload { key: 1, image: Unstartable, fast_restart: true, ..DEFAULTS };

@@ -100,9 +100,9 @@ fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch
     }
 }
 
-/// Returns the manifests directory scan to send to the reconciler and remembers it in `last_sent`,
-/// or returns `None` if nothing changed. The scan has one UID from `new_uid` per workload, in case
-/// that workload is new.
+/// Converts a scan of the manifests directory to a message for the reconciler, or returns `None` if
+/// the scan equals `last_sent`. Updates `last_sent`. Generates a UID for every workload, which the
+/// reconciler uses if the workload is new.
 fn scan_to_send(
     result: ScanResult,
     last_sent: &mut Option<ScanResult>,
@@ -129,7 +129,7 @@ pub fn random_uid() -> io::Result<Uid> {
     random::fill(&mut bytes).map(|()| Uid::from_random(bytes))
 }
 
-/// Waits until the next scan of the manifests directory is due. Returns false if the watch was
+/// Waits until it is time to scan the manifests directory again. Returns false if the watch was
 /// stopped or failed.
 ///
 /// Change notifications are recorded and debounced, so a process that writes or mounts continuously

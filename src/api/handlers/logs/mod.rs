@@ -73,11 +73,13 @@ struct LogPosition {
     generation: u64,
     /// The last line read from this container's log.
     last: Option<LogCursor>,
-    /// The container run (one start and exit) whose log has been read to its end, if any.
+    /// The execution of the container (from start to exit) whose log has been read to the end, if
+    /// any.
     completed_run: Option<Run>,
 }
 
-/// Identifies one run of a container by its start time and restart count.
+/// Identifies one execution of a container, from start to exit, by the start time and the restart
+/// count.
 #[derive(Clone, Copy, PartialEq)]
 struct Run {
     started_at_ms: u64,
@@ -96,8 +98,8 @@ struct Follower<'a> {
     positions: Vec<LogPosition>,
     /// Sequence number of the last state transition that was processed.
     since: u64,
-    /// The generation of the workload's last failed update whose output the log stream has already
-    /// dealt with.
+    /// The workload generation of the last failed update whose container output has already been
+    /// sent to the client or skipped.
     failed_generation: Option<u64>,
 }
 
@@ -141,9 +143,9 @@ impl Follower<'_> {
                 continue;
             }
             let before = position.last;
-            // Do not follow the container's log while the output of a failed update has yet to be
-            // fetched: following could block forever, and that output would never be sent to the
-            // client.
+            // If the agent is still fetching the last output of a container that failed during an
+            // update, read the current log without following it. Following could block forever, and
+            // the client would never get the failed container's output.
             let read_result = self.read(!workload.rollout.output_pending)?;
             let Some(position) = self.positions.last_mut() else { continue };
             (empty_reads, failed_reads) =
@@ -223,8 +225,9 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// Reads the rest of the current container's log. Always rereads it, because an engine that
-    /// shuts down can end a log stream as if it were complete.
+    /// Sends the rest of the current container's log to the client. Reads the log again even if it
+    /// seemed complete, because an engine that shuts down can end a log stream early without an
+    /// error.
     fn finish(&mut self) -> io::Result<()> {
         let was_read =
             self.positions.last().is_some_and(|position| position.completed_run.is_some());
@@ -280,7 +283,8 @@ impl Follower<'_> {
             };
             let cursor = cursors.next(&entry);
             match already_sent {
-                // The log was rotated between locating the last sent line and reopening it.
+                // The engine rotated the container's log after the agent searched it for the last
+                // line sent to the client, so the position found is no longer valid.
                 Some(SentRange { first, .. })
                     if std::mem::take(&mut is_first) && cursor != first =>
                 {
@@ -289,9 +293,9 @@ impl Follower<'_> {
                 Some(SentRange { last, .. }) => {
                     already_sent = already_sent.filter(|_| cursor != Some(last))
                 }
-                // The engine warned that it may repeat log lines from this point, so reopen the
-                // log. If the warning recurs at the same position, the log really contains those
-                // lines.
+                // The engine warned that the following log lines may be duplicates, so reopen the
+                // log. If the warning recurs at the same position, the lines are really in the log
+                // and are sent to the client.
                 None if entry == LogItem::PossibleDuplicates && position.last != begin => {
                     return Ok(None);
                 }
@@ -304,8 +308,8 @@ impl Follower<'_> {
         Ok(Some(Ok(())))
     }
 
-    /// Opens a container's log for reading. If lines were sent before, first scans the log for the
-    /// last of them; if that line has been rotated away, everything in the log is new.
+    /// Opens a container's log for reading, and finds the last line that was already sent to the
+    /// client, if any. If log rotation has removed that line, all lines in the log count as unsent.
     fn open(&mut self, position: &mut LogPosition, follow: bool) -> EngineResult<OpenedLog> {
         let (backend, cancel) = (self.context.backend(), &self.context.connection.cancel);
         let request =
@@ -341,7 +345,8 @@ impl Follower<'_> {
     }
 }
 
-/// An open container log, with how it relates to the lines already sent to the client.
+/// An open container log, with the lines to skip because the client already has them, and whether
+/// any lines were lost.
 struct OpenedLog {
     entries: LogEntries,
     /// The lines at the start of the log that were already sent and must be skipped.
@@ -353,8 +358,8 @@ struct OpenedLog {
 /// A range of log lines that were already sent to the client.
 #[derive(Clone, Copy)]
 struct SentRange {
-    /// The container log's first line at the time the last sent line was located. A different first
-    /// line means that the log was rotated since.
+    /// The first line of the container's log when the agent searched it for the last line sent to
+    /// the client. If the log now starts with another line, the engine has rotated the log.
     first: Option<LogCursor>,
     last: LogCursor,
 }

@@ -114,8 +114,9 @@ impl Args {
         if let Some(signal) = caught_signal.get() {
             return Err(CliError::silent(Exit::from_signal(*signal)));
         }
-        // If no exit code arrived, a deploy may have turned the `bargee run` workload into a
-        // regular one, so the CLI must not remove it. Otherwise the agent removes it later.
+        // Without an exit code, `bargee run` must not remove its workload, because a deploy may
+        // have turned it into a regular workload. If no deploy did, the agent removes the workload
+        // later.
         let Some(code) = end.exit_code else { return Err(CliError::new(RUN_FAILED, end.error)) };
         if self.rm {
             cleanup.run(cx.io.clock);
@@ -147,8 +148,9 @@ impl Args {
                 Err(error) => reconnect.wait(error, cx.io)?,
             }
             if let Ok(signal) = signals.try_recv() {
-                // The workload may have been created even though the response was lost. Its UID
-                // starts with the random request ID, so clean it up by that prefix.
+                // The agent may have created the `bargee run` workload even though its response was
+                // lost. The workload's UID starts with the random request ID, so use that prefix to
+                // stop or remove the workload.
                 let uid_prefix = format!("{:08x}-{:04x}", id >> 96, (id >> 80) as u16);
                 self.cleanup(cx, &uid_prefix).run(cx.io.clock);
                 return Err(CliError::silent(Exit::from_signal(signal)));
@@ -263,9 +265,10 @@ struct Cleanup {
 }
 
 impl Cleanup {
-    /// Asks the agent to stop or remove the `bargee run` workload, on a best-effort basis. A busy
-    /// agent is retried until it would remove the workload itself, so that a script of consecutive
-    /// runs does not pile up exited workloads.
+    /// Asks the agent to stop or remove the `bargee run` workload, on a best-effort basis. While
+    /// the agent is busy, the CLI retries for as long as the agent retains finished `bargee run`
+    /// workloads. This keeps a script of many `bargee run` commands from piling up exited
+    /// workloads.
     fn run(&self, clock: &dyn Clock) {
         let stop_path = format!("{}/stop", self.path);
         let request =

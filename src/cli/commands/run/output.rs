@@ -1,8 +1,8 @@
 //! Copies the output of `bargee run` without duplicates.
 //!
-//! After every reconnect, the agent sends the container's log again from the beginning, so the
-//! bytes that were already printed are skipped. If the engine rotated the log in between, that
-//! offset is meaningless; printing too much is then better than losing output.
+//! After every reconnect, the agent sends the container's log again from the beginning, and the CLI
+//! skips the bytes that it already printed. If the engine rotated the log in between, the CLI skips
+//! nothing, because repeating output is better than losing it.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -20,8 +20,8 @@ pub(crate) struct OutputCopier {
     stderr: StreamCursor,
     /// Why the workload is not running yet.
     waiting_message: String,
-    /// When the current reason why the workload is not running first arrived. `None` once that
-    /// reason has been printed.
+    /// When the agent first reported the current reason why the workload is not running. `None`
+    /// once the CLI has printed that reason.
     waiting_since_ms: Option<u64>,
 }
 
@@ -97,8 +97,10 @@ impl OutputCopier {
     }
 
     /// Returns the output stream's final message `end`, or `None` if the container's log has to be
-    /// read again. A log that is shorter than what was already printed has been rotated even though
-    /// its first bytes matched, so new output was skipped.
+    /// read again.
+    ///
+    /// If the log is shorter than the output already printed, the engine has rotated the log. The
+    /// CLI then skipped new output by mistake and must reread it.
     fn finish(&mut self, end: OutputEvent, io: &mut Io) -> Option<OutputEvent> {
         let mut rotated = false;
         for cursor in [&mut self.stdout, &mut self.stderr] {

@@ -185,7 +185,8 @@ fn workload_limit_counts_the_removals_of_the_same_apply() {
     assert!(apply_from(0, false));
     assert!(!apply_from(1, false), "a full node should reject one more workload");
     assert!(apply_from(1, true), "a full node should swap one workload for another");
-    // The engine is unreachable, so the pruned workload still exists.
+    // The previous apply pruned a workload, but that workload still exists because the engine is
+    // unreachable and cannot remove its container.
     assert!(apply_from(1, true), "an apply that adds nothing should always be accepted");
     assert!(!apply_from(2, true), "unfinished removals should not pile up without bound");
 }

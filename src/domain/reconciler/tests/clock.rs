@@ -73,7 +73,8 @@ fn clock_jump_does_not_affect_grace_stability_or_idling() {
         world.exit("web", 1);
         world.advance(10_000);
         assert_eq!(world.state("web"), State::RunningOk);
-        // SIGKILL follows 10 s after the stop signal, regardless of the wall clock.
+        // The agent sends SIGKILL 10 s after a container's stop signal, regardless of the wall
+        // clock.
         world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
         world.request_action("slow", WorkloadAction::Stop);
         jump_clock(&mut world, jump_ms);
@@ -119,8 +120,8 @@ fn runs_are_identified_correctly_across_clock_jumps() {
             (State::RunningOk, 0)
         );
         world.advance(120_000);
-        // After a backward clock jump, the restarted container has an earlier start time than its
-        // previous run.
+        // After a backward clock jump, a restarted container reports a start time that is earlier
+        // than its previous start time.
         world.exit("web", 1);
         assert_eq!(
             (world.state("web"), world.status_of("web").failures.restart_count),

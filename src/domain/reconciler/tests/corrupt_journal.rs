@@ -72,7 +72,8 @@ fn unreadable_entry_is_kept_and_counted_without_blocking_replay() {
     assert_journal_empty(&world);
 }
 
-/// The agent takes over a journal entry regardless of which process wrote it.
+/// An agent takes ownership of every unfinished journal entry, regardless of which process wrote
+/// the entry.
 #[test]
 fn claims_entry_written_by_another_process() {
     let (mut world, uid) = running_world();
@@ -156,8 +157,8 @@ fn replay_never_removes_current_container() {
     assert_journal_empty(&world);
 }
 
-/// Journal replay must not remove a workload's current container when an entry names it but carries
-/// the UID of a different workload.
+/// Journal replay must not remove a workload's current container if a journal entry has that
+/// container's name but the UID of a different workload.
 #[test]
 fn entry_with_wrong_uid_does_not_remove_container() {
     let (mut world, _) = running_world();

@@ -249,9 +249,9 @@ fn user_action_or_new_generation_clears_crash_loop() {
     }
 }
 
-/// However a workload's crash-loop state is cleared, the restart delays and the count toward the
-/// next crash loop start over. Restart times are checked to the second, until the loop is detected
-/// again.
+/// Whenever a workload leaves the crash-loop state, for any reason, the agent resets its restart
+/// delay and the restart count used to detect crash loops. The test checks the time of every
+/// restart until the next crash loop is detected.
 #[test]
 fn restart_schedule_starts_over_after_crash_loop_is_cleared() {
     for loop_policy in [CrashLoopPolicy::Retry, CrashLoopPolicy::GiveUp] {
@@ -292,8 +292,8 @@ fn restart_schedule_starts_over_after_crash_loop_is_cleared() {
             assert!(world.stored_record("web").runs.crash_looping, "{name} {loop_policy:?}");
             assert_eq!(crash_loop_logs(&world).len(), 3, "{name} {loop_policy:?}");
         }
-        // Ten minutes of running also reset the count toward the crash-loop limit. The immediate
-        // restart after that long run is the first of the new count.
+        // Ten minutes of container uptime also reset the restart count used to detect crash loops.
+        // The restart after the next crash is immediate and counts as the first.
         let mut world = restarted_ten_times(loop_policy);
         world.advance(10 * MINUTE);
         let begin = world.now;

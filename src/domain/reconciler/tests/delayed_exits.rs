@@ -1,5 +1,5 @@
-//! Tests exits that the agent observes late. A run's duration must be computed from the exit time,
-//! not from the time of the inspect call.
+//! Tests container exits that the agent observes late. The agent must compute the container's
+//! uptime from the exit time, not from the time of the inspect call.
 
 use super::*;
 use crate::domain::runtime::Health;
@@ -103,8 +103,8 @@ fn exit_while_agent_is_down_uses_actual_run_duration() {
     }
 }
 
-/// Ten minutes of running clear the crash-loop state, even if the agent was down for most of them
-/// and for the exit.
+/// A workload no longer counts as crash-looping once its container has run for ten minutes. This
+/// applies even if the agent was down for most of that time and missed the container's exit.
 #[test]
 fn long_run_while_agent_is_down_clears_crash_loop_state() {
     let retry = workload("web", |spec| spec.restart.crash_loop_policy = CrashLoopPolicy::Retry);
@@ -142,9 +142,10 @@ fn clock_jump_during_run_does_not_affect_backoff() {
     }
 }
 
-/// The wall clock jumps between a container's exit and the event that reports it. After a forward
-/// jump, a stable run looks short and costs one restart delay. After a backward jump, the run
-/// counts as lasting until the exit was observed.
+/// Tests a wall clock jump between a container's exit and the event that reports the exit. After a
+/// forward jump, the agent underestimates the container's uptime, which causes at most one extra
+/// restart delay. After a backward jump, the agent counts the uptime until the moment it saw the
+/// exit.
 #[test]
 fn clock_jump_before_exit_is_observed_costs_at_most_one_delay() {
     for (ran_ms, jump_ms, delay) in [

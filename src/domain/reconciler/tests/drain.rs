@@ -289,8 +289,8 @@ fn interrupted_drain_recovers_without_counting_restarts() {
     }
 }
 
-/// The previous agent process persisted a stop, and may have sent the signal, before it crashed. A
-/// container exit soon afterward is attributed to that stop, but a much later exit is not.
+/// An agent persists a container stop and then crashes, possibly after sending the signal. The next
+/// agent attributes a container exit 1 s later to that stop, but not an exit two minutes later.
 #[test]
 fn much_later_exit_is_not_attributed_to_crashed_agents_stop() {
     for (wait, state) in [(1_000, State::RunningOk), (120_000, State::SucceededOk)] {

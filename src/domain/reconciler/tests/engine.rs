@@ -378,8 +378,9 @@ fn conflicting_name_without_container_is_abandoned() {
     assert_eq!(world.state("web"), State::RunningOk);
 }
 
-/// The agent was killed during a create call that the engine is still processing, so the container
-/// name is taken before the container appears. The container must be adopted once it does.
+/// The agent was killed while the engine was still creating a container, so the name is in use but
+/// the container is not visible yet. Once the container appears, the restarted agent must use it
+/// for the workload.
 #[test]
 fn late_create_after_name_conflict_is_adopted() {
     let mut world = World::new();
@@ -432,8 +433,9 @@ fn exit_while_only_stream_is_down_is_a_normal_exit() {
     assert_eq!(world.status_of("failed").failures.restart_count, 1);
 }
 
-/// A container list requested before the event stream was lost must not count as the first list
-/// after reconnecting, which detects interrupted containers.
+/// The agent uses the first container list after reconnecting to find containers that an engine
+/// restart stopped. A late response to a list call sent before the disconnect must not be used for
+/// this.
 #[test]
 fn stale_list_result_does_not_hide_engine_restart() {
     let mut world = World::new();
@@ -500,8 +502,8 @@ fn stream_opened_after_start_is_not_expected_to_report_it() {
     assert_eq!(world.call_count("reopen"), 0);
 }
 
-/// The engine cannot remove one old container, and a running duplicate is queued for removal behind
-/// it.
+/// One old container that the engine cannot remove must not block the removal of a running
+/// duplicate container that is queued after it.
 #[test]
 fn b05_unremovable_container_does_not_block_other_removals() {
     let mut world = World::new();

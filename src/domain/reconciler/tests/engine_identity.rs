@@ -433,7 +433,8 @@ fn pruned_containers_of_finished_jobs_do_not_imply_replacement() {
     assert_eq!(replaced_condition(&world), None);
     assert_eq!(["import", "export"].map(|name| world.state(name)), [State::SucceededOk; 2]);
     world.advance(61_000);
-    // A new revision of a job whose container was pruned starts immediately.
+    // If a job's container was pruned and the user applies a changed manifest, the job starts
+    // immediately.
     world.apply(&[&workload("import", |spec| {
         spec.restart.policy = RestartPolicy::Never;
         spec.image = "other:2".to_owned();
@@ -457,9 +458,9 @@ fn single_missing_container_implies_replacement_without_engine_id() {
     assert_eq!(world.running_count(), 0);
 }
 
-/// After an engine replacement, a workload whose container is on the old engine may wait forever.
-/// Such a workload must not block a drain (stopping all workloads in order), even if it is first in
-/// line.
+/// After the container engine is replaced, a workload may wait forever for the original engine to
+/// return. When the agent stops all workloads at shutdown, it must skip such a workload, even if it
+/// is first in the stop order.
 #[test]
 fn drain_skips_workloads_on_lost_engine() {
     let mut world = populated_world();
@@ -475,9 +476,9 @@ fn drain_skips_workloads_on_lost_engine() {
     assert_eq!(world.status_of("new").failures.restart_count, 0);
 }
 
-/// After an engine replacement, the agent must persist that workloads are waiting for the old
-/// engine before it creates any container. Otherwise, after a power cut, those new containers would
-/// make the new engine look like the original.
+/// When the container engine is replaced, the agent must record in the store which workloads wait
+/// for the old engine, and only then create containers on the new one. Otherwise, after a power
+/// cut, the agent would find those containers and mistake the new engine for the original.
 #[test]
 fn engine_loss_is_persisted_before_creating_on_new_engine() {
     let mut world = populated_world();

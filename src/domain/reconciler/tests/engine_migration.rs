@@ -181,8 +181,8 @@ fn returning_to_old_engine_clears_its_pending_cleanup() {
         let planned_step = all.select_engines(configured, known, has_workloads);
         (planned_step, all.old_engines.into_keys().map(EngineKind::as_str).collect::<Vec<_>>())
     };
-    // Without workloads, the agent switches to the configured engine immediately. That engine must
-    // not be cleaned up, because it will soon run new workloads.
+    // Without workloads, the agent switches to the configured engine immediately. The agent must
+    // not treat that engine as an old one to clean up, because new workloads will run on it.
     assert_eq!(
         plan_and_leftovers(docker, podman, false),
         ((docker, None), vec!["podman", "containerd"])

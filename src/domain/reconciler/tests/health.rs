@@ -143,16 +143,16 @@ fn backoff_resets_after_30s_healthy() {
     );
     world.set_health("web", Healthy);
     world.advance(20_000);
-    // The restart backoff resets only after 30 s of continuous health, so a brief return to
-    // `starting` restarts the 30 s.
+    // The restart backoff resets only after the container has been healthy for 30 s without
+    // interruption. A brief return to the `starting` health status resets that timer.
     world.set_health("web", Starting);
     world.set_health("web", Healthy);
     world.advance(29_999);
     assert_eq!(world.reconciler.cx.workloads.iter().next().unwrap().record().backoff.exponent, 3);
     world.advance(1);
     assert_eq!(world.reconciler.cx.workloads.iter().next().unwrap().record().backoff.exponent, 0);
-    // A crash after 30 s of health is restarted immediately. A crash before the container becomes
-    // healthy again backs off.
+    // If a container crashes after being healthy for 30 s, the agent restarts it immediately. If it
+    // crashes again before becoming healthy, the agent delays the restart.
     world.exit("web", 1);
     assert_running(&world, Starting);
     world.advance(MINUTE);
@@ -227,8 +227,8 @@ fn unhealthy_restarts_count_toward_crash_loop() {
         world.status_of("web"),
         StatusReason::CrashLoop { ref exit, restart: Some(11) } if exit.unhealthy
     );
-    // With the give-up policy, a crash-looping workload is not stopped for being unhealthy, because
-    // it would never be started again.
+    // With `CrashLoopPolicy::GiveUp`, the agent does not stop a crash-looping workload for being
+    // unhealthy, because the workload would never be started again.
     let mut world = started_world(OnUnhealthy::Restart, |spec| {
         spec.restart = fast_restart(CrashLoopPolicy::GiveUp)
     });
@@ -509,8 +509,8 @@ fn new_agent_adopts_healthy_container_without_inspect() {
     let mut world = healthy_world().restart_agent(BOOT);
     assert_running(&world, Healthy);
     assert_eq!(world.engine.calls, ["list"]);
-    // The time that the container was healthy carries over to the new agent, so a crash is
-    // restarted without backoff.
+    // A restarted agent remembers how long the container has been healthy, so it restarts the
+    // container without backoff after a crash.
     world.exit("web", 1);
     assert_running(&world, Starting);
     assert_eq!(restart_count(&world), 1);

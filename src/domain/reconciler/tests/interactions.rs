@@ -1,5 +1,5 @@
-//! Tests interactions between rollout verification, health checks, quiesce, drain, rebuilds and
-//! stops.
+//! Tests how these features interact: rollback of failed updates, health checks, pausing
+//! reconciliation (quiesce), stopping all workloads at shutdown (drain), rebuilds and stops.
 
 use super::*;
 use crate::domain::runtime::Health;
@@ -81,7 +81,8 @@ fn rolls_back_before_running_overdue_update_retry() {
     assert_eq!(mutating_calls(&world), expected_calls);
 }
 
-/// If the old revision keeps failing to start after a rollback, the failed update is still retried.
+/// The agent retries a failed update even if the old container keeps failing to start after the
+/// rollback.
 #[test]
 fn update_is_retried_when_old_revision_cannot_start() {
     let mut world = World::new();
@@ -304,8 +305,9 @@ fn exit_after_unpersistable_repeated_stop_is_not_a_crash() {
     );
 }
 
-/// Health check failures are not recorded while a workload's stop is pending. If the stop is
-/// canceled, the health check failure must still be reported as the cause of the failed update.
+/// The agent does not record health check failures while it is about to stop the workload. If that
+/// stop is canceled, the agent must still report the failed health check as the reason why the
+/// update failed.
 #[test]
 fn reports_health_failure_that_began_while_stop_was_pending() {
     let mut world = World::new();
@@ -323,8 +325,8 @@ fn reports_health_failure_that_began_while_stop_was_pending() {
     assert_eq!(world.status_of("web").failures.last_error, cause);
 }
 
-/// Once the old revision is stable again after a crash, `error_message` shows the cause of the
-/// failed update instead of that crash.
+/// After a rollback, the old container crashes, restarts and becomes stable again. The status field
+/// `error_message` then shows why the update failed, not why the old container crashed.
 #[test]
 fn error_message_returns_to_update_failure_after_crash_recovery() {
     let mut world = World::new();

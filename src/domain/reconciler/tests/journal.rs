@@ -43,8 +43,8 @@ pub(super) fn assert_journal_empty(world: &World) {
     assert_eq!((world.status.recovering, world.status.journal), (None, JournalCounts::default()));
 }
 
-/// A new agent claims each leftover journal entry by writing its own process token to it. If that
-/// write fails, the claim must be repeated when the entry is resolved.
+/// A restarted agent takes ownership of each unfinished journal entry by writing its process token
+/// to the entry. If that write fails, the agent must repeat it when completing the entry.
 #[test]
 fn failed_claim_is_repeated_when_entry_is_resolved() {
     let mut world = World::new();
@@ -64,8 +64,8 @@ fn failed_claim_is_repeated_when_entry_is_resolved() {
     assert_journal_empty(&world);
 }
 
-/// If the agent fails to take ownership of a previous agent's journal entry, it tries again when it
-/// resolves the entry, even if the entry's workload no longer exists.
+/// If the agent fails to take ownership of a previous agent's journal entry, the agent tries again
+/// when completing the entry, even if the entry's workload no longer exists.
 #[test]
 fn failed_claim_of_orphan_entry_is_repeated_when_resolved() {
     let mut world = World::new();
@@ -172,8 +172,8 @@ fn container_name_is_never_reused() {
     assert_journal_empty(&world);
 }
 
-/// The result of inspecting a container that awaits removal must not be mistaken for proof that its
-/// replacement, which so far has only a reserved name, exists.
+/// The agent has chosen a name for a replacement container but has not created it yet. A successful
+/// inspect of the old container must not make the agent believe that the replacement exists.
 #[test]
 fn reserved_name_is_not_mistaken_for_existing_container() {
     let mut world = World::new();

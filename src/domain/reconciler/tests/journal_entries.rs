@@ -77,8 +77,9 @@ fn duplicate_entries_for_one_container_are_all_resolved() {
     }
 }
 
-/// A request to replay the journal retries only failed entries. An entry that is waiting in case
-/// the engine still completes an interrupted container create keeps waiting.
+/// A request to replay the journal retries only the entries that failed. The request does not
+/// affect an entry that is waiting to see whether an interrupted create call still produces a
+/// container.
 #[test]
 fn replay_request_does_not_shorten_wait_for_late_create() {
     let mut world = World::new();
@@ -194,8 +195,8 @@ fn record_is_written_later_when_start_proceeds_without_commit() {
     world.apply(&[&workload("web", |_| {})]);
     world.advance(40_000);
     world.faults.store_hangs = true;
-    // The container start is sent without waiting for the hanging store commit. The start then
-    // fails, so nothing changes the workload's record again.
+    // The agent sends the container start without waiting for the hanging store commit. The start
+    // fails, so no later change causes the workload's record to be written again.
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::ContainerNotFound]);
     world.exit("web", 7);
     world.fail_next(FaultPoint::Inspect, &[EngineErrorKind::Timeout; 9]);
@@ -281,8 +282,8 @@ fn dropping_entry_during_claim_is_not_a_store_failure() {
     assert!(world.status.conditions.iter().next().is_none(), "{:?}", world.status.conditions);
 }
 
-/// Regression test: resolving a journal entry that was still owned by a previous agent process made
-/// the store reject the whole commit, including the workload's record.
+/// Regression test: the agent tried to complete a journal entry that a previous agent process still
+/// owned. The store then rejected the whole commit, including the workload's record.
 #[test]
 fn entry_is_claimed_again_before_resolve_after_failed_claim() {
     for has_row in [true, false] {
@@ -307,8 +308,8 @@ fn entry_is_claimed_again_before_resolve_after_failed_claim() {
     }
 }
 
-/// A container removal that waits for a failed store must detect its recovery, even if the failed
-/// commit belonged to another workload and no other write is pending.
+/// A container removal is blocked because store writes are failing. The agent must notice when the
+/// store recovers, even if the failed write was for another workload and no other write is pending.
 #[test]
 fn waiting_removal_detects_store_recovery() {
     let mut world = World::new();

@@ -114,7 +114,7 @@ fn probe_result_is_handled_like_engine_health_result() {
         (1, "unhealthy: exitCode=1")
     );
     assert_eq!(status.health, Some(Starting));
-    // A probe result for the previous run of the container is ignored.
+    // The agent ignores a health probe result that dates from before the container was restarted.
     report_health_for(&mut world, &before, Unhealthy);
     assert_eq!(
         (world.status_of("web").failures.restart_count, world.status_of("web").health),
@@ -141,8 +141,8 @@ fn new_agent_adopts_healthy_container_and_keeps_probing() {
     assert_eq!(world.status_of("web").failures.restart_count, 1);
 }
 
-/// During an update, the new container's stored health dates from before the agent's downtime, so
-/// the restarted agent waits for a probe result of its own before it accepts the update.
+/// The agent restarts during an update, so the stored health of the new container may be outdated.
+/// The agent waits for a fresh health probe result before accepting the update.
 #[test]
 fn update_is_verified_only_by_current_agents_probe() {
     for (health, image) in [(Healthy, "image:2"), (Unhealthy, "image:1")] {

@@ -1,5 +1,6 @@
-//! Tests quiesce, which pauses reconciliation. Requests are persisted and containers are observed,
-//! but nothing changes on the engine until the quiesce expires, is resumed or ends with a reboot.
+//! Tests pausing reconciliation (quiesce). During the pause, the agent persists requests and
+//! observes containers, but changes nothing on the engine. The pause ends when it expires, the user
+//! resumes reconciliation or the device reboots.
 
 use super::directory::valid_file;
 use super::*;

@@ -554,8 +554,8 @@ fn assert_no_leftover_containers(world: &World, seed: u64) {
         let name = &container.name;
         let row = world.store.durable.rows.get(&container.labels().uid);
         let row = row.unwrap_or_else(|| panic!("seed {seed}: container {name} has no workload"));
-        // A workload that was stopped during rollout verification keeps its rollback container,
-        // because verification continues at the next start.
+        // A workload that was stopped before its updated container became stable keeps the old
+        // container for rollback. The agent checks the update again when the workload next starts.
         let previous = row.previous.iter().filter(|_| row.desired == Desired::Stopped);
         let mut tracked = row.current.iter().chain(previous.map(|previous| &previous.container));
         let is_tracked = tracked.any(|instance| instance.name.as_str() == name);

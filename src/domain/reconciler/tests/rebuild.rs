@@ -143,8 +143,8 @@ fn rebuild_retries_permanently_failed_workload() {
     assert_rebuild_complete(world);
 }
 
-/// While a rebuild pulls its image, a stopped workload or finished job must not start. The workload
-/// would start from the old image, and the job would run twice.
+/// While a rebuild pulls the image of a stopped workload or finished job, the agent must not start
+/// the old container. Otherwise the workload would run the old image, or the job would run twice.
 #[test]
 fn inactive_workload_is_not_started_during_rebuild_pull() {
     for stopped in [true, false] {
@@ -227,8 +227,8 @@ fn rebuild_uses_local_image_when_pull_fails() {
     assert_rebuild_complete(world);
 }
 
-/// A failed pull fails the rebuild if the policy is `pull: always` or the image is not on the
-/// device. A failed create or start always does.
+/// A rebuild fails if the new container cannot be created or started. A failed image pull is fatal
+/// only if the policy is `pull: always` or the image is not on the device.
 #[test]
 fn failed_rebuild_keeps_old_container_running_and_reports_error() {
     for (call, has_image) in [

@@ -168,8 +168,8 @@ fn backs_off_when_engine_rejects_all_limits() {
     world.advance(86_400_000);
     assert!(world.call_count("limit") < 80, "{}", world.call_count("limit"));
 
-    // The agent also backs off after a rejected resource limit change that the user did not request
-    // for this workload, but that is needed to give another workload exclusive CPUs.
+    // To give one workload exclusive CPUs, the agent changes another workload's resource limits. If
+    // the engine rejects that change, the agent also retries with backoff.
     let mut world = World::new();
     world.apply(&[&with_memory_limit(64)]);
     world.fail_next(FaultPoint::Resize, &[EngineErrorKind::InvalidSpec; 100]);

@@ -265,8 +265,9 @@ fn missing_network_is_reported_and_retried_with_backoff() {
     assert_eq!((world.state("web"), world.container_count()), (State::RunningOk, 1));
 }
 
-/// The store has no record of the job's run, so the agent first treats it as interrupted and
-/// attempts one more start. The job must still end up as failed, not as waiting for a retry.
+/// The store has no record that the job's container started, so the agent assumes that the job was
+/// interrupted and tries to start it once more. The job must still end up as failed, not as waiting
+/// for a retry.
 #[test]
 fn failed_job_with_unrecorded_run_is_not_shown_as_retrying() {
     let mut world = World::new();

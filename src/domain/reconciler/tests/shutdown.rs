@@ -106,7 +106,7 @@ fn exit_more_than_5s_before_shutdown_is_a_normal_exit() {
 #[test]
 fn only_exits_in_last_5s_before_shutdown_are_reclassified() {
     let mut world = running_world(RestartPolicy::Always);
-    // The container's first exit follows a long run, so it is restarted immediately. Only its
+    // The container first exits after a long uptime, so the agent restarts it immediately. Only the
     // second exit falls within 5 s of the agent's shutdown.
     world.exit("web", 1);
     world.advance(4_000);
@@ -155,8 +155,8 @@ fn update_interrupted_by_shutdown_is_not_failed() {
     assert_eq!(world.status_of("web").rollout.failed_update, None);
 }
 
-/// A retry of a failed update that is interrupted by a shutdown does not count as a failed attempt,
-/// even if the old container was already restarted.
+/// If a shutdown interrupts the retry of a failed update, the agent does not count the retry as
+/// another failure, even if the old container was already restarted.
 #[test]
 fn update_retry_interrupted_by_shutdown_is_not_counted() {
     let mut world = World::new();

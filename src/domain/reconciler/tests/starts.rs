@@ -246,8 +246,8 @@ fn update_keeps_old_container_running_until_start_slot_is_free() {
         StatusReason::Updating(Replacement::Update(2), UpdateStep::StartQueued)
     );
     assert_eq!((world.call_count("create image:2"), world.call_count("SIGTERM")), (1, 0));
-    // The fifth of the other workloads was queued first, so it starts before the update's new
-    // container.
+    // The update's new container must wait, because another workload was queued earlier behind the
+    // limit on concurrent starts.
     release_oldest(&mut world);
     assert_eq!(world.call_count("SIGTERM"), 0);
     release_oldest(&mut world);

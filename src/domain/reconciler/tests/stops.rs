@@ -84,8 +84,8 @@ fn sigkill_is_repeated_every_10s_and_reported() {
         (world.state("web"), &world.status_of("web").reason),
         (State::StoppedOk, &StatusReason::Stopped)
     );
-    // The next run of the container starts with fresh stop state, so its status does not mention
-    // the earlier SIGKILL.
+    // Starting the container again clears the state of the earlier stop, so the workload's status
+    // no longer mentions that stop's SIGKILL.
     world.engine.faults.clear();
     world.request_action("web", WorkloadAction::Start);
     world.fail_next(FaultPoint::IgnoreSignal, &FAULTS);

@@ -137,8 +137,9 @@ fn old_container_is_supervised_while_update_is_pulling() {
     world.exit("web", 1);
     assert_eq!(world.status_of("web").failures.last_error, "exitCode=1 oomKilled=false");
     assert_eq!((world.running_count(), world.status_of("web").failures.restart_count), (1, 1));
-    // While the update's image is being pulled, a second crash and a failed start of the old
-    // container back off as usual and do not fail the update.
+    // While an update's image is being pulled, the old container crashes a second time and then
+    // fails to start. The agent retries with the usual backoff and does not count either as a
+    // failure of the update.
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::Transient]);
     world.exit("web", 1);
     world.advance(10_000);
@@ -146,8 +147,8 @@ fn old_container_is_supervised_while_update_is_pulling() {
     world.advance(20_000);
     assert_eq!((world.running_count(), world.status_of("web").failures.restart_count), (1, 2));
     assert_eq!(world.call_count("start"), 4);
-    // The old container vanishes. No rollback target remains, and the workload waits for the pull
-    // that is already running.
+    // The old container vanishes during an update, so there is nothing to roll back to. The
+    // workload waits for the image pull that is already in progress.
     world.engine.model.containers.clear();
     let uid = world.status_of("web").uid.clone();
     let action = ContainerAction::Removed;
@@ -173,8 +174,8 @@ fn signal_is_sent_while_update_is_pulling() {
     assert_eq!(world.task_state(task), TaskState::Done);
 }
 
-/// The agent completes a stop that it has begun, but only for the run of the container that
-/// received the signal.
+/// The agent completes a container stop that it has begun, unless the container has exited and been
+/// restarted since receiving the stop signal.
 #[test]
 fn earlier_stop_does_not_affect_externally_restarted_container() {
     let mut world = World::new();

@@ -203,8 +203,8 @@ fn old_container_restarts_without_mounts_of_new_revision() {
     world.exit("web", 1);
     world.advance(10_000);
     assert_eq!(world.state("web"), State::RunningOk);
-    // A container whose own manifest has the bind mount is not restarted until the missing host
-    // path appears.
+    // If a container was created with a bind mount whose host path is now missing, the agent does
+    // not restart the container until the path appears.
     world.engine.host.missing_paths.clear();
     world.request_action("web", WorkloadAction::Remove);
     world.apply(&[&mounted]);

@@ -1,9 +1,10 @@
 //! Decides what a scan of the manifests directory means for the desired state: which workloads and
-//! registries to apply, remove or keep. Watching, reading and parsing the files happens outside the
-//! pure core.
+//! registries to apply, remove or keep. This module does no I/O; other modules watch, read and
+//! parse the files.
 //!
-//! An invalid file keeps the workloads it defined before. If the whole directory looks wrong, for
-//! example because it is missing or on another file system, nothing changes.
+//! If a file is invalid, the workloads that it defined before remain unchanged. If the whole
+//! directory looks wrong, for example because it is missing or on another file system, nothing
+//! changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -32,7 +33,8 @@ pub enum SuspendReason {
         /// The mount source, such as `/dev/sda1 (ext4)`, that the manifests directory is on now.
         now: Arc<str>,
     },
-    /// The manifests directory is empty, and the agent did not see its files being removed.
+    /// The manifests directory is empty although workloads or registries came from it, and the
+    /// agent did not see the files being removed.
     Emptied,
 }
 
@@ -77,14 +79,16 @@ pub struct SyncPlan {
     pub changes: Vec<DirectoryChange>,
     /// The complete set of registries after syncing with the manifests directory.
     pub registries: Registries,
-    /// The errors of each rejected manifest file. A rejected file keeps the workloads it defined
-    /// before.
+    /// The errors of each rejected manifest file. The workloads that a rejected file defined before
+    /// remain unchanged.
     pub rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
 }
 
-/// Returns the reason if the scan of the manifests directory should not be trusted. `had_files` is
-/// true if files were seen there since sync was last suspended, in which case an empty directory is
-/// intentional.
+/// Returns the reason to suspend syncing from the manifests directory, such as the directory being
+/// missing, or `None` if there is no reason.
+///
+/// `had_files` is true if the agent has seen files in the directory since syncing was last
+/// suspended. The agent then assumes that the user emptied the directory on purpose.
 pub fn suspend_reason<'a>(
     result: &ScanResult,
     mut origins: impl Iterator<Item = &'a Origin>,
@@ -169,9 +173,9 @@ pub fn reject_cycle_files(
     invalid.collect()
 }
 
-/// Filters `new_uids`, which were generated for the workloads in the directory listing `all`, down
-/// to the manifest files that are still valid in `remaining`. Each workload thus keeps its UID when
-/// a scan is evaluated again with some files rejected.
+/// Returns the UIDs in `new_uids` whose manifest files are still valid in the directory listing
+/// `remaining`. The UIDs were generated for the full listing `all`. Filtering them lets each
+/// workload keep its UID when the agent evaluates a scan again after rejecting some files.
 pub fn uids_for_remaining(
     all: &DirectoryListing,
     remaining: &DirectoryListing,
@@ -230,15 +234,15 @@ struct SyncPlanner<'a> {
     /// define it, including files that are rejected for a conflict.
     claims: BTreeMap<UniqueName<'a>, Vec<&'a Arc<str>>>,
     rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
-    /// Manifest files that cannot be applied until another file, which is still being written, has
-    /// settled.
+    /// Manifest files that the agent cannot apply yet, because they may conflict with another file
+    /// that is still being written.
     waiting: BTreeSet<&'a Arc<str>>,
 }
 
 /// Why a parsable manifest file is not applied.
 enum FileRejection {
-    /// The manifest file defines a workload or registry that belongs to another file, which is
-    /// still being written and may be about to drop it.
+    /// The manifest file defines a workload or registry that belongs to a second file. The second
+    /// file is still being written and may no longer define it afterward, so the agent waits.
     Wait,
     /// The manifest file conflicts with another definition of a workload or registry, as the
     /// message explains.
@@ -277,9 +281,10 @@ impl<'a> SyncPlanner<'a> {
         !self.rejected.contains_key(file) && !self.waiting.contains(file)
     }
 
-    /// Checks every manifest file that is still accepted for name conflicts, and returns true if
-    /// any was newly rejected or deferred. The caller repeats this, because a rejected file keeps
-    /// its previous workloads and registries, which can block another file.
+    /// Rejects or defers the manifest files that have a name conflict, and returns true if it found
+    /// a new one. The caller repeats this until it returns false, because the workloads and
+    /// registries that a rejected file defined before still exist and can conflict with another
+    /// file.
     fn reject_conflicting_files(&mut self) -> bool {
         let mut changed = false;
         for (file, contents) in self.valid_files() {
@@ -354,8 +359,8 @@ impl<'a> SyncPlanner<'a> {
                 "{name} is still defined by {owner}, which is invalid and keeps its previous \
                  definitions"
             ))),
-            // The manifest file that used to define this workload or registry was deleted or no
-            // longer defines it.
+            // The manifest file that used to define this workload or registry was deleted, or the
+            // definition was removed from that file.
             _ => self.duplicate_definition(file, name),
         }
     }

@@ -74,8 +74,9 @@ impl DirectorySource {
         self.due |= self.has_rejected_files;
     }
 
-    /// Returns true if the suspended sync should be reported as a node condition. A default
-    /// manifests directory that has never existed is not reported.
+    /// Returns true if the agent should set a node condition to report that syncing from the
+    /// manifests directory is suspended. A default manifests directory that has never existed is
+    /// not reported.
     fn should_report(&self, suspend_reason: &SuspendReason, managed_count: usize) -> bool {
         match suspend_reason {
             _ if managed_count > 0 => true,
@@ -152,8 +153,9 @@ impl DirectorySource {
         (!changes.is_empty()).then_some(ChangeSet { changes, requester })
     }
 
-    /// Accepts the current state of the manifests directory although syncing was suspended. Returns
-    /// `None` if no suspension was reported.
+    /// Handles `bargee confirm`: accepts the current state of the manifests directory, such as
+    /// being empty, although that state made the agent suspend syncing. Returns `None` if no
+    /// suspension was reported.
     pub fn confirm(&mut self, cx: &mut Cx, registries: &Registries) -> Option<Proposal> {
         let scan = self.scan.clone()?;
         let reason = self.evaluate_suspend_reason(cx, registries, &scan)?;
@@ -172,8 +174,8 @@ impl DirectorySource {
         Some(Proposal::new(changes, Response::Done(text)))
     }
 
-    /// Returns the reason if a scan of the manifests directory should not be trusted, and remembers
-    /// whether the directory had files.
+    /// Returns the reason to suspend syncing from the manifests directory, such as the directory
+    /// being missing, if there is one. Also remembers whether the directory had files.
     fn evaluate_suspend_reason(
         &mut self,
         cx: &Cx,
@@ -192,8 +194,8 @@ impl DirectorySource {
         suspend_reason
     }
 
-    /// Computes the changes to the desired state that follow from a trusted scan of the manifests
-    /// directory, and reports the rejected files.
+    /// Computes the changes to the desired state from a scan of the manifests directory, and
+    /// reports the rejected files. Called only if the scan gave no reason to suspend syncing.
     fn plan_changes(
         &mut self,
         cx: &mut Cx,

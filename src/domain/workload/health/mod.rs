@@ -1,5 +1,5 @@
-//! Decides how a workload reacts to health check results. A result belongs to one run of a
-//! container, identified by container ID and start time, and every run begins without a result.
+//! Decides how a workload reacts to health check results. A result applies only to the container ID
+//! and start time for which it was obtained, so a restarted container begins without a result.
 
 pub mod scheduler;
 
@@ -38,7 +38,7 @@ impl Spec {
 /// The health probe that the agent runs for the workload, on engines that do not run probes.
 #[derive(Debug, Default)]
 pub(super) struct ProbeState {
-    /// The container run that the agent's health prober was told to probe.
+    /// The container, with its start time, that the agent's health prober was told to probe.
     target: Option<ProbeTarget>,
     /// The latest result from the agent's health prober.
     result: Option<ProbeResult>,
@@ -52,20 +52,21 @@ impl Workload {
         details.health.as_ref().filter(|_| details.state == ContainerState::Running)
     }
 
-    /// Returns the manifest of the workload's container in the role `slot`, if it has a health
-    /// check that the agent must run itself.
+    /// Returns the manifest of one of the workload's containers, if it has a health check that the
+    /// agent must run itself. `slot` says which container, such as the current one or its
+    /// replacement.
     fn manifest_to_probe(&self, slot: Slot, context: Context) -> Option<&Arc<WorkloadManifest>> {
         self.manifest_of(slot)
             .filter(|manifest| context.engine.agent_runs_probes && manifest.spec.check().is_some())
     }
 
-    /// Returns true if the agent, and not the engine, runs the health check of the workload's
-    /// container in the role `slot`.
+    /// Returns true if the agent, and not the engine, runs the health check of the given container
+    /// of the workload. `slot` says which container, such as the current one or its replacement.
     pub(super) fn is_probed(&self, slot: Slot, context: Context) -> bool {
         self.manifest_to_probe(slot, context).is_some()
     }
 
-    /// Returns the container run that the agent should probe, if any.
+    /// Returns the running container whose health the agent should probe, if any.
     fn desired_probe_target(&self, context: Context) -> Option<ProbeTarget> {
         let manifest = self.manifest_to_probe(Slot::Current, context)?;
         let run = self.active_run(context)?;
@@ -77,13 +78,15 @@ impl Workload {
         })
     }
 
-    /// Returns the container run that the agent's health prober was told to probe.
+    /// Returns the container, with its start time, that the agent's health prober was told to
+    /// probe.
     pub fn probe_target(&self) -> Option<&ProbeTarget> {
         self.probe.target.as_ref()
     }
 
-    /// Selects the container run whose health the agent should probe. Returns true if it changed,
-    /// so that the prober must be told.
+    /// Selects the running container whose health the agent should probe. Returns true if the
+    /// container or its start time has changed, in which case the caller must tell the health
+    /// prober.
     pub fn update_probe_target(&mut self, context: Context) -> bool {
         let target = self.desired_probe_target(context);
         std::mem::replace(&mut self.probe.target, target) != self.probe.target
@@ -113,16 +116,16 @@ impl Workload {
         details.health = Some(probed.map_or_else(recorded, |result| result.health.clone()));
     }
 
-    /// Returns this agent process's latest probe result for the given container run.
+    /// Returns this agent process's latest health probe result for the container with this ID and
+    /// start time.
     fn probe_result_for(&self, id: &ContainerId, started_at_ns: u64) -> Option<&ProbeResult> {
         let result = self.probe.result.as_ref();
         result.filter(|result| result.container == *id && result.started_at_ns == started_at_ns)
     }
 
-    /// Returns true if an update is being verified and this agent process has no probe result for
-    /// the new container yet. The health stored by an earlier process may be outdated. It is
-    /// accepted anyway if a newer revision is pending, because that replaces the container
-    /// regardless.
+    /// Returns true if an update's new container is not stable yet and this agent process has not
+    /// probed its health. Health stored by an earlier agent process may be outdated. Returns false
+    /// if another update is pending, because that replaces the container anyway.
     pub(super) fn awaits_probe_result(&self, context: Context) -> bool {
         let run = self.container_id(Slot::Current).zip(self.record.current_run());
         self.is_verifying_rollout()
@@ -135,17 +138,17 @@ impl Workload {
         self.health().is_some_and(|result| result.health == Health::Unhealthy)
     }
 
-    /// Returns the health of the container run `run` if it counts toward declaring the container
-    /// stable. A check that only the image defines does not count, because the user did not ask for
-    /// it. If the manifest has changed since, the running revision may have had its own check, so
-    /// its health does count.
+    /// Returns a container's health if the container must be healthy to count as stable. A health
+    /// check that only the image defines is ignored, because the user did not ask for it. The
+    /// health of a container from an older manifest always counts, because that manifest may have
+    /// defined a check.
     pub(super) fn relevant_health<'a>(&self, run: &'a Run) -> Option<&'a RunHealth> {
         let has_check = self.record.manifest.spec.check().is_some();
         run.health.as_ref().filter(|_| has_check || !self.is_on_desired_revision())
     }
 
-    /// Returns since when `run` has been ready: running, and healthy if the manifest defines a
-    /// health check. Returns `None` if it is not ready.
+    /// Returns the time since which a started container has been ready: running, and healthy if the
+    /// manifest defines a health check. Returns `None` if the container is not ready.
     pub(super) fn ready_since(&self, run: &Run) -> Option<BootInstant> {
         match self.relevant_health(run) {
             None => Some(run.since.instant),
@@ -153,7 +156,8 @@ impl Workload {
         }
     }
 
-    /// Returns the previously recorded health of the container run that `details` describes.
+    /// Returns the recorded health of an inspected container, unless the container has restarted
+    /// since the health was recorded.
     pub(super) fn known_health(&self, slot: Slot, details: &ContainerDetails) -> Option<Health> {
         let run = self.container(slot)?.run.as_ref()?;
         let known = run.health.as_ref().filter(|_| run.started_at_ns == details.started_at_ns);
@@ -196,8 +200,8 @@ impl Workload {
         if !self.is_unhealthy() || spec.check().is_none() {
             return false;
         }
-        // Do not stop a container that would not be restarted because the agent gave up on its
-        // crash loop.
+        // Leave an unhealthy container running if the agent has given up on its crash loop, because
+        // the agent would not start it again.
         let gave_up = self.record.runs.crash_looping
             && spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;
         // While an update is being verified, an unhealthy container is rolled back regardless of
@@ -212,8 +216,8 @@ impl Workload {
         self.must_stop_for_health() && !replaced
     }
 
-    /// Returns true if the exit caused by `stop` counts as a restart for being unhealthy, which
-    /// requires that no other stop or restart was requested since.
+    /// Returns true if the container exit that `stop` caused counts as a restart for a failed
+    /// health check. Returns false if the user has requested a stop or restart since.
     pub(super) fn is_health_restart(&self, stop: &StopRequest, context: Context) -> bool {
         let record = &self.record;
         stop.unhealthy

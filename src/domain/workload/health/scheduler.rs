@@ -39,7 +39,8 @@ enum ProbeSchedule {
 }
 
 impl ProbeScheduler {
-    /// Sets the container run to probe for a workload. `None` stops probing it.
+    /// Sets the running container whose health is probed for a workload. `None` stops the
+    /// workload's probes.
     pub fn watch(&mut self, uid: Uid, target: Option<ProbeTarget>, now: BootInstant) {
         if let (Some(target), Some(known)) = (&target, self.targets.get_mut(&uid))
             && known.target.is_same_run(target)
@@ -88,8 +89,8 @@ impl ProbeScheduler {
         Some(probe)
     }
 
-    /// Returns true if the probe's result is still needed, because its container run is still being
-    /// probed.
+    /// Returns true if a health probe's result is still needed, because the container is still
+    /// being probed and has not restarted.
     pub fn is_wanted(&self, probe: &Probe) -> bool {
         let state = self.targets.get(&probe.uid);
         state.is_some_and(|state| state.schedule == ProbeSchedule::Running(probe.number))
@@ -184,8 +185,8 @@ mod tests {
         Uid::new(name)
     }
 
-    /// Returns a probe target for the run `started_at_ns`, first observed at time 0, whose health
-    /// check tolerates one failure.
+    /// Returns a health probe target for a container that started at `started_at_ns` and was first
+    /// observed at time 0. Its health check tolerates one failure.
     fn target(started_at_ns: u64, change: impl FnOnce(&mut Check)) -> ProbeTarget {
         let mut check = Check::new(Test::Shell("probe".to_owned()));
         (check.interval, check.timeout, check.retries) = (Millis(INTERVAL), Millis(500), 2);

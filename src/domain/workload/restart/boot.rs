@@ -32,8 +32,8 @@ impl Workload {
         let run = record.current.as_ref().and_then(|current| current.run.as_ref());
         let Some(exit) = &mut record.runs.last_exit else { return };
         if run.is_some_and(|run| NonZeroU64::new(run.started_at_ns) != exit.started_at_ns) {
-            // The container was started again after the recorded exit, and the result of that run
-            // has not been observed yet.
+            // The container was started again after its recorded exit, and the agent has not yet
+            // observed how that execution ended.
             return;
         }
         if exit.code() != Some(0)
@@ -43,8 +43,8 @@ impl Workload {
         }
         match record.manifest.spec.rerun {
             Rerun::Boot => {
-                // The stored boot ID only changes once the job is started, so an agent that
-                // restarts before then also decides to rerun the job.
+                // The job's stored boot ID is only updated when the job starts. If the agent
+                // restarts before then, it detects the reboot again and still reruns the job.
                 exit.start_requested = true;
                 record.runs.next_start = NextStart::Fresh;
             }

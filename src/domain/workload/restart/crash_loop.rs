@@ -16,8 +16,8 @@ impl Workload {
     }
 
     /// Returns true if the workload is in a crash loop and its manifest says to stop restarting it.
-    /// A reboot or any other interruption allows one more start, which is retried if it fails or
-    /// has to wait for a host path.
+    /// After a reboot or another interruption, the agent starts the workload once more, and keeps
+    /// trying if that start fails or must wait for a host path.
     pub fn gave_up_on_crash_loop(&self, context: Context) -> bool {
         let runs = &self.record.runs;
         let is_starting = self.record.backoff.failures > 0 || self.awaits_host_path();

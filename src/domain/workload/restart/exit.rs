@@ -16,8 +16,8 @@ use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
 impl Workload {
-    /// Handles the observed exit of the current container, unless the exit of that run was already
-    /// handled.
+    /// Handles the observed exit of the workload's current container, unless the agent has already
+    /// handled that exit.
     pub(in crate::domain::workload) fn classify_exit(&mut self, context: Context) {
         let Some(details) = self.details(Slot::Current) else { return };
         if self.exit_of(details).is_some() {
@@ -48,8 +48,8 @@ impl Workload {
         self.record_exit(exit, context);
     }
 
-    /// Returns the recorded exit of the container run that `details` describes, if it was already
-    /// handled.
+    /// Returns the recorded exit that matches the ID and start time of an inspected container, if
+    /// the agent has already handled that exit.
     pub fn exit_of(&self, details: &ContainerDetails) -> Option<&Exit> {
         let exit = self.record.runs.last_exit.as_ref();
         exit.filter(|exit| exit.is_of(&details.id, details.started_at_ns))
@@ -166,8 +166,9 @@ impl Workload {
         hash.is_none_or(|hash| *hash == self.desired_hash || !is_comparable(hash))
     }
 
-    /// Sets the restart delay after an exit. A container that was stable for 30 s or more restarts
-    /// immediately, unless it is in a crash loop. A shorter run backs off.
+    /// Sets the restart delay after a container exit. A container that was stable for 30 s or more
+    /// restarts immediately, unless it is in a crash loop. A container that exited sooner restarts
+    /// with exponential backoff.
     fn back_off_after_run(&mut self, context: Context) {
         let ran = self.record.current_run().filter(|run| run.since.boot == *context.boot);
         let stable = ran.is_some_and(|run| self.was_stable(run, context));

@@ -33,11 +33,12 @@ impl Workload {
         self.restart.recent_exits.push(before);
     }
 
-    /// Treats exits just before a shutdown as interruptions: they are not counted, and the workload
-    /// runs again. Returns true if there was such an exit.
+    /// Treats container exits just before a shutdown as interruptions: they do not count as
+    /// failures, and the workload runs again. Returns true if there was such an exit.
     ///
     /// A job that already succeeded must not run twice just because the agent restarts. So if
-    /// `engine_is_up`, its success stands unless the next agent finds that the device rebooted.
+    /// `engine_is_up`, the job still counts as done, unless the next agent process finds that the
+    /// device rebooted.
     pub fn on_shutdown(&mut self, engine_is_up: bool, context: Context) -> bool {
         self.restart.shutting_down = true;
         let mut recent = std::mem::take(&mut self.restart.recent_exits).into_iter();

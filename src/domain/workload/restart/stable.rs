@@ -13,15 +13,16 @@ use crate::domain::workload::{Slot, Workload};
 /// turns out to have exited before then.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StableUndo {
-    /// Start time of the container run that was marked stable, in Unix nanoseconds.
+    /// The container's start time, in Unix nanoseconds, when the agent declared it stable (running
+    /// long enough to reset its backoff).
     started_at_ns: u64,
     backoff_exponent: u32,
     was_stable: bool,
 }
 
 impl Workload {
-    /// Returns the current container's run, if the container is running and was first observed in
-    /// this boot.
+    /// Returns the record of the current container's ongoing execution, if the container is running
+    /// and the agent first observed it in this boot.
     pub fn active_run(&self, context: Context) -> Option<&Run> {
         let running = self.is_in_state(Slot::Current, &ContainerState::Running);
         let run = self.record.current_run()?;
@@ -54,14 +55,16 @@ impl Workload {
         self.stable_at(context).is_some_and(|at| at <= context.now.instant)
     }
 
-    /// Returns when the container run `run`, which began in this boot, ended on the boot clock, or
-    /// now if it is still running. All run durations are measured up to this time.
+    /// Returns the boot-clock time at which a container that started in this boot exited, or the
+    /// current time if it is still running.
     ///
-    /// An exit may be observed late, on a busy device or after agent downtime, so the wall-clock
-    /// time since the exit is subtracted. Measuring from start to exit on the wall clock would be
-    /// wrong if the clock was set during the run, as after booting in 1970. If the clock is set
-    /// between the exit and the inspect, a forward jump shortens the run, which only costs a
-    /// backoff, and a backward jump gives at most the observed length.
+    /// The agent may observe an exit late, on a busy device or after downtime, so the wall-clock
+    /// time since the exit is subtracted. Using only the wall clock would be wrong if the clock was
+    /// set while the container ran, as after booting in 1970.
+    ///
+    /// The clock may also be set between the exit and the inspect. A forward jump makes the
+    /// container's uptime look shorter, which only costs a restart backoff. After a backward jump,
+    /// the exit time is at most the current time.
     fn run_end(&self, run: &Run, now: Now) -> BootInstant {
         let observed =
             self.details(Slot::Current).filter(|seen| seen.started_at_ns == run.started_at_ns);
@@ -73,14 +76,14 @@ impl Workload {
         }
     }
 
-    /// Returns how long the container run `run`, which began in this boot, lasted or has lasted so
-    /// far.
+    /// Returns how long a container that started in this boot ran before it exited, or has been
+    /// running so far.
     pub(super) fn run_duration(&self, run: &Run, now: Now) -> Millis {
         self.run_end(run, now).since(run.since.instant)
     }
 
-    /// Returns true if the container run `run`, which has ended, stayed up and healthy long enough
-    /// to count as stable at any point.
+    /// Returns true if a container that has exited had stayed up and healthy long enough to count
+    /// as stable. `run` describes that execution of the container.
     pub(super) fn was_stable(&self, run: &Run, context: Context) -> bool {
         let (now, stable) = (context.now, context.timing.stable);
         match self.relevant_health(run) {
@@ -89,8 +92,8 @@ impl Workload {
         }
     }
 
-    /// Restores the restart backoff and the stable flag if the current container was marked stable
-    /// but had in fact already exited.
+    /// Restores the workload's restart backoff and stable flag if the agent declared the container
+    /// stable (running long enough) and then learned that it had already exited.
     pub(super) fn undo_mark_stable(&mut self) {
         let Some(undo) = self.restart.stable_undo.take() else { return };
         if let Some(current) = &mut self.record.current
@@ -107,14 +110,15 @@ impl Workload {
         self.record.backoff.exponent > 0 || self.record.errors.current != self.persistent_error()
     }
 
-    /// Returns the error that remains even when the container is stable. A failed update's error
-    /// stays until a retry succeeds, or until a rebuild or a newer generation.
+    /// Returns the error of the workload's failed update, which stays in the status even when the
+    /// container is stable. A successful retry, a rebuild or a manifest change clears the error.
     fn persistent_error(&self) -> Message {
         self.failed_update().map(|failed| failed.reason.clone()).unwrap_or_default()
     }
 
-    /// Marks the container as stable once it qualifies. A container whose update is being verified
-    /// is inspected first, because it cannot be rolled back afterward.
+    /// Records that the container is stable once it has been running and healthy for long enough.
+    /// The new container of an update is inspected first, because the update cannot be rolled back
+    /// afterward.
     pub(in crate::domain::workload) fn check_stable(&mut self, context: Context) {
         if !self.is_stable(context) || self.is_stale(Slot::Current) {
             return;

@@ -62,8 +62,9 @@ impl Workload {
         current.spec_hash != self.desired_hash && current.generation <= self.record.generation
     }
 
-    /// Returns true if the desired state has changed so that the workload's container in the role
-    /// `slot` should no longer be created or started.
+    /// Returns true if the desired state has changed so that the given container of the workload
+    /// should no longer be created or started. `slot` says which container, such as the current one
+    /// or its replacement.
     pub fn is_superseded(&self, slot: Slot) -> bool {
         let is_outdated = match slot {
             // The current container is still wanted while the update's image is being pulled.

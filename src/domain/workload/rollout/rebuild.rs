@@ -21,9 +21,9 @@ impl Workload {
         self.rebuild_pending() && older && !self.recreates_same_revision()
     }
 
-    /// Handles a failed pull for a rebuild, and returns true if the rebuild continues with the
-    /// local image. With `pull: missing` it does, so that a rebuild works offline. If there is no
-    /// local image, the pull is tried once more and that failure counts.
+    /// Handles a failed image pull for `bargee rebuild`, and returns true if the rebuild continues
+    /// with the local image. That happens with `pull: missing`, so that a rebuild works offline. If
+    /// there is no local image, the agent pulls once more, and a second failure fails the rebuild.
     pub(in crate::domain::workload) fn fall_back_to_local_image(
         &mut self,
         error: &EngineError,

@@ -116,7 +116,8 @@ impl Workload {
         let is_absent = self.is_absent(Slot::Current);
         self.retire_slot(Slot::Current);
         if is_absent && let Some(gone) = self.record.retired.last_mut() {
-            // The container's ID no longer exists, so look up any remains of it by name.
+            // The engine no longer knows the container's ID, so use the container's name to find
+            // anything that is left to remove.
             gone.id = None;
         }
         self.record.current = revision;
@@ -124,9 +125,9 @@ impl Workload {
         self.persist.dirty = true;
     }
 
-    /// Queues the exited current container for removal so that the desired revision can be created.
-    /// Its revision becomes the rollback target, unless it never became stable; then any existing
-    /// rollback target is kept.
+    /// Queues the workload's exited container for removal, so that a container with the new spec
+    /// can be created. The old spec is saved for rollback if the old container had become stable.
+    /// Otherwise any earlier rollback target is kept.
     pub fn retire_for_update(&mut self, context: Context) {
         let Some(current) = &self.record.current else { return };
         let revision = self.revision_of(current).filter(|_| self.has_rollback_candidate(context));
@@ -158,8 +159,9 @@ impl Workload {
 }
 
 impl WorkloadRecord {
-    /// Forgets the workload's current or rollback revision if it has neither a container nor a
-    /// manifest to recreate one from. Returns the spec hash of the desired manifest.
+    /// Drops the record of the workload's current or rollback container if the container no longer
+    /// exists and no manifest is saved to recreate it from. Returns the spec hash of the desired
+    /// manifest.
     pub(crate) fn drop_unrecoverable_revisions(&mut self) -> SpecHash {
         let desired_hash = spec_hash(&self.manifest);
         self.upgrade_spec_hash(&desired_hash);
@@ -189,9 +191,9 @@ impl WorkloadRecord {
         }
     }
 
-    /// Prepares the record for a change of manifest to `new`. Containers of the outgoing revision
-    /// remember their image name, and if `keep_manifest` is true their whole manifest, so that they
-    /// can be recreated.
+    /// Prepares the workload's record for a change of manifest to `new`. The records of containers
+    /// from the old manifest keep their image name, and the whole old manifest if `keep_manifest`
+    /// is true, so that the containers can be recreated.
     pub fn preserve_revisions(&mut self, new: &WorkloadManifest, keep_manifest: bool) {
         let old_image = &self.manifest.spec.image;
         let image = (new.spec.image != *old_image).then(|| old_image.clone());

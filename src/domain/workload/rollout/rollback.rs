@@ -108,8 +108,8 @@ impl Workload {
     /// the current one is queued for removal.
     pub fn roll_back(&mut self) {
         let Some(previous) = self.record.previous.take() else { return };
-        // If the container kept for rollback was started outside the agent, inspect it again once
-        // it is the current container.
+        // The container kept for rollback may have been started outside the agent. If it may be
+        // running, discard its observed state so that the agent inspects it after the rollback.
         let may_be_running = self.may_be_running(Slot::Previous);
         let observation = self.take_previous_observation();
         let observation = if may_be_running { Observation::Unknown } else { observation };
@@ -144,8 +144,8 @@ impl Workload {
         let failed = self.container_id(Slot::Next).cloned();
         self.retire_slot(Slot::Next);
         if !self.may_be_running(Slot::Current) {
-            // If the container being replaced came from an update that was not stable yet, roll
-            // back to the container before it.
+            // If the old container itself came from an update that was not stable yet, roll that
+            // update back too.
             self.roll_back();
         }
         self.record_failed_update(&failure, failed, context);
@@ -249,8 +249,8 @@ impl Workload {
         }
     }
 
-    /// Returns true if the revision restored by a rollback must be inspected or started before the
-    /// update is retried, so that it is not down while the retry is prepared. A revision that
+    /// Returns true if the container restored by a rollback must be inspected or started before the
+    /// failed update is retried, so that the workload is not down in the meantime. A container that
     /// cannot start right away does not delay the retry.
     fn must_restore_before_retry(&self) -> bool {
         let record = &self.record;
@@ -274,7 +274,8 @@ impl Workload {
         }
     }
 
-    /// Cancels the backoff of a failed update whose cause may be gone. Returns true if it did.
+    /// Makes a failed update retry immediately, because the cause of the failure may be gone.
+    /// Returns false if no retry was scheduled.
     pub fn retry_update_now(&mut self, context: Context) -> bool {
         let Some(FailedUpdate { retry: Retry::At(at), .. }) = &mut self.record.errors.failed_update
         else {
@@ -285,8 +286,9 @@ impl Workload {
         true
     }
 
-    /// Rolls back an update that is not stable yet if its container's `exit`, which is not an
-    /// interruption such as a reboot, means that it has failed. Returns true if it rolled back.
+    /// Rolls back an update if its new container exited before becoming stable and `exit` counts as
+    /// a failure. Returns true if the update was rolled back. `exit` must not be an interruption
+    /// such as a reboot.
     pub(in crate::domain::workload) fn roll_back_if_failed(
         &mut self,
         exit: &Exit,

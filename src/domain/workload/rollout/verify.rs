@@ -50,8 +50,8 @@ impl Workload {
         }
     }
 
-    /// Makes an update's new container the current one once it was observed running or has
-    /// succeeded as a job, and fails the update if it exited before that.
+    /// Makes an update's new container the current one once the container is running or has
+    /// succeeded as a job. Fails the update if the container exited in any other way.
     pub(in crate::domain::workload) fn evaluate_next(&mut self, context: Context) {
         let Some(details) = self.details(Slot::Next) else { return };
         if details.state == ContainerState::Running {
@@ -74,9 +74,9 @@ impl Workload {
         }
     }
 
-    /// Makes an update's new container the current one. The old container is kept for rollback,
-    /// unless it came from an update that was not stable yet; then the existing rollback target is
-    /// kept.
+    /// Makes an update's new container the current one, and keeps the old container for rollback.
+    /// If the old container came from an update that was not stable yet, the earlier rollback
+    /// target is kept instead.
     fn promote(&mut self) {
         // An old container that never ran is not kept for rollback. It can still be the current
         // container if the store write that queued it for removal failed.

@@ -5,9 +5,8 @@
 pub(super) mod containerd;
 pub(super) mod cri;
 
-/// Any containerd protobuf message of which only the container or sandbox ID in field 1 is used:
-/// the request of most calls on one object, the response of a create, and task and container
-/// events.
+/// A containerd protobuf message reduced to field 1, the container or sandbox ID. Used for requests
+/// about a single object, for create responses, and for task and container events.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Id {
     #[prost(string, tag = "1")]

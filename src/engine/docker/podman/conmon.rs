@@ -77,8 +77,9 @@ struct Supervisor {
 impl Supervisor {
     fn find(container: &ContainerId, pid: u32) -> Option<Self> {
         let parent = parent_pid(pid)?;
-        // An exec command started through conmon would inherit the agent's capability limits and
-        // seccomp filter, so those must be the same as those of the container's conmon.
+        // An exec command that the agent starts through conmon inherits the agent's capability
+        // limits and seccomp filter. Proceed only if Podman's own conmon process for the container
+        // has the same restrictions.
         if restrictions(parent)? != restrictions(std::process::id())? {
             return None;
         }
@@ -97,8 +98,8 @@ impl Supervisor {
         is_known.then_some(Self { program, runtime, state_dir, bundle, run_dir })
     }
 
-    /// Kills commands that a previous agent process left running in the container when it was
-    /// killed.
+    /// Kills the exec commands that are still running in the container because the agent process
+    /// that started them was killed.
     fn kill_orphaned_commands(&self, container: &ContainerId) {
         let own_prefix = PidFile::prefix(std::process::id());
         for entry in fs::read_dir(&self.run_dir).into_iter().flatten().flatten() {
@@ -212,7 +213,8 @@ impl SyncPipe {
                 other => other?,
             };
         }
-        // conmon writes each line in one piece, so this read does not block.
+        // conmon writes each status line (the exec command's PID or exit code) in one piece, so
+        // reading a whole line does not block.
         let mut line = String::new();
         self.0.read_line(&mut line)?;
         Ok(Some(serde_json::from_str::<Line>(&line)?.data))
@@ -238,7 +240,7 @@ impl exec::Exec for Exec {
                 self.sync_pipe.next(Duration::from_millis(remaining_ms)).map_err(io_error)?;
         }
         let Some(code) = self.exit_code else { return Ok(None) };
-        // More output may have arrived just before the command exited.
+        // The exec command may have written more output just before it exited.
         let read = self.outputs.read(Duration::ZERO).map_err(io_error)?;
         self.is_finished = read.is_none();
         Ok(read.or(Some(Output::Exited(code))))

@@ -291,8 +291,8 @@ mod tests {
         assert_ne!(create_database(), first);
     }
 
-    /// The agent stores Podman's engine ID and takes a different one to mean that the engine was
-    /// replaced, so the ID's format must not change.
+    /// The format of Podman's engine ID must not change: the agent stores the ID, and concludes
+    /// that the engine was replaced if the ID differs later.
     #[test]
     fn engine_id_format_is_unchanged() {
         let directory = tempfile::tempdir().unwrap();

@@ -60,8 +60,9 @@ pub fn container_is_dead_after_failed_start(engine: &EngineUnderTest) {
     assert_eq!(list_by_name(engine, &new), []);
 }
 
-/// Simulates an agent that was killed between creating the sandbox and the container. A proxy drops
-/// the sandbox response, because a client that received it would immediately request the container.
+/// Simulates an agent that was killed after creating a pod sandbox but before creating its
+/// container. A proxy drops the engine's response to the sandbox request, so that the client never
+/// goes on to create the container.
 pub fn partially_created_container_is_listed_and_removable(engine: &EngineUnderTest) {
     let new = container("half", &["true"]);
     let proxy = DroppingProxy::after(new.name.as_str(), engine.socket());
@@ -87,8 +88,8 @@ pub fn partially_created_container_is_listed_and_removable(engine: &EngineUnderT
     assert!(details.is_partially_created() && details.id == *id, "{details:?}");
     assert_eq!(details.labels.as_ref().unwrap().container_name, new.name);
     assert_eq!(engine.inspect(id.as_str()).unwrap(), Some(details));
-    // The container name stays reserved until the leftover pod sandbox is removed, using the ID
-    // that the container list reports for it.
+    // The leftover pod sandbox keeps the container name in use. Removing the sandbox, by the ID
+    // shown in the container list, frees the name.
     assert_eq!(engine.create(&new).unwrap_err().kind, EngineErrorKind::NameConflict);
     engine.remove(id.as_str()).unwrap();
     assert_eq!(list_by_name(engine, &new), []);

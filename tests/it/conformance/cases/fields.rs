@@ -97,8 +97,9 @@ pub fn adds_and_drops_capabilities(engine: &EngineUnderTest) {
     assert_eq!(only, NET_ADMIN);
 }
 
-/// A test host that lacks some capabilities cannot grant them. On such a host, the engine either
-/// grants those that are available or fails in a way that shows that it tried.
+/// A privileged container must get all Linux capabilities. If the test host itself lacks some, the
+/// engine may grant only the available ones, or fail with an error that shows that it requested
+/// them all.
 pub fn privileged_container_has_all_capabilities(engine: &EngineUnderTest) {
     let new = shell_with_security(
         "privileged",
@@ -411,8 +412,8 @@ pub fn limits_log_size(engine: &EngineUnderTest) {
         });
         let output = output_of(engine, &new);
         assert!(output.ends_with("the end\n"), "{driver}: {:?}", output.lines().last());
-        // The container wrote 1.6 MB of output. Less than the 512 KiB log limit remains, because
-        // log drivers also count their per-line metadata.
+        // The container wrote 1.6 MB of output, and the engine must keep at most the 512 KiB log
+        // limit. The engine may keep less, because per-line metadata counts toward the limit.
         assert!(output.len() <= 512 << 10, "{driver}: {}", output.len());
     }
 }

@@ -39,8 +39,9 @@ fn images_and_volumes_can_only_be_removed_when_unused() {
     assert_eq!(fs::read_dir(agent.data_dir().join("volumes")).unwrap().count(), 0);
 }
 
-/// On containerd, a stopped workload or the previous revision of an updated one has no container.
-/// Its image is still needed to recreate the container, so pruning must keep it.
+/// On containerd, no container is kept for a stopped workload, or for the version that a workload
+/// ran before an update. The agent needs their images to recreate the containers, so pruning must
+/// keep those images.
 #[test]
 #[ignore = "test.sh --full containerd"]
 fn prune_keeps_images_needed_to_recreate_containers() {
@@ -155,8 +156,9 @@ fn partial_image_upload_is_removed_after_agent_crash() {
     agent.kill9_and_start();
     until("the partial upload to be removed", || (!upload_exists()).then_some(()));
 
-    // Reorder the image archive so that its first entry is shorter than the part of the layer
-    // uploaded before the crash.
+    // The agent was killed while uploading the image's layer. Move the layer to the end of the
+    // archive, so that the next image load begins with a file that is shorter than the interrupted
+    // upload.
     let second = archive.windows(11).position(|name| name == b"config.json").unwrap();
     let (layer, rest) = archive.split_at(second);
     let (rest, end) = rest.split_at(rest.len() - 1_024);

@@ -96,8 +96,9 @@ fn cleans_up_partially_created_containers_after_agent_crash() {
         agent.ok(&["rm", &name]);
     }
     assert_eq!(agent.pods(), []);
-    // The agent keeps unused log directories for a while, because one may be about to be used.
-    // Backdate them so that they are cleaned up at the next start.
+    // The agent deletes an unused log directory only after a minimum age, because a container that
+    // is being created may need it. Backdate the directories, so that the agent deletes them at its
+    // next start.
     agent.kill9();
     let logs = agent.data_dir().join("logs");
     for entry in fs::read_dir(&logs).unwrap() {

@@ -141,8 +141,8 @@ struct ModelWorkload {
     should_run: bool,
     generation: u64,
     has_missing_image: bool,
-    /// The workload's generations that may have a container that has run, and so could be a
-    /// rollback target. The value 0 means that there may be no such container.
+    /// The workload's generations that the agent could roll back to, because one of their
+    /// containers may have run. The set contains 0 if there may be no such generation.
     runnable_generations: BTreeSet<u64>,
 }
 
@@ -238,9 +238,9 @@ impl Model {
         NAMES.map(expected_state).to_vec()
     }
 
-    /// Updates the model of expected workloads from the converged system state, which shows whether
-    /// a command that the agent died without answering was applied. Panics if that command was
-    /// applied only in part.
+    /// Updates the crash test's model of expected workloads from the converged system. If the agent
+    /// died without answering a command, the system's state shows whether that command was applied.
+    /// Panics if it was applied only in part.
     pub fn resolve(&mut self, state: &SystemState) {
         let found = |name: &str| {
             let key = format!("{}/{name}", self.application);
@@ -310,9 +310,9 @@ fn apply_command(workloads: &ModelWorkloads, command: &Command) -> ModelWorkload
     workloads
 }
 
-/// Returns the generations of a workload whose containers may have run, according to the engine. A
-/// workload that was stopped before its update became stable also keeps the old container for a
-/// rollback.
+/// Returns the generations of a workload whose containers may have run, according to the engine.
+/// There can be two: if a workload is stopped during an update, the agent keeps the old container
+/// for a rollback.
 fn generations_on_engine(state: &SystemState, application: &str, name: &str) -> BTreeSet<u64> {
     let belongs_to_workload = |labels: &BTreeMap<String, String>| {
         labels["bargee.application"] == application && labels["bargee.name"] == name

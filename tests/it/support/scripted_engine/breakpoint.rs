@@ -16,15 +16,15 @@ pub enum Breakpoint {
     /// The fake engine is not set to pause at any request.
     #[default]
     None,
-    /// The fake engine pauses after this many more requests have passed.
+    /// The number of requests that the fake engine still serves before it pauses.
     Set(usize, Side),
     /// The fake engine has paused at the chosen request, and no requests or events get through.
     Hit,
 }
 
 impl Breakpoint {
-    /// Counts an incoming request toward the one at which the fake engine pauses, and returns how
-    /// to handle it.
+    /// Counts down to the request at which the test asked the fake engine to pause, and returns how
+    /// to handle the incoming request.
     pub fn on_request(&mut self) -> Disposition {
         match *self {
             Self::None => Disposition::Normal,

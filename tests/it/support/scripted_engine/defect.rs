@@ -22,9 +22,10 @@ pub enum Defect {
     DuplicateName,
     /// Inspecting a container always reports exit code 0.
     LostExitCode,
-    /// Inspecting a container reports the same start time for every run.
+    /// Inspecting a container always reports the same start time, even after a restart.
     StaleStartTime,
-    /// Inspecting a container reports the same exit time for every run.
+    /// Inspecting a container always reports the same exit time, even after the container has
+    /// restarted and exited again.
     StaleExitTime,
     /// Inspecting a container never reports that it was OOM-killed.
     UnreportedOomKill,
@@ -60,8 +61,8 @@ pub fn intercept_request(
             id.map(|_| Reply::empty(204))
         }
         (Defect::DuplicateName, Route::Create) => {
-            // To simulate an engine that allows duplicate names, append a space to the existing
-            // container's name, so that it no longer conflicts and is not found by that name.
+            // To simulate an engine that allows duplicate names, rename the existing container by
+            // appending a space. The new container can then use the original name.
             state.model.find_mut(&id?)?.name.push(' ');
             None
         }

@@ -37,7 +37,7 @@ pub struct Container {
     pub image: String,
     /// The container state: `created`, `running`, `exited`, or any value that a test sets.
     pub status: String,
-    /// The exit code of the container's last run.
+    /// The code with which the container last exited.
     pub exit_code: i64,
     /// The container's process ID; 0 if there is no process.
     pub pid: u32,
@@ -60,7 +60,7 @@ pub struct Details {
     pub error: String,
     /// The container's output lines, each with its stream number (1 for stdout, 2 for stderr).
     pub log: Vec<(u8, String)>,
-    /// True if the container's last run was killed for exceeding its memory limit.
+    /// True if the container last exited because it was killed for exceeding its memory limit.
     pub oom_killed: bool,
     /// The container's published host ports by container port, in the format of Docker's inspect
     /// response.
@@ -194,8 +194,8 @@ impl EngineState {
         self.details.get_mut(id).expect("the container exists")
     }
 
-    /// Sends a container event to the Docker event streams. Called directly for actions, such as
-    /// `create`, that the engine model does not report.
+    /// Sends a container event to the Docker event streams. The fake engine calls this directly for
+    /// actions, such as `create`, for which its in-memory model produces no event.
     pub fn emit(&mut self, container: &Container, action: &str, extra_attributes: &[(&str, &str)]) {
         if self.dropped_actions.contains(action) {
             return;
@@ -216,8 +216,8 @@ impl EngineState {
         self.events.push((labels.clone(), line.to_string()));
     }
 
-    /// Sends the engine model's pending events, which must all be about `container`, to the Docker
-    /// event streams.
+    /// Sends the pending events of the in-memory engine model to the Docker event streams. All of
+    /// the events must be about `container`.
     fn forward_events(&mut self, container: &Container, exit_code: i64) {
         for (id, action) in self.model.take_unfiltered_events() {
             assert_eq!(id.as_str(), container.id);

@@ -44,8 +44,8 @@ pub enum Termination {
 
 /// The next step of an emulated program after it has run one statement.
 enum Next {
-    /// The emulated program continues with its next shell statement. Holds the exit code of the
-    /// finished one.
+    /// The emulated program continues with its next shell statement. The value is the exit code of
+    /// the finished statement.
     Continue(i64),
     /// The emulated program keeps running without executing further shell statements.
     KeepRunning,

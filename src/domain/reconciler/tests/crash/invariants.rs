@@ -73,8 +73,8 @@ pub fn leftovers(world: &World) -> Vec<String> {
     let untracked = world.engine.model.all().filter(|container| {
         let row = rows.get(&container.labels().uid);
         let current = row.and_then(|row| row.current.as_ref());
-        // A workload that was stopped before its update proved stable keeps its old container for
-        // rollback, because the update is verified again at the next start.
+        // A workload that was stopped before its updated container became stable keeps the old
+        // container for rollback. The agent checks the update again when the workload next starts.
         let stopped = row.filter(|row| row.desired == Desired::Stopped);
         let previous =
             stopped.and_then(|row| row.previous.as_ref()).map(|stored| &stored.container);

@@ -29,9 +29,11 @@ const ALL_COMPLETIONS: [Completion; 4] = [
 /// trying every timing would take too long.
 const ONE_COMPLETION: [Completion; 1] = [Completion::DelayMs(10_000)];
 
-/// Returns the crash timings worth testing for the store commit or engine call described by
-/// `crash`, starting with a crash just before it. Each flag says whether a create call that
-/// completes late reserves its container name.
+/// Returns the moments at which a test should crash the agent around one store commit or engine
+/// call, described by `crash`. The first moment is just before that commit or call.
+///
+/// Each moment has a flag that is true if a delayed create call reserves its container name before
+/// the container exists.
 fn crash_timings(crash: &str, completions: &[Completion]) -> Vec<(CrashTiming, bool)> {
     let is_call = crash.contains("call of");
     let read_only_calls = ["call of Inspect", "call of ReadOutput", "list"];
@@ -159,8 +161,8 @@ fn converges_after_call_with_unknown_result() {
         [EngineErrorKind::Timeout, EngineErrorKind::Unreachable, EngineErrorKind::InvalidResponse]
     {
         modes.extend([FaultMode::FailWithoutEffect(kind), FaultMode::FailAfterEffect(kind)]);
-        // Do not test a failed call that completes only after the next container list, because that
-        // may be after the agent's last check for a container created late.
+        // Skip the case in which a failed engine call still takes effect after the next container
+        // list. By then the agent may have stopped checking whether the call created a container.
         let soon =
             ALL_COMPLETIONS.into_iter().filter(|completion| *completion != Completion::NextList);
         modes.extend(soon.map(|completion| FaultMode::FailThenExecute(kind, completion)));
@@ -287,10 +289,10 @@ fn containers_leak_without_remove_entries() {
     assert!(has_leaked_container(&violations), "{violations:#?}");
 }
 
-/// A container awaiting removal is also listed in its workload's record, which is committed
-/// together with the journal entry. Journal entries for removals and replacements therefore only
-/// block changes during replay and show what is in flight; the record alone is enough for crash
-/// recovery.
+/// The agent can finish removing a workload's container after a crash even without the journal
+/// entry, because the same commit also lists the container in the workload's record. Journal
+/// entries for removals and replacements only block changes during replay and show which operations
+/// are in progress.
 #[test]
 #[ignore = "test.sh crash"]
 fn workload_removals_recover_from_record_alone() {

@@ -41,8 +41,8 @@ pub struct TrialResult {
     /// The store commits or engine calls at which the test crashed the agent. Shorter than the list
     /// of planned crash points if one was never reached.
     pub crashes: Vec<String>,
-    /// True if the crash test reached the point where its fault or overlapping second request is
-    /// injected.
+    /// True if the crash test got far enough to inject its fault, or to send its second request
+    /// while the first was still in progress.
     pub triggered: bool,
     /// The invariants that were still violated at the end of the crash test.
     pub violations: Vec<String>,
@@ -59,7 +59,8 @@ struct FirstAgentRun<F> {
     /// The number of store commits and engine calls that the crash test's first agent process
     /// issued.
     io_count: usize,
-    /// The remaining points at which the test crashes the agent processes that follow the first.
+    /// The planned crash points that are left for the restarted agents after the test's first agent
+    /// process has crashed.
     crash_points: F,
 }
 
@@ -123,8 +124,8 @@ impl Trial {
         self.run_first_agent().io_count
     }
 
-    /// Returns true if the crash test reaches the point where its fault or overlapping second
-    /// request is injected.
+    /// Returns true if the crash test gets far enough to inject its fault, or to send its second
+    /// request while the first is still in progress.
     pub fn is_triggered(&self) -> bool {
         self.run_first_agent().triggered
     }

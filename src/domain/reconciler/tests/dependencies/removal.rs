@@ -118,8 +118,8 @@ fn forced_removal_ignores_dependents() {
     let task = world.request_action("db", WorkloadAction::RemoveNow);
     world.advance(60_000);
     assert_eq!((world.task_state(task), world.state("web")), (TaskState::Done, State::RunningOk));
-    // A removal that is already blocked can be forced too, and then no longer reports blocking
-    // dependents.
+    // The user can also force a workload removal that is already waiting for dependent workloads.
+    // The removal then no longer reports them as blocking.
     let mut world = web_and_db();
     world.request_action("db", WorkloadAction::Remove);
     world.engine.ignores_sigterm.push("db");
@@ -172,7 +172,8 @@ fn cascade_removes_or_stops_dependents_first() {
     world.advance(60_000);
     assert_eq!((world.task_state(task), world.running_count()), (TaskState::Done, 0));
     assert_eq!(transition_order(&world, State::StoppedOk), ["c", "b", "a"]);
-    // A stop without cascade does not wait for dependents.
+    // Unless the user requests a cascading stop, the agent stops a workload without waiting for the
+    // workloads that depend on it.
     let mut world = chain();
     world.request_action("a", WorkloadAction::Stop);
     world.advance(60_000);

@@ -47,8 +47,8 @@ fn job_that_runs_for_10ms_satisfies_dependency() {
         // it does once a minute.
         world.advance(limits::FULL_COMPARE_MS);
         assert_eq!(world.state("web"), State::RunningOk, "{condition:?}");
-        // A workload that waits for the job to fail when it succeeded, or the reverse, never
-        // starts.
+        // A workload never starts if it requires a job to fail and the job succeeded, or requires
+        // it to succeed and the job failed.
         let other = if condition == Failed { Succeeded } else { Failed };
         world.apply(&[&dependent("api", &[("job", other)])]);
         world.advance(600_000);
@@ -199,8 +199,8 @@ fn new_agent_keeps_dependent_running_without_its_dependency() {
     world.engine.calls.clear();
     let mut world = world.restart_agent(BOOT);
     assert_eq!((world.state("web"), world.call_count("start")), (State::RunningOk, 0));
-    // The restarted agent also restarts the dependent workload after its container crashes,
-    // although its dependency is stopped.
+    // After an agent restart, a workload whose container crashes is still restarted, even though
+    // the workload it depends on is stopped.
     world.exit("web", 1);
     world.advance(60_000);
     assert_eq!(world.state("web"), State::RunningOk);

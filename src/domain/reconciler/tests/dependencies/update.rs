@@ -166,7 +166,8 @@ fn on_update_setting_overrides_default_behavior() {
     waits.request_action("web", WorkloadAction::Stop);
     waits.advance(MINUTE);
     assert_eq!(waits.status_of("db").observed_generation, 2);
-    // With `OnUpdate::Wait`, the update does not wait for a dependent that is being updated itself.
+    // With `OnUpdate::Wait`, a workload's update does not wait for a dependent workload that is
+    // also being updated.
     let mut both = World::new();
     let web = workload("web", |spec| {
         let on_update = OnUpdate::Wait;
@@ -205,8 +206,9 @@ fn old_revision_serves_until_migration_job_succeeds() {
     assert_eq!(world.status_of("web").observed_generation, 2);
 }
 
-/// After an update, only dependents that were running before may start without their dependency
-/// condition being met.
+/// After a dependency is updated, the agent may restart the workloads that were running before even
+/// if their dependency condition is unmet. A workload that never ran must still wait for the
+/// condition.
 #[test]
 fn update_does_not_start_dependent_that_never_ran() {
     let mut world = World::new();
@@ -219,8 +221,9 @@ fn update_does_not_start_dependent_that_never_ran() {
     assert_eq!(world.state("web"), State::PendingWaitingToStart);
 }
 
-/// A dependent that was stopped for an update normally restarts after a timeout. Once the user
-/// stops it, it must wait for its dependency again.
+/// When the agent stops a workload to update its dependency, the agent normally restarts that
+/// workload after a timeout. If the user stops the workload too, it can start only once its
+/// dependency condition is met.
 #[test]
 fn manual_stop_cancels_automatic_restart_after_update() {
     let mut world = World::new();
@@ -282,8 +285,8 @@ fn update_retry_also_waits_for_dependencies() {
     );
 }
 
-/// An update waits for a dependent job only because the job uses the old container. Once that
-/// container has exited, there is no reason to wait.
+/// A workload's update waits for a dependent job only because the job uses that workload's old
+/// container. Once the old container has exited, the update need not wait.
 #[test]
 fn blocked_update_proceeds_when_old_container_exits() {
     let mut world = World::new();
@@ -348,8 +351,8 @@ fn former_dependent_does_not_stay_stopped_for_update() {
     assert_eq!(world.running_count(), 4, "{:?}", starts_and_stops(&world));
 }
 
-/// A dependent that is stopped for an update and updated itself must still meet its new dependency
-/// conditions.
+/// If a workload is stopped for its dependency's update and also gets a new manifest, the new
+/// version starts only once its own dependency conditions are met.
 #[test]
 fn updated_dependent_waits_for_its_new_condition() {
     for mut world in [World::new(), World::with_recreate_on_restart()] {

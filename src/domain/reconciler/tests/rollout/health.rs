@@ -51,7 +51,8 @@ fn assert_rolled_back(world: &World, context: &str) {
 fn unhealthy_revision_is_rolled_back_and_retried_later() {
     let mut world = updated_world(|_| {});
     assert_reason!(world.status_of("web"), StatusReason::Verifying { needs_health: true, .. });
-    // Running without being healthy does not make the new revision stable.
+    // An update's new container that has a health check does not count as stable while it is
+    // running but not healthy.
     world.advance(5 * MINUTE);
     assert_eq!(container_images(&world), ["image:1", "image:2"]);
     world.set_health("web", Unhealthy);
@@ -70,8 +71,8 @@ fn revision_becomes_stable_after_30s_healthy() {
     assert_eq!(container_images(&world), ["image:1", "image:2"]);
     world.advance(1);
     assert_eq!(container_images(&world), ["image:2"]);
-    // Once the revision is stable, an unhealthy result causes a normal restart instead of a
-    // rollback.
+    // Once an update's new container has become stable, a failed health check makes the agent
+    // restart it instead of rolling back.
     world.set_health("web", Unhealthy);
     let status = world.status_of("web");
     assert_eq!((running_image(&world), status.failures.restart_count), ("image:2", 1));

@@ -74,8 +74,8 @@ fn reapplying_previous_revision_reuses_its_container() {
     );
 }
 
-/// A workload's revision 2 crashes before it has become stable, while the image of revision 3 is
-/// being pulled. The workload rolls back to revision 1.
+/// A workload is updated from version 1 to 2 and then to 3. Version 2 crashes before becoming
+/// stable, while the image of version 3 is being pulled, so the agent rolls back to version 1.
 #[test]
 fn crash_while_pulling_newer_generation_rolls_back_to_stable() {
     let mut world = stable_world(3_000, 1);
@@ -189,9 +189,9 @@ fn restarted_agent_resumes_verification() {
     assert_eq!(container_images(&world), ["image:2"]);
 }
 
-/// If the new container exited while the agent was down, the engine may have died too, so the exit
-/// says nothing about the new revision. The container is started once more, and that run decides
-/// the update.
+/// If an update's new container exited while the agent was down, an engine crash may have caused
+/// the exit. The agent therefore starts the container once more before deciding whether the update
+/// failed.
 #[test]
 fn exit_while_agent_is_down_does_not_fail_update() {
     let exit_unobserved = |call: Option<&'static str>| {

@@ -72,8 +72,8 @@ fn update_attempt_times(world: &mut World, within: u64) -> Vec<u64> {
     attempts
 }
 
-/// When the running container's image differs from the manifest's, the status must show it, so that
-/// the user can tell which revision runs.
+/// When the running container's image differs from the manifest's, the status must show the running
+/// image, so that the user can tell which version runs.
 #[test]
 fn status_shows_image_of_running_container() {
     let mut world = stable_world(3_000, 1);
@@ -275,8 +275,8 @@ fn job_that_exits_immediately_is_classified_by_exit_code() {
     }
 }
 
-/// The first revision crashed before it became stable, so a failing second revision is not rolled
-/// back to it.
+/// A workload's first version crashed before it became stable, so the agent does not roll back to
+/// that version when the second one fails.
 #[test]
 fn does_not_roll_back_to_revision_that_was_never_stable() {
     let mut world = World::new();

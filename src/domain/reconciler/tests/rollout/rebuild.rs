@@ -105,8 +105,8 @@ fn rebuild_during_verification_keeps_stable_rollback_target() {
     assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
 }
 
-/// With `pull: always`, applying the previous revision again must not reuse its container, because
-/// the tag may now point to another image.
+/// With `pull: always`, applying the previous manifest again must not reuse the old container,
+/// because the image tag may now point to another image.
 #[test]
 fn reverting_to_pull_always_revision_creates_new_container() {
     let always = workload("web", |spec| {

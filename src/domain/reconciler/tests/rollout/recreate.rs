@@ -151,8 +151,8 @@ fn rollback_recreates_container_of_old_revision() {
         let cause = "exitCode=1 oomKilled=false";
         assert_eq!(status.rollout.failed_update, Some((2, cause.into())));
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + 5 * MINUTE)));
-        // After the rollback, each container exit is followed by a new container of the old
-        // revision, even after an agent restart.
+        // After a rollback, the agent replaces each exited container with a new one created from
+        // the old manifest, even after an agent restart.
         world.exit("web", 1);
         world.advance(20_000);
         assert_eq!((running_image(&world), running_revision(&world)), ("image:1", before.clone()));

@@ -30,7 +30,8 @@ fn stable_retry_clears_failed_update() {
     world.advance(3_000);
     world.engine.exiting_images.clear();
     world.advance(5 * MINUTE);
-    // The update is still reported as failed until the retried revision has become stable.
+    // While a failed update is retried, the status keeps reporting the failure until the new
+    // container has become stable.
     assert_eq!((running_image(&world), world.status_of("web").observed_generation), ("image:2", 2));
     assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
     world.advance(30_000);
@@ -197,8 +198,8 @@ fn rolls_back_when_port_conflict_appears_only_at_start() {
     );
 }
 
-/// An update's image pull is canceled after 60 s without progress, or after longer on later
-/// attempts. The delay before the update is retried starts at the cancellation.
+/// The agent cancels an update's image pull after 60 s without progress, and allows more time on
+/// later attempts. The delay before retrying the update is counted from the cancellation.
 #[test]
 fn stalled_update_pull_is_retried_without_downtime() {
     let mut world = stable_world(600_000, 1);

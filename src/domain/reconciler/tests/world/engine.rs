@@ -42,8 +42,8 @@ pub struct Engine {
     /// Images whose process exits by itself, mapped to the run time in milliseconds and the exit
     /// code.
     pub exiting_images: BTreeMap<String, (u64, i32)>,
-    /// Scheduled process exits: the exit time in milliseconds, the container, and the start time in
-    /// nanoseconds that identifies the run.
+    /// Scheduled exits of container processes: the exit time in milliseconds, the container's ID,
+    /// and its start time in nanoseconds, which distinguishes the process from one started later.
     scheduled_exits: Vec<(u64, ContainerId, u64)>,
     pub host: Host,
     pub quirks: Quirks,
@@ -383,8 +383,9 @@ impl Engine {
         let running = self.details(id);
         let crashes = self.crashing_images.contains(&image);
         if crashes || self.take_fault(FaultPoint::ExitAfterStart).is_some() {
-            // Give the exit an earlier time than the start. Some engines record a container's start
-            // time when the start call returns, which is after a quick exit.
+            // Set the container's exit time earlier than its start time. Some engines record the
+            // start time only when the start call returns, and a short-lived process has exited by
+            // then.
             self.model.exit(name, i32::from(crashes), started_at_ns - 1_000_000);
         }
         self.publish_events();

@@ -70,8 +70,8 @@ pub enum CrashTiming {
     /// The store commit or engine call takes effect, but the agent crashes before it receives the
     /// result.
     After,
-    /// The engine accepts the call and executes it after the agent has crashed. A store commit is
-    /// not written at all.
+    /// The agent crashes while an engine call or store commit is pending. The engine still executes
+    /// the call afterward, but the store discards the commit.
     Deferred(Completion),
 }
 

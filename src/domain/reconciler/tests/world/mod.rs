@@ -447,8 +447,8 @@ impl World {
         }
     }
 
-    /// Takes the test's injected fault if it is scheduled for the current store commit or engine
-    /// call and `applies` accepts the kind of fault.
+    /// Removes and returns the fault that the test scheduled for the current store commit or engine
+    /// call, provided that `applies` returns true for that kind of fault.
     fn take_injected_fault(&mut self, applies: impl Fn(FaultMode) -> bool) -> Option<FaultMode> {
         let injected_fault = self.faults.injected_fault.take_if(|injected_fault| {
             injected_fault.at == self.io_count && applies(injected_fault.mode)

@@ -161,8 +161,8 @@ impl UndoLog {
     }
 }
 
-/// Returns the containers that a journal intent may remove. For a replacement this is the old
-/// container, or the new one if the workload's record still points to the old.
+/// Returns the containers that the operation in a journal entry may remove. A replacement removes
+/// the old container, or the new one if the workload's record still points to the old one.
 fn removable_containers(intent: &Intent) -> [Option<&ContainerName>; 2] {
     match intent {
         Intent::Replace { old, new, .. } => [Some(old), Some(new)],

@@ -116,20 +116,21 @@ fn name_in_two_files_stays_with_its_previous_file() {
     // Two manifest files define the same workload and neither defined it before, so both are
     // rejected.
     assert_eq!(sync_summary(&[], &both), "!a.yaml !b.yaml");
-    // The workload's original manifest file was deleted, and two other files now conflict over it.
-    // The workload stays as long as any file defines it.
+    // The workload's original manifest file was deleted, and two other files now both define the
+    // workload. The agent does not remove a workload as long as any file defines it.
     assert_eq!(sync_summary(&[("web", Some("c.yaml"))], &both), "!a.yaml !b.yaml");
 }
 
 #[test]
 fn rejected_file_keeps_its_names_from_other_files() {
-    // `a.yaml` no longer defines the workload `db`, but the file is rejected for a conflict over
-    // `web`, so it still owns `db`.
+    // `a.yaml` used to define the workload `db` and now defines only `web`. The file is rejected
+    // because `web` belongs to `c.yaml`, so `db` still belongs to `a.yaml`.
     let rows = [("web", Some("c.yaml")), ("db", Some("a.yaml"))];
     let files =
         [("a.yaml", valid(&["web"])), ("b.yaml", valid(&["db", "z"])), ("c.yaml", valid(&["web"]))];
     assert_eq!(sync_summary(&rows, &files), "=web<c.yaml !a.yaml !b.yaml");
-    // A file that fails to parse still owns the workloads it defined before.
+    // If a manifest file fails to parse, no other file may define the workloads that it defined
+    // before.
     let files = [("a.yaml", invalid()), ("b.yaml", valid(&["db"])), ("c.yaml", valid(&["web"]))];
     assert_eq!(sync_summary(&rows, &files), "=web<c.yaml !a.yaml !b.yaml");
 }
