@@ -81,7 +81,7 @@ pub(crate) fn print_table<const N: usize>(
 }
 
 /// Fits a table to the terminal by wrapping its last column, which holds free text. The other
-/// columns hold names and values that users copy, so a table that still does not fit stays as it is.
+/// columns hold names and values that users copy, so they are never wrapped.
 fn fit_to_width(table: &mut Table, width: u16) {
     let mut widths = table.column_max_content_widths();
     widths.pop();

@@ -178,8 +178,8 @@ fn b106_rolls_back_when_new_container_exits() {
     assert_rolls_back_from("sleep 12; exit 3", |agent, revision| {
         let output = agent.deploy_with(&["--wait"], &[revision]);
         assert_eq!(output.code, 1, "{output:?}");
-        let message = "update to generation 2 failed and was rolled back: exitCode=3 oomKilled=false \
-                 (will be retried)";
+        let message = "update to generation 2 failed and was rolled back: \
+                       exitCode=3 oomKilled=false (will be retried)";
         assert!(output.err.contains(message), "{output:?}");
     });
 }
