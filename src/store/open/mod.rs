@@ -136,16 +136,15 @@ impl Opener<'_> {
     fn rebuild(&mut self, reason: &str) -> Result<(Connection, Loaded), StoreError> {
         let aside = self.files.set_database_aside(self.wall_ms)?;
         let (connection, loaded) = self.create_database()?;
-        let from = match &self.sidecars.snapshot {
-            SnapshotFile::Valid(_) => "workloads.json",
-            SnapshotFile::Missing => "scratch because workloads.json is also missing",
-            SnapshotFile::Damaged(_) => "scratch because workloads.json is also damaged",
+        let recovery = match &self.sidecars.snapshot {
+            SnapshotFile::Valid(_) => "rebuilt from workloads.json",
+            SnapshotFile::Missing => "recreated empty because workloads.json is also missing",
+            SnapshotFile::Damaged(_) => "recreated empty because workloads.json is also damaged",
         };
         let (file, count) = (self.files.database.display(), loaded.records.len());
         let kept = aside.map_or(String::new(), |name| format!(" moved to {name} and"));
-        self.notices.push(format!(
-            "{file} {reason}; it was{kept} rebuilt from {from}, with {count} workloads"
-        ));
+        self.notices
+            .push(format!("{file} {reason}; it was{kept} {recovery}, with {count} workloads"));
         Ok((connection, loaded))
     }
 

@@ -357,7 +357,8 @@ fn swap_engines(world: &mut World, random: &mut Random) {
         return;
     }
     let name = |n| Some(EngineId::new(format!("engine {n}")));
-    // Sometimes an engine reports no ID, or both engines report the same ID.
+    // Also cover an engine replacement that IDs cannot reveal: the old or the new fake engine may
+    // report no ID, or both may report the same one.
     if world.engine.other_data_root.1.is_none() {
         world.engine.identity = random.pick(&[None, Some(0)]).and_then(name);
         world.engine.other_data_root.1 = random.pick(&[None, Some(0), Some(1)]).and_then(name);

@@ -345,8 +345,8 @@ fn start_distinguishes_missing_container_from_other_404s() {
     };
     assert_eq!(kind(404), EngineErrorKind::ContainerNotFound);
     assert_eq!(kind(500), EngineErrorKind::Transient);
-    // The container exists and uses no bargee network, so the 404 from starting it means neither a
-    // missing container nor a missing network.
+    // Docker answered the start with 404, but the container exists and uses no bargee network. The
+    // cause is unknown, so the error counts as transient and the start is retried.
     assert_eq!(kind(200), EngineErrorKind::Transient);
 }
 

@@ -156,9 +156,9 @@ fn partial_image_upload_is_removed_after_agent_crash() {
     agent.kill9_and_start();
     until("the partial upload to be removed", || (!upload_exists()).then_some(()));
 
-    // The agent was killed while uploading the image's layer. Move the layer to the end of the
-    // archive, so that the next image load begins with a file that is shorter than the interrupted
-    // upload.
+    // Check that the next image load does not resume the interrupted layer upload. The test moves
+    // the layer to the end of the archive, so that the load begins with a shorter file, which
+    // leftover bytes of that upload would corrupt.
     let second = archive.windows(11).position(|name| name == b"config.json").unwrap();
     let (layer, rest) = archive.split_at(second);
     let (rest, end) = rest.split_at(rest.len() - 1_024);
