@@ -102,9 +102,12 @@ fn check_single_exit(device: &mut Device) {
     });
     pause(Duration::from_secs(1));
     let now = device.workloads();
-    let text = |workload| serde_json::to_string(workload).unwrap();
+    // The periodic container list advances `observed_at` of every workload, so leave it out.
+    let text = |workload: &wire::Workload| {
+        serde_json::to_string(&wire::Workload { observed_at: 0, ..workload.clone() }).unwrap()
+    };
     let changed =
-        now.iter().zip(&workloads_before).filter(|(now, before)| text(*now) != text(*before));
+        now.iter().zip(&workloads_before).filter(|(now, before)| text(now) != text(before));
     assert_eq!(changed.map(|(now, _)| now.key()).collect::<Vec<_>>(), ["default/w500"]);
     let requests = device.engine.requests();
     let request_count =
