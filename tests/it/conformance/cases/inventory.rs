@@ -6,11 +6,16 @@ use std::io::{self, Read};
 use bargee::domain::runtime::{EngineErrorKind, StoredImage};
 use bargee::domain::spec::{Mount, MountSource};
 use bargee::os::cancel::Cancel;
+use parking_lot::Mutex;
 
 use crate::conformance::engines::EngineUnderTest;
 use crate::conformance::helpers::{container, with_spec};
 use crate::support::engine::IMAGE;
 use crate::support::registry::{LAYER_BYTES, archive};
+
+/// Serializes the conformance cases that list and remove images. Podman fails to list images if
+/// another client removes one at the same time.
+static IMAGE_CASES: Mutex<()> = Mutex::new(());
 
 fn find_image(engine: &EngineUnderTest, image: &str) -> Option<StoredImage> {
     let id = engine.image_id(image).unwrap()?;
@@ -18,6 +23,7 @@ fn find_image(engine: &EngineUnderTest, image: &str) -> Option<StoredImage> {
 }
 
 pub fn lists_image_and_removes_it_with_all_tags(engine: &EngineUnderTest) {
+    let _exclusive = IMAGE_CASES.lock();
     let image = &engine.pullable_image().image;
     assert_eq!(find_image(engine, image), None);
     engine.pull(image.as_str(), &Cancel::default(), &mut |_| {}).unwrap();
@@ -34,6 +40,7 @@ pub fn lists_image_and_removes_it_with_all_tags(engine: &EngineUnderTest) {
 }
 
 pub fn loads_images_from_archive(engine: &EngineUnderTest) {
+    let _exclusive = IMAGE_CASES.lock();
     let image = "archive.test/shop/loaded:1";
     let archive = archive(image);
     let load = |mut archive: &mut dyn Read| engine.load_images(&mut archive);
