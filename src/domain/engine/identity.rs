@@ -204,8 +204,13 @@ impl EngineMonitor {
         let id_missing = known_id.is_some() && reported_id.is_none();
         let threshold = if id_missing { 1 } else { limits::ENGINE_REPLACED_CONTAINERS };
         // Containers of finished jobs are routinely pruned, so their absence does not prove that
-        // the engine was replaced.
-        recorded.len() >= threshold && !cx.workloads.select(recorded).all(Workload::has_finished)
+        // the engine was replaced. Nor does the absence of new containers after a power cut, if the
+        // engine still has its ID.
+        let has_same_id = known_id.is_some() && known_id == reported_id;
+        let is_explained = |workload: &Workload| {
+            workload.has_finished() || has_same_id && workload.was_new_at_reboot(cx.env.context())
+        };
+        recorded.len() >= threshold && !cx.workloads.select(recorded).all(is_explained)
     }
 
     /// Makes the workloads that match `filter` stop waiting for a replaced container engine to

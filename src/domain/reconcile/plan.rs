@@ -253,8 +253,8 @@ fn plan_first_container(workload: &Workload, inputs: &PlanContext) -> Decision {
 
 fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
     use ContainerState::{
-        Created, Dead, Exited, Paused, ProcessLost, Removing, Restarting, Running, Stopping,
-        Unknown,
+        Created, Damaged, Dead, Exited, Paused, ProcessLost, Removing, Restarting, Running,
+        Stopping, Unknown,
     };
     let now = inputs.context.now.instant;
     // Finish a stop whose signal was sent, even if the workload should run again by now, because
@@ -290,7 +290,7 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
         }
         _ if inputs.context.engine.recreate_on_restart => Decision::RetireForRestart,
         Some(Created | Exited) => Decision::Start(Slot::Current),
-        Some(Dead | ProcessLost | Removing) => Decision::Retire(Slot::Current),
+        Some(Dead | Damaged | ProcessLost | Removing) => Decision::Retire(Slot::Current),
         None => Decision::Recreate,
     };
     if_restart_allowed(workload, inputs, restart)

@@ -271,6 +271,7 @@ fn summarize_desired_running(workload: &Workload, context: Context) -> StatusSum
         | ContainerState::Removing
         | ContainerState::Exited
         | ContainerState::Dead
+        | ContainerState::Damaged
         | ContainerState::ProcessLost => summarize_not_running(workload, context),
         ContainerState::Stopping => {
             summary(State::StoppingStopping, RuntimeState::Stopping, StatusReason::EngineStopping)

@@ -2,6 +2,7 @@
 
 use crate::domain::reconcile::decision::Decision;
 use crate::domain::reconcile::stop::plan_stop;
+use crate::domain::runtime::ContainerState;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
@@ -11,6 +12,9 @@ pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
     let now = context.now.instant;
     if context.engine.recreate_on_restart {
         return plan_recreate(workload, context);
+    }
+    if workload.is_in_state(Slot::Next, &ContainerState::Damaged) {
+        return Decision::Retire(Slot::Next);
     }
     let next_exists = workload.details(Slot::Next).is_some();
     if !next_exists && workload.rebuild_pending() && workload.must_pull_before_create() {

@@ -143,7 +143,16 @@ impl Reconciler {
                     None => {}
                 }
             }
-            InFlightKind::Start(slot) => workload.on_start_failed(slot, error, context),
+            InFlightKind::Start(slot) => {
+                if workload.replace_if_damaged(slot, error, context) {
+                    let key = workload.key();
+                    self.cx.out.warn(format!(
+                        "{key}: recreating a container that does not start after a reboot: {error}"
+                    ));
+                } else {
+                    workload.on_start_failed(slot, error, context);
+                }
+            }
             InFlightKind::Signal(slot) => workload.on_signal_failed(slot, error, context),
             InFlightKind::Resize => {
                 workload.on_resize_failed(in_flight.resource_update.as_ref(), error, context)

@@ -49,6 +49,9 @@ pub enum ContainerState {
     Exited,
     /// The container is only partly removed, or only partly created.
     Dead,
+    /// The container is not running, and the engine cannot read its files, typically because a
+    /// power cut left them empty. It can only be removed. Its start time and exit code are unknown.
+    Damaged,
     /// The engine reports the container as running, but its process no longer exists.
     ProcessLost,
     /// A container state that the agent does not recognize. It is shown verbatim.
@@ -60,7 +63,12 @@ impl ContainerState {
     pub fn is_live(&self) -> bool {
         match self {
             Self::Running | Self::Restarting | Self::Paused | Self::Stopping => true,
-            Self::Created | Self::Removing | Self::Exited | Self::Dead | Self::ProcessLost => false,
+            Self::Created
+            | Self::Removing
+            | Self::Exited
+            | Self::Dead
+            | Self::Damaged
+            | Self::ProcessLost => false,
             // Assume that a container in an unrecognized state is running, so that no second one is
             // started.
             Self::Unknown(_) => true,

@@ -104,6 +104,10 @@ impl Workload {
             (Some(ContainerState::ProcessLost), Some(listed)) if listed.state.claims_process() => {
                 return false;
             }
+            // The engine's container list does not show that a container is damaged.
+            (Some(ContainerState::Damaged), Some(listed)) if !listed.state.is_live() => {
+                return false;
+            }
             (Some(ContainerState::Running), Some(listed)) if is_running => {
                 return self.inspect_if_health_differs(slot, listed, context);
             }

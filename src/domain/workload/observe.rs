@@ -160,7 +160,13 @@ impl Workload {
     /// Updates the workload with the result of inspecting one of its containers. `slot` says which
     /// container, such as the current one or its replacement.
     pub(super) fn observe(&mut self, slot: Slot, mut details: ContainerDetails, context: Context) {
-        use ContainerState::{Dead, Exited, ProcessLost, Removing, Running, Stopping};
+        use ContainerState::{Damaged, Dead, Exited, ProcessLost, Removing, Running, Stopping};
+        if details.state == Damaged {
+            // The engine cannot report a damaged container's start time. Use the recorded one, so
+            // that an exit which was already handled is recognized.
+            let run = self.container(slot).and_then(|container| container.run.as_ref());
+            details.started_at_ns = run.map_or(0, |run| run.started_at_ns);
+        }
         self.add_probe_result(slot, &mut details, context);
         self.operation.reset_retries();
         self.record_id(slot, &details);
@@ -175,6 +181,7 @@ impl Workload {
             // event stream or from a previous boot, regardless of who started it.
             self.observed.missed_events = false;
             self.record_boot(context);
+            self.restart.may_be_damaged = false;
             self.observed.last_seen_running = Some(details.id.clone());
         }
         if matches!(state, Removing | Stopping) {
@@ -187,7 +194,7 @@ impl Workload {
                 self.record_health_change(health, context);
                 self.track_external_removal(&state, context);
                 match state {
-                    Exited | Dead | ProcessLost if ran => self.classify_exit(context),
+                    Exited | Dead | Damaged | ProcessLost if ran => self.classify_exit(context),
                     Running if self.is_verifying_rollout() && self.is_stable(context) => {
                         self.mark_stable()
                     }

@@ -100,6 +100,7 @@ impl Workload {
         let name = next.name.clone();
         self.confirm_create(Slot::Next, name);
         self.names.conflict = false;
+        self.restart.may_be_damaged = false;
         self.pull.failed = false;
         self.blocked_on = None;
         self.persist.dirty = true;

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
 
 use super::transport::ApiRequest;
 use super::wire::PullLine;
@@ -44,13 +46,13 @@ struct Volume {
 /// container could make its image look unused.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Container {
+struct Container<M = Mount> {
     id: String,
     names: Option<Vec<String>>,
     #[serde(rename = "ImageID")]
     image_id: String,
     labels: Option<BTreeMap<String, String>>,
-    mounts: Option<Vec<Mount>>,
+    mounts: Option<Vec<M>>,
 }
 
 #[derive(Deserialize)]
@@ -130,8 +132,36 @@ impl Docker {
     /// each one uses.
     pub(crate) fn resource_users(&self) -> EngineResult<Vec<ResourceUser>> {
         let request = ApiRequest::get("list all containers", "", "/containers/json?all=1");
-        let containers: Option<Vec<Container>> = self.transport.get_json(&request)?;
+        let containers: Option<Vec<Container>> = match self.transport.get_json(&request) {
+            Err(error) if self.is_damage(&error) => Some(self.containers_despite_damage()?),
+            other => other?,
+        };
         Ok(containers.unwrap_or_default().into_iter().map(to_resource_user).collect())
+    }
+
+    /// Lists all Podman containers while a damaged one makes the Docker-compatible list fail.
+    /// Podman's native list does not name volumes, so it is filtered once for each volume.
+    fn containers_despite_damage(&self) -> EngineResult<Vec<Container>> {
+        let list = |filter: Value| {
+            let filter = url::escape(&filter.to_string());
+            let target = format!("/libpod/containers/json?all=1&filters={filter}");
+            let request = ApiRequest::get("list all containers", "", target);
+            self.transport.get_json::<Vec<Container<IgnoredAny>>>(&request)
+        };
+        let convert = |Container { id, names, image_id, labels, .. }: Container<IgnoredAny>| {
+            Container { id, names, image_id: format!("sha256:{image_id}"), labels, mounts: None }
+        };
+        let mut containers: Vec<Container> = list(json!({}))?.into_iter().map(convert).collect();
+        for volume in self.volumes()? {
+            let users = list(json!({"volume": [volume.name]}))?;
+            for container in &mut containers {
+                if users.iter().any(|user| user.id == container.id) {
+                    let mount = Mount { name: volume.name.clone() };
+                    container.mounts.get_or_insert_default().push(mount);
+                }
+            }
+        }
+        Ok(containers)
     }
 }
 

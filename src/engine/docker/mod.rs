@@ -28,7 +28,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use parking_lot::Mutex;
-use podman::conmon;
+use podman::{conmon, damage};
 
 pub(super) use podman::Flavor;
 
@@ -114,17 +114,28 @@ impl Docker {
     }
 
     pub(super) fn list(&self) -> EngineResult<Vec<ContainerSummary>> {
-        let filter = url::escape(&format!(r#"{{"label":["{}"]}}"#, label::UID));
-        let target = format!("/containers/json?all=1&filters={filter}");
-        let request = ApiRequest::get("list containers", "", target);
-        let reply = self.transport.call(&request)?.check(&request, &[200], &[])?;
-        Ok(convert::list(reply.json(&request)?))
+        let request = ApiRequest::get("list containers", "", url::own_containers());
+        match self.transport.call(&request)?.check(&request, &[200], &[]) {
+            Ok(reply) => Ok(convert::list(reply.json(&request)?)),
+            Err(error) if self.is_damage(&error) => damage::list(&self.transport),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns true if a list or an inspect failed because of a damaged Podman container.
+    fn is_damage(&self, error: &EngineError) -> bool {
+        self.is_podman() && damage::is_damage(error)
     }
 
     pub(super) fn inspect(&self, name_or_id: &str) -> EngineResult<Option<ContainerDetails>> {
         // Wait for Podman to release an exited container's host ports, because once the exit is
         // reported the agent may start another container on the same ports.
-        let container = self.inspect_after_cleanup(name_or_id, podman::awaits_port_cleanup)?;
+        let container = match self.inspect_after_cleanup(name_or_id, podman::awaits_port_cleanup) {
+            Err(error) if self.is_damage(&error) => {
+                return damage::details(&self.transport, name_or_id, error).map(Some);
+            }
+            other => other?,
+        };
         let Some(container) = container else { return Ok(None) };
         let invalid_response =
             |message| EngineError::new(InvalidResponse, "inspect container", name_or_id, message);

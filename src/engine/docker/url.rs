@@ -2,6 +2,8 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
+use crate::domain::runtime::container::label;
+
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Percent-encodes every byte of `text` that is not an unreserved URL character.
@@ -20,6 +22,12 @@ pub(super) fn container(name_or_id: &str) -> String {
     // never a valid container name.
     let name_or_id = if name_or_id.is_empty() { "-" } else { name_or_id };
     format!("/containers/{}", escape(name_or_id))
+}
+
+/// Returns the Docker API path and query that list all containers with bargee's labels.
+pub(super) fn own_containers() -> String {
+    let filter = escape(&format!(r#"{{"label":["{}"]}}"#, label::UID));
+    format!("/containers/json?all=1&filters={filter}")
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ mod clock;
 mod corrupt_journal;
 mod crash;
 mod crash_loop;
+mod damaged_containers;
 mod delayed_exits;
 mod dependencies;
 mod directory;

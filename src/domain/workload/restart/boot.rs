@@ -1,12 +1,15 @@
-//! Adjusts a workload's stored state when the agent starts after a reboot of the device.
+//! Adjusts a workload's stored state when the agent starts after a reboot of the device, and
+//! replaces containers that a power cut may have damaged.
 
 use std::num::NonZeroU64;
 
 use super::policy;
 use crate::domain::record::NextStart;
+use crate::domain::runtime::{EngineError, EngineErrorKind};
 use crate::domain::spec::Rerun;
 use crate::domain::timing::Context;
-use crate::domain::workload::Workload;
+use crate::domain::workload::{Slot, Workload};
+use crate::limits;
 
 impl Workload {
     /// Prepares a record that was just loaded from the store. After a reboot, a workload whose
@@ -24,6 +27,7 @@ impl Workload {
         if is_same_boot {
             return;
         }
+        self.restart.may_be_damaged = true;
         record.backoff.rejections = 0;
         if maybe_shutdown {
             record.runs.next_start = NextStart::Fresh;
@@ -55,5 +59,40 @@ impl Workload {
                 self.persist.dirty = true;
             }
         }
+    }
+
+    /// Returns true if the current container is from an earlier boot and never became stable.
+    /// Engines do not sync the files of a new container, so a power cut may have destroyed it.
+    pub fn was_new_at_reboot(&self, context: Context) -> bool {
+        let current = self.record.current.as_ref();
+        self.has_rebooted(context) && current.is_some_and(|current| !current.stable)
+    }
+
+    /// Queues a container from an earlier boot for removal after its start failed with `error`, so
+    /// that a new one is created. Returns false if the container is kept, in which case the failure
+    /// must be handled as usual.
+    ///
+    /// Engines report damaged files with arbitrary errors, so the agent tries a new container once
+    /// per boot. A container that had been stable is rarely damaged, and is first retried in place.
+    pub fn replace_if_damaged(
+        &mut self,
+        slot: Slot,
+        error: &EngineError,
+        context: Context,
+    ) -> bool {
+        let Some(container) = self.container(slot) else { return false };
+        let is_last_attempt = self.record.backoff.failures >= limits::MAX_REJECTIONS - 1;
+        let replaces = self.restart.may_be_damaged
+            && !context.engine.recreate_on_restart
+            && matches!(error.kind, EngineErrorKind::Transient | EngineErrorKind::InvalidSpec)
+            && (!container.stable || is_last_attempt)
+            // A container from an older manifest cannot be created again.
+            && self.is_desired_spec(&container.spec_hash)
+            && !self.is_superseded(slot);
+        if replaces {
+            self.restart.may_be_damaged = false;
+            self.discard(slot);
+        }
+        replaces
     }
 }

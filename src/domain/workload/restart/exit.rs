@@ -29,6 +29,7 @@ impl Workload {
         let was_requested = stop_request.is_some();
         let interrupted = self.was_interrupted(context)
             || details.exit_code_unreliable
+            || details.state == ContainerState::Damaged
             || self.exited_unobserved(details);
         let exit = Exit {
             unhealthy,

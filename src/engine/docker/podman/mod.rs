@@ -3,6 +3,7 @@
 //! is named.
 
 pub(crate) mod conmon;
+pub(super) mod damage;
 
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;

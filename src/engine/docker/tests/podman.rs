@@ -223,3 +223,42 @@ fn start_does_not_create_missing_external_network() {
     let [start, inspect] = ["POST /v1.41/containers/c1/start", "GET /v1.41/containers/c1/json"];
     assert_eq!(requests(&server), [start, inspect, "GET /v1.41/networks/lan-1"]);
 }
+
+/// Starts a scripted Podman whose only container, `c1`, is damaged and in the given state.
+fn podman_with_damaged_container(state: &'static str) -> (HttpStub, Docker) {
+    podman(Flavor::Podman, move |request, stream| {
+        if request.line.ends_with("/volumes") {
+            let volumes = r#"{"Volumes":[{"Name":"bargee-shop.data","Mountpoint":"/v"}]}"#;
+            return send_response(stream, 200, volumes);
+        }
+        if !request.line.contains("/libpod/containers/json") {
+            let message = "getting graph driver info: readlink /overlay: invalid argument";
+            let body = serde_json::json!({"cause": "invalid argument", "message": message});
+            return send_response(stream, 500, &body.to_string());
+        }
+        let list = serde_json::json!([{
+            "Id": "c1", "Names": ["web-1"], "State": state, "ImageID": "0a", "Mounts": ["/data"],
+            "Labels": {
+                "bargee.uid": "u1", "bargee.application": "shop", "bargee.name": "web",
+                "bargee.instance": "web-1", "bargee.generation": "1", "bargee.spec-hash": "h",
+                "bargee.store": "s1", "bargee.node": "boat",
+            },
+        }]);
+        send_response(stream, 200, &list.to_string())
+    })
+}
+
+#[test]
+fn damaged_container_is_listed_and_reported_as_damaged() {
+    let (_server, docker) = podman_with_damaged_container("exited");
+    assert_eq!(docker.list().unwrap()[0].id.as_str(), "c1");
+    for name_or_id in ["c1", "web-1"] {
+        assert_eq!(docker.inspect(name_or_id).unwrap().unwrap().state, ContainerState::Damaged);
+    }
+    assert!(docker.inspect("foreign").is_err());
+    let user = docker.resource_users().unwrap().remove(0);
+    assert_eq!((user.image.as_str(), user.volumes), ("sha256:0a", vec!["bargee-shop.data".into()]));
+
+    let (_server, docker) = podman_with_damaged_container("running");
+    assert!(docker.inspect("c1").is_err(), "a running container must not be replaced");
+}
