@@ -72,6 +72,33 @@ enum Format {
     CpuStat,
 }
 
+/// The cgroup version that holds the host's resource controllers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Version {
+    /// cgroup v1, including the hybrid layout.
+    V1,
+    /// cgroup v2, the unified hierarchy.
+    V2,
+}
+
+impl Version {
+    /// Returns the cgroup version of this host.
+    pub fn of_host() -> Self {
+        if Path::new("/sys/fs/cgroup/cgroup.controllers").exists() { Self::V2 } else { Self::V1 }
+    }
+
+    /// Returns the memory reservation in an OCI update that removes a container's reservation.
+    ///
+    /// runc treats 0 as unchanged and -1 as the maximum. The maximum is the default on cgroup v1,
+    /// but on v2 it protects all of the container's memory. The kernel rounds 1 byte down to 0.
+    pub fn no_memory_reservation(self) -> i64 {
+        match self {
+            Self::V1 => -1,
+            Self::V2 => 1,
+        }
+    }
+}
+
 /// Returns whether process `pid` is alive and belongs to container `id`. A zombie (exited but not
 /// yet reaped) does not count as alive, although it still has its PID.
 pub fn is_alive_in_container(proc: &Path, pid: u32, id: &str) -> bool {

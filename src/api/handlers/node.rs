@@ -14,7 +14,7 @@ use crate::domain::record::Desired;
 use crate::domain::resources::cpuset;
 use crate::domain::spec::Resources;
 use crate::domain::status::WorkloadStatus;
-use crate::os::cgroup::limited::{CgroupLimits, read_limits};
+use crate::os::cgroup::limited::{CgroupLimits, MIN_RESERVATION_BYTES, read_limits};
 
 /// The largest page size to which a kernel may round memory limits, in bytes.
 const MAX_PAGE_BYTES: u64 = 65_536;
@@ -113,6 +113,16 @@ fn compare_limits(expected: &Resources, actual: &CgroupLimits, all_cpus: &[u32])
     if let Some(pids) = expected.pids.map(u64::from).filter(|pids| Some(*pids) != actual.pids) {
         report("PID", |count| count.to_string(), Some(pids), actual.pids);
     }
+    let reserved = expected.memory_reservation_bytes;
+    let differs = |low: &u64| match reserved {
+        Some(reserved) => reserved.abs_diff(*low) >= MAX_PAGE_BYTES,
+        None => *low > MIN_RESERVATION_BYTES,
+    };
+    if let Some(low) = actual.memory_low_bytes.filter(differs) {
+        let low = if low == u64::MAX { "unlimited".to_owned() } else { format_size(low) };
+        let reserved = reserved.map_or("none".to_owned(), format_size);
+        found.push(format!("memory reservation is {low}, expected {reserved}"));
+    }
     if let Some(set) = &actual.cpuset {
         let expected = expected.cpuset.as_deref().map_or_else(|| all_cpus.to_vec(), cpuset::parse);
         if cpuset::parse(set) != expected {
@@ -144,6 +154,7 @@ mod tests {
         let actual = CgroupLimits {
             memory_bytes: Some(999_424),
             memory_swap_bytes: Some(Some(1_998_848)),
+            memory_low_bytes: Some(MIN_RESERVATION_BYTES),
             cpus_milli: Some(250),
             cpuset: Some("0-1".into()),
             pids: Some(9),
@@ -154,6 +165,7 @@ mod tests {
         let other = CgroupLimits {
             memory_bytes: Some(1 << 20),
             memory_swap_bytes: Some(None),
+            memory_low_bytes: Some(u64::MAX),
             cpus_milli: Some(1_500),
             cpuset: Some("0".into()),
             pids: None,
@@ -165,6 +177,7 @@ mod tests {
                 "memory and swap limit is none, expected 2000002",
                 "CPU limit is 1.5, expected 0.25",
                 "PID limit is none, expected 9",
+                "memory reservation is unlimited, expected none",
                 "container runs on CPUs 0, expected 0-1"
             ]
         );

@@ -74,6 +74,7 @@ impl Workload {
         let any = Resources {
             cpus_milli: Some(0),
             memory_bytes: Some(0),
+            memory_reservation_bytes: Some(0),
             cpuset: Some(String::new()),
             ..current.resources.limits.clone()
         };

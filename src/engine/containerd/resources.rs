@@ -12,7 +12,7 @@ use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::EngineErrorKind::{ContainerNotFound, InvalidSpec, Transient};
 use crate::domain::runtime::EngineResult;
 use crate::domain::spec::Resources;
-use crate::os::capacity;
+use crate::os::{capacity, cgroup};
 
 /// The CPU quota period in microseconds. This is the kernel's default.
 const PERIOD_US: i64 = 100_000;
@@ -58,7 +58,7 @@ fn for_update(limits: &ResourceUpdate) -> LinuxContainerResources {
 }
 
 /// Returns an OCI spec patch for the limits that the CRI has no field for: the PID limit and the
-/// memory reservation. A value of -1 removes a limit.
+/// memory reservation.
 fn oci_spec_patch(limits: &ResourceUpdate) -> Option<String> {
     let Resources { pids, memory_reservation_bytes: reserved, .. } = limits.to;
     let mut resources = Map::new();
@@ -66,7 +66,8 @@ fn oci_spec_patch(limits: &ResourceUpdate) -> Option<String> {
         resources.insert("pids".into(), json!({"limit": pids.map_or(-1, i64::from)}));
     }
     if limits.touches(|item| item.memory_reservation_bytes) {
-        let reservation = reserved.map_or(-1, u64::cast_signed);
+        let none = cgroup::Version::of_host().no_memory_reservation();
+        let reservation = reserved.map_or(none, u64::cast_signed);
         resources.insert("memory".into(), json!({"reservation": reservation}));
     }
     (!resources.is_empty()).then(|| json!({"linux": {"resources": resources}}).to_string())

@@ -5,13 +5,15 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::transport::ApiRequest;
-use super::{Docker, podman, url};
+use super::{Docker, Flavor, podman, url};
 use crate::domain::ids::ContainerId;
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::EngineErrorKind::{Conflict, ContainerNotFound, InvalidSpec};
 use crate::domain::runtime::EngineResult;
 use crate::domain::spec::Resources;
 use crate::os::capacity;
+use crate::os::cgroup::Version;
+use crate::os::cgroup::limited::{MIN_RESERVATION_BYTES, NO_CPU_LIMIT_MILLI};
 
 /// The CPU quota period in microseconds. This is the kernel's default.
 const PERIOD_US: u64 = 100_000;
@@ -52,12 +54,26 @@ impl<'a> Limits<'a> {
 
     /// Returns the limits for a container update request, in which omitted fields stay unchanged.
     /// `online_cpus` is the cpuset to use if the update removes the container's cpuset.
-    fn for_update(limits: &'a ResourceUpdate, online_cpus: Option<&'a str>) -> Self {
+    fn for_update(
+        limits: &'a ResourceUpdate,
+        online_cpus: Option<&'a str>,
+        host: (Flavor, Version),
+    ) -> Self {
+        let (no_quota, no_reservation) = match host {
+            // crun, Podman's default runtime, passes a quota of -1 to systemd as a number that
+            // overflows and throttles the container to 1 % of a CPU.
+            (Flavor::Podman, Version::V2) => {
+                (quota(NO_CPU_LIMIT_MILLI), Version::V2.no_memory_reservation())
+            }
+            (Flavor::Docker, Version::V2) => (-1, MIN_RESERVATION_BYTES.cast_signed()),
+            (_, Version::V1) => (-1, Version::V1.no_memory_reservation()),
+        };
         let to = &limits.to;
-        let quota = limits.touches(|item| item.cpus_milli).then(|| to.cpus_milli.map_or(-1, quota));
+        let quota = to.cpus_milli.map_or(no_quota, quota);
+        let quota = limits.touches(|item| item.cpus_milli).then_some(quota);
         let memory = limits.touches(|item| item.memory_bytes).then(|| memory(to));
         let updates_reservation = limits.touches(|item| item.memory_reservation_bytes);
-        let reservation = to.memory_reservation_bytes.map_or(-1, u64::cast_signed);
+        let reservation = to.memory_reservation_bytes.map_or(no_reservation, u64::cast_signed);
         let updates_cpuset = limits.touches(|item| item.cpuset.clone());
         let updates_pids = limits.touches(|item| item.pids);
         Self {
@@ -94,8 +110,25 @@ fn podman_limits(limits: &Limits) -> Value {
     json!({
         "memory": {"limit": memory, "swap": memory_swap, "reservation": memory_reservation},
         "cpu": {"period": limits.cpu_period, "quota": limits.cpu_quota, "cpus": limits.cpuset_cpus},
-        "pids": {"limit": pids},
+        // Podman 5 stores an empty `pids` object as "no limit".
+        "pids": pids.map(|pids| json!({"limit": pids})),
     })
+}
+
+/// Returns the bodies of the update requests that apply `limits`, in order.
+fn update_bodies(limits: &ResourceUpdate, flavor: Flavor, cgroups: Version) -> Vec<Value> {
+    let cpus = capacity::cpus_online();
+    let limits = Limits::for_update(limits, cpus.as_deref(), (flavor, cgroups));
+    if flavor == Flavor::Docker {
+        return vec![json!(limits)];
+    }
+    let mut bodies = vec![podman_limits(&limits)];
+    if limits.cpu_quota == Some(quota(NO_CPU_LIMIT_MILLI)) {
+        // A quota of 0 makes crun remove the limit from the cgroup. That alone is not enough: runc
+        // ignores it, and systemd would restore the old quota on its next reload.
+        bodies.push(json!({"cpu": {"period": PERIOD_US, "quota": 0}}));
+    }
+    bodies
 }
 
 impl Docker {
@@ -104,20 +137,17 @@ impl Docker {
         id: &ContainerId,
         limits: &ResourceUpdate,
     ) -> EngineResult<()> {
-        let cpus = capacity::cpus_online();
-        let path = url::container(id.as_str());
-        let limits = Limits::for_update(limits, cpus.as_deref());
-        let post = |target| ApiRequest::post("limit container", id.as_str(), target);
-        let request = if self.is_podman() {
-            post(format!("/libpod{path}/update")).json(podman_limits(&limits))
-        } else {
-            post(format!("{path}/update")).json(json!(limits))
-        };
+        let prefix = if self.is_podman() { "/libpod" } else { "" };
+        let target = format!("{prefix}{}/update", url::container(id.as_str()));
         // For a resource limit update, Podman returns 409 if the container is not running. Docker
         // can update a stopped container, and returns 409 for limits that conflict with each other.
         let conflict = if self.is_podman() { Conflict } else { InvalidSpec };
         let errors = [(400, InvalidSpec), (404, ContainerNotFound), (409, conflict)];
-        self.transport.call(&request)?.check(&request, &[200, 201], &errors).map(drop)
+        for body in update_bodies(limits, self.transport.flavor, Version::of_host()) {
+            let request = ApiRequest::post("limit container", id.as_str(), &target).json(body);
+            self.transport.call(&request)?.check(&request, &[200, 201], &errors)?;
+        }
+        Ok(())
     }
 
     /// Sets the resource limits for a stopped container's next start. Podman can only update an
@@ -140,5 +170,35 @@ impl Docker {
             reply.check(&request, &[204, 304], &[(404, ContainerNotFound)])?;
         }
         self.update_resources(id, limits)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::docker::tests::request_body;
+
+    #[test]
+    fn removes_limits_with_values_that_suit_the_engine_and_cgroup_version() {
+        let from = Resources {
+            cpus_milli: Some(250),
+            memory_reservation_bytes: Some(32 << 20),
+            ..Resources::default()
+        };
+        let update = ResourceUpdate { from, to: Resources::default() };
+        let docker =
+            |low: i64| json!({"CpuPeriod": 100_000, "CpuQuota": -1, "MemoryReservation": low});
+        let cpu = |quota: i64| json!({"period": 100_000, "quota": quota});
+        let podman = |quota, low: i64| json!({"cpu": cpu(quota), "memory": {"reservation": low}});
+        for (flavor, cgroups, expected) in [
+            (Flavor::Docker, Version::V1, vec![docker(-1)]),
+            (Flavor::Docker, Version::V2, vec![docker(6 << 20)]),
+            (Flavor::Podman, Version::V1, vec![podman(-1, -1)]),
+            (Flavor::Podman, Version::V2, vec![podman(102_400_000, 1), json!({"cpu": cpu(0)})]),
+        ] {
+            let bodies = update_bodies(&update, flavor, cgroups);
+            let bodies: Vec<_> = bodies.iter().map(request_body).collect();
+            assert_eq!(bodies, expected, "{flavor:?} {cgroups:?}");
+        }
     }
 }

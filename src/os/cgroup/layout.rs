@@ -66,17 +66,23 @@ pub fn find(proc: &Path, mounts: &[Mount], id: &str, pid: u32) -> Option<UsageFi
 
 /// Reads a cgroup file of container `id`: the file `name` under the cgroup v1 `controller` if the
 /// container has one, otherwise the cgroup v2 file `unified`.
+///
+/// Returns the file's contents on each level that has it, outermost first. With systemd, crun runs
+/// the container in a `container` cgroup below its scope, and the limits of both apply.
 pub fn read(
     proc: &Path,
     mounts: &[Mount],
     id: &str,
     pid: u32,
     (controller, name, unified): (&str, &str, &str),
-) -> Option<String> {
-    let groups = fs::read_to_string(proc.join(pid.to_string()).join("cgroup")).ok()?;
-    let v1_file = directory(mounts, &groups, id, Some(controller)).map(|dir| dir.join(name));
-    let file = v1_file.or_else(|| Some(directory(mounts, &groups, id, None)?.join(unified)))?;
-    fs::read_to_string(file).ok().map(|text| text.trim().to_owned())
+) -> Vec<String> {
+    let groups = fs::read_to_string(proc.join(pid.to_string()).join("cgroup")).unwrap_or_default();
+    let v1 = directory(mounts, &groups, id, Some(controller)).map(|dir| (dir, name));
+    let found = v1.or_else(|| Some((directory(mounts, &groups, id, None)?, unified)));
+    let Some((dir, name)) = found else { return Vec::new() };
+    let files = [dir.join(name), dir.join("container").join(name)];
+    let texts = files.iter().filter_map(|file| fs::read_to_string(file).ok());
+    texts.map(|text| text.trim().to_owned()).collect()
 }
 
 /// Returns whether process `pid` is in the cgroup of container `id` or in a descendant of that

@@ -279,3 +279,30 @@ fn pid_belongs_to_container_when_cgroup_path_contains_its_id() {
         assert_eq!(super::is_in_container(proc.path(), pid, &id), expected, "{pid}");
     }
 }
+
+#[test]
+fn reads_the_tighter_limits_of_a_crun_scope_and_its_container() {
+    let host = FakeHost::new(&[("", "cgroup2", "rw,nsdelegate")]);
+    let scope = format!("/machine.slice/libpod-{ID}.scope");
+    host.write("proc/7/cgroup", &format!("0::{scope}/container\n"));
+    for (file, outer, inner) in [
+        ("memory.max", "4096", "4096"),
+        ("memory.swap.max", "8192", "4096"),
+        ("memory.low", "max", "max"),
+        ("cpu.max", "1000 100000", "max 100000"),
+    ] {
+        host.write(&format!("sys{scope}/{file}"), outer);
+        host.write(&format!("sys{scope}/container/{file}"), inner);
+    }
+    let read = || limited::read_limits(&host.dir.path().join("proc"), ID, 7).unwrap();
+    let expected = limited::CgroupLimits {
+        memory_bytes: Some(4096),
+        memory_swap_bytes: Some(Some(8192)),
+        memory_low_bytes: Some(u64::MAX),
+        cpus_milli: Some(10),
+        ..Default::default()
+    };
+    assert_eq!(read(), expected);
+    host.write(&format!("sys{scope}/cpu.max"), "102400000 100000");
+    assert_eq!(read().cpus_milli, None);
+}
