@@ -97,7 +97,10 @@ impl OutputPipes {
 /// and otherwise 126. Only the runtime's error message distinguishes the two, and Docker matches on
 /// it as well.
 pub(super) fn start_failure_exit_code(message: &str) -> i32 {
-    let not_found_messages = ["executable file not found", "no such file or directory"];
+    // runc and crun differ in wording and capitalization.
+    let message = message.to_lowercase();
+    let not_found_messages =
+        ["executable file not found", "not found in $path", "no such file or directory"];
     if not_found_messages.iter().any(|missing| message.contains(missing)) { 127 } else { 126 }
 }
 
@@ -124,4 +127,21 @@ pub(super) fn kill_session(container: &ContainerId, pid: u32) -> EngineResult<()
         let message = format!("failed to kill process {pid}: {error}{hint}");
         EngineError::new(Transient, CALL, container.as_str(), message)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_command_exits_with_127_on_runc_and_crun() {
+        for (message, code) in [
+            (r#"exec: "nosuch": executable file not found in $PATH"#, 127),
+            ("crun: executable file `nosuch` not found in $PATH", 127),
+            ("crun: executable file `/nosuch` not found: No such file or directory", 127),
+            ("crun: open executable: Permission denied", 126),
+        ] {
+            assert_eq!(start_failure_exit_code(message), code, "{message}");
+        }
+    }
 }
