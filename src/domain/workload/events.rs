@@ -50,6 +50,9 @@ impl Workload {
         }
         let Some(slot) = self.slot_of(id) else { return EventOutcome::Ignored };
         self.operation.retry_at = None;
+        if slot == Slot::Current && *action == ContainerAction::OutOfMemory {
+            self.on_oom_event();
+        }
         if slot != Slot::Retired || *action != ContainerAction::Removed {
             self.mark_stale(slot);
             return EventOutcome::Changed;

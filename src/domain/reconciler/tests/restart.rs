@@ -286,3 +286,19 @@ fn failed_job_with_unrecorded_run_is_not_shown_as_retrying() {
     world.advance(600_000);
     assert_eq!((world.state("job"), world.call_count("start")), (State::FailedExecFailed, 2));
 }
+
+#[test]
+fn oom_kill_is_reported_whether_its_event_precedes_or_follows_the_exit() {
+    for is_late in [false, true] {
+        let mut world = World::new();
+        world.apply(&[&workload_with_policy("web", RestartPolicy::Never)]);
+        let (id, uid) = (world.container_id("web"), world.status_of("web").uid.clone());
+        let oom = ContainerEvent { id, uid, action: ContainerAction::OutOfMemory };
+        let mut events = [Event::Container(oom), world.exit_silently("web", 137)];
+        if is_late {
+            events.reverse();
+        }
+        events.into_iter().for_each(|event| world.feed(event));
+        assert_eq!(world.status_of("web").failures.last_error, "exitCode=137 oomKilled=true");
+    }
+}

@@ -15,6 +15,9 @@ use crate::domain::workload::rollout::rollback::UpdateFailure;
 use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
+/// The exit code of a process that SIGKILL ended, which is the signal that the OOM killer sends.
+const SIGKILL_CODE: i32 = 137;
+
 impl Workload {
     /// Handles the observed exit of the workload's current container, unless the agent has already
     /// handled that exit.
@@ -31,7 +34,9 @@ impl Workload {
             || details.exit_code_unreliable
             || details.state == ContainerState::Damaged
             || self.exited_unobserved(details);
+        let had_oom_event = self.restart.oom_run_started_at_ns == Some(details.started_at_ns);
         let exit = Exit {
+            oom_killed: details.oom_killed || had_oom_event && details.exit_code == SIGKILL_CODE,
             unhealthy,
             interrupted: !unhealthy && (was_requested || interrupted),
             ..exit_from_details(details)
@@ -47,6 +52,27 @@ impl Workload {
             self.record.requests.restart.complete();
         }
         self.record_exit(exit, context);
+    }
+
+    /// Handles an OOM event for the current container. Docker learns of the OOM kill and the exit
+    /// separately and in either order, so an inspect right after the exit may lack the OOM flag.
+    pub(in crate::domain::workload) fn on_oom_event(&mut self) {
+        let Some(started_at_ns) = self.record.current_run().map(|run| run.started_at_ns) else {
+            return;
+        };
+        self.restart.oom_run_started_at_ns = Some(started_at_ns);
+        let exit = self.details(Slot::Current).and_then(|details| self.exit_of(details));
+        let Some(exit) = exit.filter(|exit| exit.code() == Some(SIGKILL_CODE)) else { return };
+        let corrected = Exit { oom_killed: true, ..exit.clone() };
+        let [old, new] = [exit, &corrected]
+            .map(|exit| Message::from(exit.failure_message().unwrap_or_default()));
+        let record = self.record_mut();
+        for error in [&mut record.errors.current, &mut record.errors.last] {
+            if *error == old {
+                error.clone_from(&new);
+            }
+        }
+        record.runs.last_exit = Some(corrected);
     }
 
     /// Returns the recorded exit that matches the ID and start time of an inspected container, if

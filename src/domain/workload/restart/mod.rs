@@ -37,6 +37,9 @@ pub struct RestartState {
     pub(super) logged: LoggedState,
     /// The container whose start failed, if any.
     pub(super) failed_to_start: Option<ContainerId>,
+    /// The start time of the current container's run during which the engine last sent an OOM
+    /// event, in Unix nanoseconds.
+    pub(super) oom_run_started_at_ns: Option<u64>,
     /// True if the workload's containers are from an earlier boot and none has run since, so a
     /// power cut may have damaged their files.
     pub(super) may_be_damaged: bool,
