@@ -31,7 +31,7 @@ pub(super) struct PortReservation<'a> {
 /// Assigns a free host port to each port that does not specify one. Fails if the host has no free
 /// port.
 pub(super) fn assign_host_ports(ports: &[Port]) -> io::Result<Vec<Port>> {
-    let mut assigned = ports.to_vec();
+    let mut assigned = ports::without_wildcards(ports);
     for port in assigned.iter_mut().filter(|port| port.host_port.is_none()) {
         port.host_port = Some(ports::find_free(port)?);
     }

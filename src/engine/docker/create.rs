@@ -63,7 +63,8 @@ fn port_key(port: &Port) -> String {
     format!("{}/{}", port.container_port, port.protocol.as_str())
 }
 
-fn port_bindings(ports: &[Port]) -> BTreeMap<String, Vec<HostPort>> {
+/// Returns Docker's `HostConfig.PortBindings`.
+pub(super) fn port_bindings(ports: &[Port]) -> BTreeMap<String, Vec<HostPort>> {
     let mut bindings: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for port in ports {
         let host = HostPort {

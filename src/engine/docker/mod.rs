@@ -39,7 +39,7 @@ use self::networks::Networks;
 use self::transport::{ApiRequest, Reply, TimeoutClass, Transport};
 use super::cancel_set::{CancelSet, EventSlot};
 use super::exec::Exec;
-use super::host::paths;
+use super::host::{paths, ports};
 use super::timeouts::Timeouts;
 use super::{EventStream, LogReader, LogRequest};
 use crate::domain::ids::{ContainerId, EngineId, EngineKind};
@@ -200,7 +200,11 @@ impl Docker {
         let health_check = new.manifest.spec.health_check.as_ref();
         let health_check =
             health_check.map(|check| if is_podman { &podman::HEALTH_CHECK } else { check });
-        let body = create::request_body(new, health_check);
+        let mut body = create::request_body(new, health_check);
+        if is_podman {
+            let ports = ports::without_wildcards(&new.manifest.spec.ports);
+            body["HostConfig"]["PortBindings"] = serde_json::json!(create::port_bindings(&ports));
+        }
         let request = ApiRequest::post("create container", name, target).json(body);
         let mut reply = self.transport.call(&request)?;
         if is_podman && podman::is_network_not_found(&reply.body) {

@@ -30,6 +30,22 @@ pub(crate) fn find_free(port: &Port) -> io::Result<u16> {
     try_bind(&Port { host_port: Some(0), ..port.clone() })
 }
 
+/// Returns `ports` with the wildcard host addresses `0.0.0.0` and `::` removed, and without the
+/// duplicates that this creates.
+///
+/// Podman and CNI publish ports with firewall rules, where no address means every address of the
+/// host. Podman 4 matches `0.0.0.0` literally, and `::` gets no rule on an IPv4-only network.
+pub(crate) fn without_wildcards(ports: &[Port]) -> Vec<Port> {
+    let mut merged = Vec::new();
+    for port in ports {
+        let port = Port { host_ip: port.host_ip.filter(|ip| !ip.is_unspecified()), ..port.clone() };
+        if !merged.contains(&port) {
+            merged.push(port);
+        }
+    }
+    merged
+}
+
 /// Binds a host port, releases it again, and returns the bound port number.
 fn try_bind(port: &Port) -> io::Result<u16> {
     let address = (address(port), port.host_port.unwrap_or_default());

@@ -262,3 +262,24 @@ fn damaged_container_is_listed_and_reported_as_damaged() {
     let (_server, docker) = podman_with_damaged_container("running");
     assert!(docker.inspect("c1").is_err(), "a running container must not be replaced");
 }
+
+#[test]
+fn publishes_wildcard_addresses_as_one_binding_without_an_address() {
+    let (sender, bodies) = crossbeam_channel::unbounded();
+    let (_server, docker) = podman(Flavor::Podman, move |request, stream| {
+        sender.send(request.body.clone()).unwrap();
+        send_response(stream, 201, r#"{"Id":"c1"}"#)
+    });
+    let port = |ip: &str| Port {
+        host_ip: ip.parse().ok(),
+        host_port: Some(8080),
+        container_port: 80,
+        protocol: Protocol::Tcp,
+    };
+    let mut new = NewContainer { network: None, ..plain_container() };
+    Arc::make_mut(&mut new.manifest).spec.ports = vec![port("0.0.0.0"), port("::")];
+    docker.create(&new).unwrap();
+    let body: serde_json::Value = serde_json::from_str(&bodies.recv().unwrap()).unwrap();
+    let expected = serde_json::json!({"80/tcp": [{"HostIp": "", "HostPort": "8080"}]});
+    assert_eq!(body["HostConfig"]["PortBindings"], expected);
+}
