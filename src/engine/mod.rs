@@ -25,7 +25,7 @@ use crate::domain::status::PullProgress;
 use crate::limits::SOCKET_PATH_BYTES;
 use crate::os::cancel::Cancel;
 use crate::os::http::stdcopy;
-use crate::os::{sync, unix_socket};
+use crate::os::{conntrack, sync, unix_socket};
 pub use logs::entries::LogEntries;
 pub use timeouts::Timeouts;
 use trust::{Trust, TrustFile};
@@ -215,6 +215,24 @@ impl Engine {
             }
             error
         })
+    }
+
+    /// Directs existing UDP flows to the published ports of a container that has just started.
+    /// Docker and CNI do this themselves, but Podman leaves stale conntrack entries behind. A
+    /// failure is only logged, because the container runs and new flows reach it.
+    pub fn redirect_udp_flows(&self, started: &ContainerDetails) {
+        let udp = started.ports.iter().filter(|port| port.ends_with("/udp"));
+        let host_port = |port: &String| port.split_once("->")?.0.rsplit(':').next()?.parse().ok();
+        let ports: Vec<u16> = udp.filter_map(host_port).collect();
+        if self.kind() != EngineKind::Podman || ports.is_empty() {
+            return;
+        }
+        // Rootless Podman forwards ports without NAT, so a lack of privileges is no problem there.
+        if let Err(error) = conntrack::delete_udp_flows(&ports)
+            && error.kind() != std::io::ErrorKind::PermissionDenied
+        {
+            log::warn!("failed to delete the conntrack entries of UDP ports {ports:?}: {error}");
+        }
     }
 
     /// Changes the resource limits of a running container, with immediate effect.

@@ -154,6 +154,7 @@ fn execute(engine: &Engine, op: &OperationKind) -> EngineResult<OperationResult>
                 let kind = EngineErrorKind::ContainerNotFound;
                 EngineError::new(kind, "inspect container", id.as_str(), text)
             })?;
+            engine.redirect_udp_flows(&details);
             Ok(limits.started(details))
         }
         OperationKind::Resize(id, limits) => {
