@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::annotations::{self, Annotations};
-use super::convert::Image;
+use super::convert::{CgroupDriver, Image};
 use super::wire::cri::{
     ContainerConfig, ContainerMetadata, ImageSpec, KeyValue, LinuxContainerConfig,
     LinuxPodSandboxConfig, Mount, PodSandboxConfig, PodSandboxMetadata, PortMapping,
@@ -17,6 +17,8 @@ pub(super) const LOG_FILE: &str = "log";
 /// The Kubernetes namespace of all of bargee's pod sandboxes. It is only used as a part of their
 /// names.
 const NAMESPACE: &str = "bargee";
+/// The systemd slice that holds containers under the systemd cgroup driver. Docker uses it too.
+const SYSTEMD_SLICE: &str = "system.slice";
 
 /// Values besides the manifest that are needed to build a container's CRI configuration.
 #[derive(Debug)]
@@ -30,6 +32,7 @@ pub(super) struct CreateInputs<'a> {
     pub volumes: BTreeMap<String, String>,
     /// Whether the kernel supports seccomp. If it does not, containerd rejects any seccomp profile.
     pub has_seccomp: bool,
+    pub cgroup_driver: CgroupDriver,
 }
 
 /// Builds the CRI configurations of the pod sandbox and of the container inside it.
@@ -75,6 +78,11 @@ fn sandbox_config(
         labels: request.labels.clone(),
         annotations,
         linux: Some(LinuxPodSandboxConfig {
+            // containerd builds a cgroup path in systemd's format only if the parent is a slice.
+            cgroup_parent: match inputs.cgroup_driver {
+                CgroupDriver::Systemd => SYSTEMD_SLICE.into(),
+                CgroupDriver::Cgroupfs => String::new(),
+            },
             security_context: Some(security::sandbox_security_context(spec, inputs.has_seccomp)),
         }),
     }
@@ -162,6 +170,14 @@ mod tests {
     }
 
     fn build(spec: Spec, network: bool) -> (PodSandboxConfig, ContainerConfig) {
+        build_for_driver(spec, network, CgroupDriver::Cgroupfs)
+    }
+
+    fn build_for_driver(
+        spec: Spec,
+        network: bool,
+        cgroup_driver: CgroupDriver,
+    ) -> (PodSandboxConfig, ContainerConfig) {
         let image = Image {
             id: "sha256:1".into(),
             size: 1,
@@ -175,6 +191,7 @@ mod tests {
             log_directory: "/d/logs/bargee-web-1".into(),
             volumes: BTreeMap::from([("data".to_owned(), "/d/volumes/x".to_owned())]),
             has_seccomp: true,
+            cgroup_driver,
         };
         build_configs(&new_container(spec, network), inputs)
     }
@@ -247,5 +264,14 @@ mod tests {
         assert_eq!(container.annotations["bargee.stop-signal"], "SIGINT");
         let security = sandbox.linux.unwrap().security_context.unwrap();
         assert_eq!(security.namespace_options.unwrap().network, namespace::POD);
+    }
+
+    #[test]
+    fn cgroup_parent_is_a_slice_only_for_the_systemd_driver() {
+        let parent = |driver| {
+            build_for_driver(Spec::new("nginx"), true, driver).0.linux.unwrap().cgroup_parent
+        };
+        assert_eq!(parent(CgroupDriver::Systemd), "system.slice");
+        assert_eq!(parent(CgroupDriver::Cgroupfs), "");
     }
 }

@@ -221,6 +221,35 @@ pub(super) struct Settings {
     pub containerd: RuntimeSettings,
     /// containerd's registry configuration. containerd 2.0 and later do not report it.
     pub registry: Option<RegistrySettings>,
+    /// The cgroup driver setting of the deprecated v1 shim. containerd 2 does not report it.
+    systemd_cgroup: bool,
+}
+
+/// How the OCI runtime creates the cgroups of containers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum CgroupDriver {
+    /// The OCI runtime writes to the cgroup file system.
+    Cgroupfs,
+    /// The OCI runtime asks systemd for a scope unit.
+    Systemd,
+}
+
+impl Settings {
+    /// Returns the cgroup driver of containerd's default runtime, which runs all of bargee's
+    /// containers. The CRI's `RuntimeConfig` call reports it too, but containerd 1.x lacks that call.
+    pub fn cgroup_driver(&self) -> CgroupDriver {
+        let RuntimeSettings { runtimes, default_runtime_name, .. } = &self.containerd;
+        let options = runtimes[default_runtime_name]["options"].as_object();
+        // The option names are reported as the user spelled them in containerd's configuration.
+        let is_enabled = options.into_iter().flatten().any(|(name, value)| {
+            name.eq_ignore_ascii_case("SystemdCgroup") && value.as_bool() == Some(true)
+        });
+        if is_enabled || self.systemd_cgroup {
+            CgroupDriver::Systemd
+        } else {
+            CgroupDriver::Cgroupfs
+        }
+    }
 }
 
 /// The registry section of containerd's CRI configuration.
@@ -234,10 +263,13 @@ pub(super) struct RegistrySettings {
 
 /// The container runtime section of containerd's CRI configuration.
 #[derive(Deserialize, Debug, Default)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub(super) struct RuntimeSettings {
     /// The snapshotter that stores container file systems. containerd 2 does not report it.
     pub snapshotter: String,
+    default_runtime_name: String,
+    /// The settings of each runtime, by name. Their `options` differ by runtime and can be null.
+    runtimes: serde_json::Value,
 }
 
 /// Parses containerd's configuration from the verbose CRI status. Returns empty settings if it is
@@ -426,5 +458,31 @@ mod tests {
         assert_eq!(parsed.sandbox_image, "pause:1");
         assert_eq!(parsed.containerd.snapshotter, "native");
         assert_eq!(settings(&BTreeMap::new()).containerd_root_dir, "");
+    }
+
+    #[test]
+    fn cgroup_driver_is_that_of_the_default_runtime() {
+        use CgroupDriver::{Cgroupfs, Systemd};
+        let driver = |config: serde_json::Value| {
+            settings(&BTreeMap::from([("config".to_owned(), config.to_string())])).cgroup_driver()
+        };
+        let runtimes = serde_json::json!({
+            "runc": {"options": {"BinaryName": "", "SystemdCgroup": true}},
+            "lowercase": {"options": {"systemdCgroup": true}},
+            "disabled": {"options": {"SystemdCgroup": false}},
+            "unset": {"options": null},
+        });
+        for (name, expected) in [
+            ("runc", Systemd),
+            ("lowercase", Systemd),
+            ("disabled", Cgroupfs),
+            ("unset", Cgroupfs),
+            ("missing", Cgroupfs),
+        ] {
+            let section = serde_json::json!({"defaultRuntimeName": name, "runtimes": runtimes});
+            assert_eq!(driver(serde_json::json!({"containerd": section})), expected, "{name}");
+        }
+        assert_eq!(driver(serde_json::json!({"systemdCgroup": true})), Systemd);
+        assert_eq!(driver(serde_json::json!({})), Cgroupfs);
     }
 }

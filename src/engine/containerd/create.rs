@@ -46,7 +46,10 @@ impl Containerd {
             let message = format!("image {} is not present on the device", spec.image);
             return Err(rpc.error(ImageNotFound, message));
         };
-        let inputs = prepare_inputs(&self.dirs, new, &image).map_err(|error| {
+        // Ask for the cgroup driver on every create, because containerd can be restarted with a
+        // different one while the agent runs.
+        let cgroup_driver = self.client.settings()?.cgroup_driver();
+        let inputs = prepare_inputs(&self.dirs, new, &image, cgroup_driver).map_err(|error| {
             let message = format!("failed to create a log or volume directory: {error}");
             rpc.error(Transient, message)
         })?;
@@ -93,6 +96,7 @@ fn prepare_inputs<'a>(
     dirs: &StateDirs,
     new: &NewContainer,
     image: &'a convert::Image,
+    cgroup_driver: convert::CgroupDriver,
 ) -> io::Result<CreateInputs<'a>> {
     let spec = &new.manifest.spec;
     let ports = if new.network.is_some() { &spec.ports[..] } else { &[] };
@@ -102,6 +106,7 @@ fn prepare_inputs<'a>(
         log_directory: dirs.create_log_dir(new.name.as_str())?,
         volumes: dirs.create_volumes(spec, &new.volume_prefix)?,
         has_seccomp: Path::new("/proc/sys/kernel/seccomp").exists(),
+        cgroup_driver,
     })
 }
 

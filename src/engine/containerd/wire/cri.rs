@@ -84,6 +84,8 @@ pub struct DnsConfig {
 /// The Linux-specific configuration of a pod sandbox.
 #[derive(Clone, PartialEq, Message)]
 pub struct LinuxPodSandboxConfig {
+    #[prost(string, tag = "1")]
+    pub cgroup_parent: String,
     #[prost(message, optional, tag = "2")]
     pub security_context: Option<LinuxSandboxSecurityContext>,
 }
