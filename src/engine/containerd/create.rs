@@ -54,7 +54,11 @@ impl Containerd {
             rpc.error(Transient, message)
         })?;
         let (sandbox, container) = config::build_configs(new, inputs);
-        let created = create_sandbox_and_container(&self.client, &rpc, sandbox, container);
+        let created = self.create_gate.run(
+            self.client.timeouts.read,
+            || create_sandbox_and_container(&self.client, &rpc, sandbox.clone(), container.clone()),
+            || remove::remove_sandboxes_named(&self.client, new.name.as_str()),
+        );
         let id = created.inspect_err(|error| {
             if error.kind != NameConflict && !error.kind.is_result_unknown() {
                 self.dirs.remove_log(new.name.as_str());

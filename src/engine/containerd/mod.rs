@@ -10,6 +10,7 @@ mod client;
 mod config;
 mod convert;
 mod create;
+mod create_gate;
 mod events;
 mod exec;
 mod grpc;
@@ -36,6 +37,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use self::client::Client;
+use self::create_gate::CreateGate;
 use self::ports::PortReservations;
 use self::state_dirs::StateDirs;
 use super::cancel_set::EventSlot;
@@ -53,6 +55,7 @@ use crate::domain::runtime::{
 pub struct Containerd {
     client: Arc<Client>,
     dirs: StateDirs,
+    create_gate: CreateGate,
     port_reservations: PortReservations,
     owners: Arc<OwnerCache>,
     events: Mutex<EventSlot>,
@@ -70,6 +73,7 @@ impl Containerd {
         Self {
             client: Arc::new(Client::new(socket.to_owned(), timeouts)),
             dirs: StateDirs::new(data_dir),
+            create_gate: CreateGate::default(),
             port_reservations: PortReservations::default(),
             owners: Arc::default(),
             events: Mutex::default(),
