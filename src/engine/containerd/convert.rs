@@ -73,11 +73,11 @@ fn parse_owner_labels(labels: &BTreeMap<String, String>) -> Option<OwnerLabels> 
 fn state_from_cri(state: i32, is_sandbox_ready: bool) -> ContainerState {
     match state {
         cri::state::CREATED if is_sandbox_ready => ContainerState::Created,
-        // A created container whose sandbox is not ready, for example after a reboot, can never be
-        // started.
-        cri::state::CREATED => ContainerState::Dead,
         cri::state::RUNNING => ContainerState::Running,
         cri::state::EXITED => ContainerState::Exited,
+        // A container whose sandbox is not ready, for example after a reboot, can never be started.
+        // Its state is either created, or unknown because a power cut lost its status file.
+        _ if !is_sandbox_ready => ContainerState::Dead,
         _ => ContainerState::Unknown("unknown".into()),
     }
 }
@@ -341,7 +341,8 @@ mod tests {
                 container("c", "4", 2),
                 renamed,
                 foreign,
-                container("d", "none", 3),
+                container("d", "1", 3),
+                container("e", "3", 3),
             ],
         );
         let states: Vec<_> = listed.iter().map(|item| (item.id.as_str(), &item.state)).collect();
@@ -354,6 +355,7 @@ mod tests {
                 ("c", &ContainerState::Exited),
                 ("r", &ContainerState::Running),
                 ("d", &unknown),
+                ("e", &ContainerState::Dead),
                 ("2", &ContainerState::Dead),
             ]
         );

@@ -7,6 +7,7 @@
 
 mod annotations;
 mod client;
+mod cni_cache;
 mod config;
 mod convert;
 mod create;

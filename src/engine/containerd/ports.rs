@@ -84,29 +84,51 @@ fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> EngineResult
         containers.iter().map(|item| (item.pod_sandbox_id.as_str(), item)).collect();
     for sandbox in sandboxes {
         let container = by_sandbox.get(sandbox.id.as_str());
-        if sandbox.state != sandbox_state::READY
-            || container.is_some_and(|item| item.id == rpc.object)
-        {
+        if container.is_some_and(|item| item.id == rpc.object) {
             continue;
         }
         let sandbox_ports = Annotations::decode(&sandbox.annotations).ports;
         let Some(port) = ports.iter().find(|port| overlaps_any(port, &sandbox_ports)) else {
             continue;
         };
-        match container.map(|item| item.state) {
-            // When two containers publish the same host port, the first to start gets the port. If
-            // the other one has not been started, its pod sandbox is stopped to free the port, and
-            // its own start fails later.
-            None | Some(state::CREATED | state::EXITED) => {
-                remove::stop_sandbox(client, &sandbox.id)?;
-            }
-            _ => {
+        match PortHolder::new(sandbox.state, container.map(|item| item.state)) {
+            PortHolder::Running => {
                 let name = sandbox.metadata.map(|metadata| metadata.name).unwrap_or_default();
                 return Err(port_in_use(rpc, port, &name));
             }
+            // When two containers publish the same host port, the first to start gets the port. If
+            // the other one has not been started, its pod sandbox is stopped to free the port, and
+            // its own start fails later.
+            PortHolder::Idle => remove::stop_sandbox(client, &sandbox.id)?,
+            // Ignore errors: the sandbox has usually lost its rules already, in a stop or a reboot.
+            PortHolder::Dead => drop(remove::stop_sandbox(client, &sandbox.id)),
         }
     }
     Ok(())
+}
+
+/// The state of a pod sandbox that publishes a host port which another container needs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum PortHolder {
+    /// The sandbox's container is running, or may be.
+    Running,
+    /// The sandbox is ready, but its container is not running.
+    Idle,
+    /// The sandbox is not ready. If its process was killed, its firewall rules still capture the
+    /// port until the sandbox is stopped.
+    Dead,
+}
+
+impl PortHolder {
+    /// Classifies a pod sandbox by its CRI state and that of its container.
+    fn new(sandbox: i32, container: Option<i32>) -> Self {
+        match container {
+            Some(state::RUNNING) => Self::Running,
+            _ if sandbox != sandbox_state::READY => Self::Dead,
+            None | Some(state::CREATED | state::EXITED) => Self::Idle,
+            Some(_) => Self::Running,
+        }
+    }
 }
 
 fn overlaps_any<'a>(port: &Port, others: impl IntoIterator<Item = &'a Port>) -> bool {
@@ -123,4 +145,17 @@ fn overlap(first: &Port, second: &Port) -> bool {
 fn port_in_use(rpc: &Rpc, port: &Port, owner: &str) -> EngineError {
     let message = format!("port {} is already in use by {owner}", annotations::format_port(port));
     rpc.error(EngineErrorKind::Transient, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sandbox_that_is_not_ready_still_holds_its_ports() {
+        let not_ready = sandbox_state::READY + 1;
+        assert_eq!(PortHolder::new(not_ready, Some(state::RUNNING)), PortHolder::Running);
+        assert_eq!(PortHolder::new(not_ready, Some(state::EXITED)), PortHolder::Dead);
+        assert_eq!(PortHolder::new(sandbox_state::READY, Some(state::EXITED)), PortHolder::Idle);
+    }
 }

@@ -1,12 +1,13 @@
 //! Sends signals to containerd containers, and removes containers and their pod sandboxes.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
-use super::Containerd;
 use super::client::{Client, Rpc};
 use super::grpc::{Code, Status};
 use super::queries::is_full_id;
 use super::wire::containerd;
+use super::{Containerd, cni_cache};
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::EngineErrorKind::{
     self, Conflict, ContainerNotFound, InvalidSpec, Transient,
@@ -103,7 +104,17 @@ impl Containerd {
 
 /// Stops a pod sandbox, which kills its containers and releases its IP address and host ports.
 pub(super) fn stop_sandbox(client: &Client, id: &str) -> EngineResult<()> {
-    client.call_by_id(&Rpc::write("stop sandbox", id, STOP_SANDBOX), removal_error_kind)
+    let stop =
+        || client.call_by_id(&Rpc::write("stop sandbox", id, STOP_SANDBOX), removal_error_kind);
+    match stop() {
+        Err(error)
+            if error.kind == Transient
+                && cni_cache::remove_corrupt(Path::new(cni_cache::DIR), id) =>
+        {
+            stop()
+        }
+        result => result,
+    }
 }
 
 /// Stops and removes a pod sandbox, including any container in it.
