@@ -28,3 +28,4 @@ pub(crate) mod tcp;
 pub mod terminal;
 pub mod thread;
 pub(crate) mod unix_socket;
+pub(crate) mod write_watch;

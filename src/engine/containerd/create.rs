@@ -89,6 +89,8 @@ impl Containerd {
         if let Some(patch) = &annotations.oci_patch {
             runtime_spec::apply_patch(&self.client, &rpc, patch)?;
         }
+        let log_dir = Path::new(&status.log_path).parent().map(Path::to_owned);
+        self.limit_log(id.as_str(), log_dir, &annotations);
         let _reservation =
             self.port_reservations.reserve(&self.client, &rpc, &annotations.ports)?;
         let response = self.client.call::<()>(&rpc, &Id { id: id.to_string() })?;

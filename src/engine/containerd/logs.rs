@@ -1,10 +1,12 @@
-//! Reads a container's log from the files that containerd writes.
+//! Reads a container's log from the files that containerd writes, and has those files rotated.
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::client::Client;
+use super::annotations::Annotations;
+use super::client::{Client, Rpc};
+use super::log_rotation::{LogFiles, Reopen};
 use super::wire::cri::state::{CREATED, RUNNING};
 use super::{Containerd, log_rotation};
 use crate::domain::ids::ContainerId;
@@ -13,7 +15,17 @@ use crate::domain::runtime::{EngineError, EngineResult};
 use crate::engine::logs::files::{Follower, Log};
 use crate::engine::{LogReader, LogRequest};
 
+const REOPEN: &str = "/runtime.v1.RuntimeService/ReopenContainerLog";
+
 impl Containerd {
+    /// Keeps the log in `dir` within the limits in the container's annotations from now on. Does
+    /// nothing for a container without a log.
+    pub(super) fn limit_log(&self, id: &str, dir: Option<PathBuf>, annotations: &Annotations) {
+        if let Some((dir, (max_file_bytes, max_files))) = dir.zip(annotations.log_limits) {
+            self.log_watcher.watch(id, &LogFiles { dir, max_file_bytes, max_files });
+        }
+    }
+
     /// Opens the log files of a containerd container. See
     /// [`Engine::logs`](crate::engine::Engine::logs) for the errors.
     pub(crate) fn open_log(
@@ -38,6 +50,23 @@ impl Containerd {
             .transpose()
             .map_err(|error| log_error(Transient, format!("failed to follow the log: {error}")))?;
         Ok(Box::new(Log::new(dir, log_rotation::open_files, follow, request)))
+    }
+}
+
+/// Asks containerd to close a container's log file and start a new one.
+pub(super) fn reopen(client: &Client, id: &str) -> Reopen {
+    // Reopening a container's log involves only containerd itself, so the short timeout for
+    // read-only calls is enough.
+    let rpc = Rpc::read("reopen the log of", id, REOPEN);
+    match client.call_by_id(&rpc, |_| Transient) {
+        Ok(()) => Reopen::Done,
+        Err(error)
+            if error.kind == Transient
+                && has_exited(client, &ContainerId::new(id)).unwrap_or(false) =>
+        {
+            Reopen::Exited
+        }
+        Err(_) => Reopen::Failed,
     }
 }
 

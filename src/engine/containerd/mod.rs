@@ -18,6 +18,7 @@ mod grpc;
 mod inventory;
 mod load;
 mod log_rotation;
+mod log_watcher;
 mod logs;
 mod ports;
 mod pull;
@@ -37,8 +38,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use self::annotations::Annotations;
 use self::client::Client;
 use self::create_gate::CreateGate;
+use self::log_watcher::LogWatcher;
 use self::ports::PortReservations;
 use self::state_dirs::StateDirs;
 use super::cancel_set::EventSlot;
@@ -56,6 +59,7 @@ use crate::domain::runtime::{
 pub struct Containerd {
     client: Arc<Client>,
     dirs: StateDirs,
+    log_watcher: LogWatcher,
     create_gate: CreateGate,
     port_reservations: PortReservations,
     owners: Arc<OwnerCache>,
@@ -71,8 +75,10 @@ impl Containerd {
     /// Creates a client for the containerd on `socket`, without connecting. Container logs and
     /// named volumes are stored in `data_dir`.
     pub(super) fn new(socket: &Path, data_dir: &Path, timeouts: Timeouts) -> Self {
+        let client = Arc::new(Client::new(socket.to_owned(), timeouts));
         Self {
-            client: Arc::new(Client::new(socket.to_owned(), timeouts)),
+            client: Arc::clone(&client),
+            log_watcher: LogWatcher::new(move |id| logs::reopen(&client, id)),
             dirs: StateDirs::new(data_dir),
             create_gate: CreateGate::default(),
             port_reservations: PortReservations::default(),
@@ -104,7 +110,11 @@ impl Containerd {
         // the two calls is not mistaken for an empty sandbox.
         let sandboxes = self.client.list_sandboxes(None)?;
         let containers = self.client.list_containers(None)?;
-        log_rotation::rotate(&self.client, &self.dirs, &containers);
+        for container in &containers {
+            let name = container.metadata.as_ref().map(|metadata| metadata.name.as_str());
+            let dir = name.and_then(|name| self.dirs.log_dir(name));
+            self.limit_log(&container.id, dir, &Annotations::decode(&container.annotations));
+        }
         self.dirs.remove_orphaned_logs(&convert::names(&sandboxes, &containers));
         let listed = convert::list(sandboxes, containers);
         self.owners.replace_all(&listed);

@@ -127,7 +127,9 @@ impl Log {
         let current = self.file.as_ref().and_then(inode);
         self.follow.iter_mut().for_each(Follower::catch_up);
         let mut newer = (self.open_files)(&self.path);
-        match newer.iter().position(|file| inode(file) == current) {
+        let is_copy = |file| self.file.as_ref().is_some_and(|current| is_end_of(current, file));
+        let position = newer.iter().position(|file| inode(file) == current);
+        match position.or_else(|| newer.iter().position(is_copy)) {
             Some(at) => newer.truncate(at),
             // The log file being read was deleted by rotation, so lines may be missing. For a log
             // that keeps only one file, this happens on every rotation and does not indicate a gap.
@@ -172,6 +174,21 @@ impl Log {
         self.encode_lines(true);
         Ok(!self.ready.is_empty())
     }
+}
+
+/// Returns true if `copy` holds the last lines of `original`, as it does after the rotation of an
+/// oversized log file. Comparing the start of one line is enough, because it has a timestamp.
+fn is_end_of(original: &File, copy: &File) -> bool {
+    let length = |file: &File| file.metadata().ok().map(|meta| meta.len());
+    let read = |file: &File, offset| {
+        let mut bytes = [0; TAG_BYTES];
+        file.read_exact_at(&mut bytes, offset).ok().map(|()| bytes)
+    };
+    let compare = || {
+        let offset = length(original)?.checked_sub(length(copy)?).filter(|offset| *offset > 0)?;
+        Some(read(original, offset)? == read(copy, 0)?)
+    };
+    compare() == Some(true)
 }
 
 /// The [`LineEncoder`] for log files in CRI format.
@@ -448,5 +465,27 @@ mod tests {
             stdcopy::MergedOutput::new(log).read_to_string(&mut text).unwrap();
             assert!(text == lines[lines.len().saturating_sub(tail)..].concat(), "{tail}");
         }
+    }
+
+    #[test]
+    fn follower_does_not_repeat_the_kept_end_of_an_oversized_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |name: &str, times: &[u32]| {
+            let mut file = File::create(dir.path().join("draft")).unwrap();
+            for time in times {
+                writeln!(file, "{time:064} stdout F {time}").unwrap();
+            }
+            std::fs::rename(dir.path().join("draft"), dir.path().join(name)).unwrap();
+        };
+        write("new", &[1, 2]);
+        let (cancel_set, cancel) = (CancelSet::default(), &Cancel::default());
+        let follow = Follower::new(dir.path(), &cancel_set, cancel, Box::new(|| Ok(true))).unwrap();
+        let request = LogRequest { options: LogOptions::default(), with_timestamps: false, cancel };
+        let log = Log::new(dir.path().into(), open_log_files, Some(follow), request);
+        write("old", &[2]);
+        write("new", &[3]);
+        let mut text = String::new();
+        stdcopy::MergedOutput::new(log).read_to_string(&mut text).unwrap();
+        assert_eq!(text, "1\n2\n3\n");
     }
 }

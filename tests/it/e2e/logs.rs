@@ -105,16 +105,12 @@ fn follow_continues_across_log_rotation() {
     let log = agent.follow(&["logs", "-f", "web"]);
     assert_eq!(log.next().as_deref(), Some("up"));
     let mut round = 0;
-    // On containerd, the agent rotates logs when it periodically compares all containers with the
-    // desired state. `bargee resume` triggers that comparison immediately.
     while round < 3 || agent.ok(&["logs", "web"]).starts_with("up") {
         round += 1;
         agent.ok(&["kill", "-s", "USR1", "web"]);
         for number in round * 1_000..round * 1_000 + 100 {
             assert_eq!(log.next(), Some(number.to_string()));
         }
-        agent.ok(&["quiesce"]);
-        agent.ok(&["resume"]);
         assert!(round < 100, "the log was never rotated");
     }
 }
