@@ -131,10 +131,11 @@ enable_service() {
     fi
 }
 
+# Restarts the agent, and returns once it serves its API.
 start_service() {
     [ -n "$START" ] || return 0
     if [ "$INIT" = systemd ]; then
-        systemctl restart bargee.service
+        systemctl restart bargee.service || die "bargee did not start: see 'journalctl -u bargee'"
     else
         /etc/init.d/bargee restart
     fi

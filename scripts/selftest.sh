@@ -80,9 +80,13 @@ make_fake_agent() {
     mkdir -p "$1/run"
     cat >"$1/bargee" <<'AGENT'
 #!/bin/sh
+[ "$1" != status ] || exec test -e "$RUN_DIR/api"
 # The init script identifies the agent by this argument in /proc.
 [ "$1" = agent ] || exit 2
 [ -n "$IGNORE_SIGTERM" ] && trap '' TERM || trap 'exit 0' TERM
+sleep "${STARTUP_SECONDS:-0}"
+[ -z "$FAIL_AT_STARTUP" ] || exit 1
+: >"$RUN_DIR/api"
 while :; do sleep 0.1; done
 AGENT
     chmod 755 "$1/bargee"
@@ -132,6 +136,23 @@ ignores_stale_pid_files() {
     exits_with 1 init status && init start && one_agent && init stop && no_agent
 }
 
+# start_slow_agent SETTING... : starts an agent that takes a while to serve its API.
+start_slow_agent() {
+    local code=0
+    rm -f "$AGENT_DIR/run/api"
+    cp "$AGENT_DIR/defaults" "$AGENT_DIR/defaults.saved"
+    printf '%s\n' STARTUP_SECONDS=0.3 RESPAWN_DELAY=5 "$@" >>"$AGENT_DIR/defaults"
+    init start || code=$?
+    mv "$AGENT_DIR/defaults.saved" "$AGENT_DIR/defaults"
+    return "$code"
+}
+
+start_waits_for_api() {
+    start_slow_agent FAIL_AT_STARTUP= && [ -e "$AGENT_DIR/run/api" ] && init stop
+}
+
+start_reports_failure() { exits_with 1 start_slow_agent FAIL_AT_STARTUP=yes && init stop; }
+
 kills_agent_that_ignores_sigterm() {
     printf '%s\n' IGNORE_SIGTERM=yes STOP_SECONDS=1 >>"$AGENT_DIR/defaults"
     init start && one_agent && init stop && no_agent
@@ -160,6 +181,8 @@ test_init() {
     check "init, $1: nothing runs" no_agent
     check "init, $1: a second stop succeeds" init stop
     check "init, $1: stale pid files" ignores_stale_pid_files
+    check "init, $1: start waits for the API" start_waits_for_api
+    check "init, $1: start fails if the agent exits" start_reports_failure
     check "init, $1: output is rotated" rotates_output
     check "init, $1: an agent that ignores SIGTERM is killed" kills_agent_that_ignores_sigterm
     check "init, $1: usage" exits_with 2 init nonsense
@@ -173,6 +196,7 @@ test_service() {
     for applet in $("$busybox" --list); do ln -s "$busybox" "$WORK/tools/$applet"; done
     AGENT_DIR=$WORK/busybox INIT_SHELL=$busybox TOOLS=$WORK/tools test_init "busybox"
     AGENT_DIR=$WORK/plain INIT_SHELL=env TOOLS=$PATH test_init "plain sh"
+    check "unit: start waits for the API" grep -qx Type=notify scripts/service/bargee.service
     if have systemd-analyze; then
         # systemd-analyze requires the ExecStart binary to exist.
         sed "s,/usr/local/bin/bargee,$(command -v true)," scripts/service/bargee.service \

@@ -13,6 +13,7 @@ use bargee::cli::{
     self, AgentFlags, CliError, Exit, Io, LoadedConfig, Outcome, Setting, SystemClock,
 };
 use bargee::config::{self, Config, Flags};
+use bargee::os::service_manager::ServiceManager;
 use bargee::os::{ffi, terminal};
 use bargee::telemetry::log::Logger;
 use bargee::telemetry::log::file::LogFile;
@@ -21,9 +22,10 @@ use bargee::telemetry::sentry::{self, ErrorReporter};
 fn main() -> ExitCode {
     ffi::use_one_arena();
     ffi::use_small_stacks();
+    let service_manager = ServiceManager::take_from_environment();
     let exit = match run_command() {
         Outcome::Exit(exit) => exit,
-        Outcome::Agent(flags) => run_agent(&flags),
+        Outcome::Agent(flags) => run_agent(&flags, &service_manager),
     };
     ExitCode::from(exit.code())
 }
@@ -63,7 +65,7 @@ fn load_config(file: Option<&Path>) -> Result<LoadedConfig, Vec<String>> {
     Ok(LoadedConfig { socket: config.api_socket.value, settings, warnings })
 }
 
-fn run_agent(flags: &AgentFlags) -> Exit {
+fn run_agent(flags: &AgentFlags, service_manager: &ServiceManager) -> Exit {
     let (config, warnings) = match load_agent_config(flags) {
         Ok(config) => config,
         Err(errors) => return fail(errors),
@@ -75,11 +77,12 @@ fn run_agent(flags: &AgentFlags) -> Exit {
     for warning in warnings {
         log::warn!("{warning}");
     }
-    let exit = match agent::run(&config, &|| load_agent_config(flags)) {
+    let exit = match agent::run(&config, &|| load_agent_config(flags), service_manager) {
         Ok(ExitReason::Shutdown) => Exit::Success,
         Ok(exit_reason @ (ExitReason::EngineMigrated | ExitReason::MigrationFailed)) => {
             log.stop();
-            return fail(vec![format!("failed to restart the agent: {}", re_exec(exit_reason))]);
+            let error = re_exec(exit_reason, service_manager);
+            return fail(vec![format!("failed to restart the agent: {error}")]);
         }
         Err(error) => {
             log::error!(target: sentry::FATAL, "{error}");
@@ -98,7 +101,7 @@ fn run_agent(flags: &AgentFlags) -> Exit {
 
 /// Replaces this process with a new instance of the program, keeping the PID, so that no thread or
 /// connection carries over. Returns only on failure.
-fn re_exec(exit_reason: ExitReason) -> io::Error {
+fn re_exec(exit_reason: ExitReason, service_manager: &ServiceManager) -> io::Error {
     let mut args = env::args_os();
     // An upgrade may have replaced the executable. The original is then still available through
     // `/proc/self/exe`.
@@ -110,6 +113,7 @@ fn re_exec(exit_reason: ExitReason) -> io::Error {
     let has_failed = exit_reason == ExitReason::MigrationFailed;
     let failures = if has_failed { agent::migration_failures().saturating_add(1) } else { 0 };
     program.env(agent::MIGRATION_FAILURES_VAR, failures.to_string());
+    service_manager.pass_to(&mut program);
     program.args(args).exec()
 }
 

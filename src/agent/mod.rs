@@ -17,6 +17,7 @@ use startup::Agent;
 use crate::config::Config;
 use crate::domain::engine::migration_planner::EngineSwitch;
 use crate::domain::time::{BootInstant, Now};
+use crate::os::service_manager::ServiceManager;
 use crate::os::{clock, descriptors, signal};
 use crate::{limits, store};
 
@@ -83,7 +84,11 @@ pub fn now() -> Now {
 /// Runs the agent until SIGTERM or SIGINT, or until it must re-execute itself to switch container
 /// engines. `load_config` is called to reload the configuration on SIGHUP. Fails if the agent
 /// cannot start or a bug stops it.
-pub fn run(config: &Config, load_config: ConfigLoader) -> Result<ExitReason, AgentError> {
+pub fn run(
+    config: &Config,
+    load_config: ConfigLoader,
+    service_manager: &ServiceManager,
+) -> Result<ExitReason, AgentError> {
     descriptors::raise_limit(limits::OPEN_FILES);
     let (stops, reloads) = signal::stop_and_reload_signals()?;
     let _lock = startup::lock_data_dir(&config.data_dir.value)?;
@@ -97,7 +102,9 @@ pub fn run(config: &Config, load_config: ConfigLoader) -> Result<ExitReason, Age
     let (api, tokens) = server::listeners::listen(config)?;
     let plan = startup::EnginePlan { active, switch, previous };
     let outcome = startup::start(config, opened, plan, api, tokens).and_then(|mut agent| {
+        service_manager.notify_ready();
         let signals = ShutdownSignals {
+            service_manager,
             stops: &stops,
             reloads: &reloads,
             drained: &agent.drained,

@@ -3,7 +3,7 @@
 #![allow(unsafe_code)]
 
 use std::env;
-use std::ffi::{c_int, c_void};
+use std::ffi::{OsString, c_int, c_void};
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -42,6 +42,16 @@ pub fn use_small_stacks() {
         // SAFETY: no other thread is running yet, so nothing can read the environment concurrently.
         unsafe { env::set_var(MIN_STACK, THREAD_STACK_BYTES.to_string()) };
     }
+}
+
+/// Removes an environment variable and returns its value.
+///
+/// Must be called before any other thread is started.
+pub(super) fn take_env_var(name: &str) -> Option<OsString> {
+    let value = env::var_os(name)?;
+    // SAFETY: no other thread is running yet, so nothing can read the environment concurrently.
+    unsafe { env::remove_var(name) };
+    Some(value)
 }
 
 /// Returns a terminal's size as columns and rows, or `None` if the descriptor is not a terminal.

@@ -22,6 +22,7 @@ pub(crate) mod open;
 pub(crate) mod process;
 pub(crate) mod process_tree;
 pub(crate) mod random;
+pub mod service_manager;
 pub(crate) mod signal;
 pub(crate) mod sync;
 pub(crate) mod tcp;

@@ -12,6 +12,7 @@ use crate::domain::engine::migration::MigrationDecision;
 use crate::domain::protocol::{DrainOutcome, Event};
 use crate::domain::time::Millis;
 use crate::limits;
+use crate::os::service_manager::ServiceManager;
 
 /// The reason why the agent's threads shut down.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,6 +44,7 @@ pub struct ShutdownSignals<'a> {
     /// first.
     pub engine_switch: &'a Receiver<MigrationDecision>,
     pub inbox: &'a Sender<Message>,
+    pub service_manager: &'a ServiceManager,
 }
 
 impl ShutdownSignals<'_> {
@@ -69,6 +71,7 @@ impl ShutdownSignals<'_> {
                 },
             }
         };
+        self.service_manager.notify_stopping();
         if config.shutdown_policy.value == ShutdownPolicy::Drain {
             log::info!("received signal {signal}; stopping workloads, then shutting down");
             self.drain(config)?;

@@ -15,6 +15,7 @@ mod manifests_directory;
 mod many_workloads;
 mod overload;
 mod recorded;
+mod service_manager;
 mod slow_stops;
 mod store_corruption;
 mod telemetry;
