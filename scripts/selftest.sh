@@ -197,6 +197,8 @@ test_service() {
     AGENT_DIR=$WORK/busybox INIT_SHELL=$busybox TOOLS=$WORK/tools test_init "busybox"
     AGENT_DIR=$WORK/plain INIT_SHELL=env TOOLS=$PATH test_init "plain sh"
     check "unit: start waits for the API" grep -qx Type=notify scripts/service/bargee.service
+    check "unit: the API may use port 80" \
+        grep -q '^CapabilityBoundingSet=.*CAP_NET_BIND_SERVICE' scripts/service/bargee.service
     if have systemd-analyze; then
         # systemd-analyze requires the ExecStart binary to exist.
         sed "s,/usr/local/bin/bargee,$(command -v true)," scripts/service/bargee.service \
