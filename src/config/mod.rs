@@ -252,7 +252,7 @@ impl Config {
 }
 
 /// Loads the configuration and returns it with any warnings. Reads `file` if given, and otherwise
-/// `/etc/bargee/config.yaml` if it exists.
+/// `/etc/bargee/config.yaml` if it exists and this user may read it.
 ///
 /// # Errors
 /// One message per problem, each naming the file and line, variable or flag.
@@ -283,8 +283,18 @@ impl ConfigBuilder {
     }
 
     fn add_file(&mut self, path: &Path, required: bool) {
-        let bytes = match read(path) {
+        self.add_read_result(path, read(path), required);
+    }
+
+    fn add_read_result(&mut self, path: &Path, result: std::io::Result<Vec<u8>>, required: bool) {
+        let bytes = match result {
             Err(error) if error.kind() == ErrorKind::NotFound && !required => return,
+            // The default file is private to root, because its directory may hold secrets. Other
+            // users must still be able to use the CLI and to run their own agent.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied && !required => {
+                let warning = format!("{}: not readable by this user, ignored", path.display());
+                return self.warnings.push(warning);
+            }
             Err(error) => return self.errors.push(format!("{}: {error}", path.display())),
             Ok(bytes) => bytes,
         };

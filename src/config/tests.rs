@@ -393,3 +393,13 @@ fn durations_have_the_same_syntax_as_in_manifests() {
         assert_eq!(values::per_container(text), Ok(Some(Duration::from_secs(90))));
     }
 }
+
+#[test]
+fn unreadable_file_is_an_error_only_if_it_was_requested() {
+    for (required, expected) in [(false, (0, 1)), (true, (1, 0))] {
+        let mut builder = ConfigBuilder::default();
+        let denied = Err(ErrorKind::PermissionDenied.into());
+        builder.add_read_result(Path::new(DEFAULT_PATH), denied, required);
+        assert_eq!((builder.errors.len(), builder.warnings.len()), expected);
+    }
+}
