@@ -97,6 +97,42 @@ detect_init() {
     fi
 }
 
+# setting KEY VARIABLE : prints a top-level setting of the agent, or nothing if it is not set. The
+# binary cannot be asked, because with --root it may be for another architecture.
+setting() {
+    {
+        sed -n "s/^$1: *//p" "$ROOT/etc/bargee/config.yaml" || true
+        sed -n "s/^ *\\(export \\)\\{0,1\\}$2=//p" "$ROOT/etc/default/bargee" || true
+    } 2>/dev/null | tail -n 1 | tr -d "\"'\\r" | cut -d ' ' -f 1
+}
+
+is_installed() {
+    for dir in /usr/bin /usr/sbin /usr/local/bin /usr/local/sbin /snap/bin; do
+        [ ! -x "$ROOT$dir/$1" ] || return 0
+    done
+    return 1
+}
+
+# Prints the engine that a running agent is connected to, if any.
+running_engine() {
+    [ -z "$ROOT" ] || return 0
+    /usr/local/bin/bargee status 2>/dev/null \
+        | sed -n 's/^engine  *\([A-Za-z]*\) [0-9].*/\1/p' | tr '[:upper:]' '[:lower:]'
+}
+
+# Succeeds if the agent will use Podman. With `engine: auto`, the agent keeps the engine that it
+# already uses, and otherwise prefers Docker.
+uses_podman() {
+    for hint in "$(setting engine BARGEE_ENGINE)" "$(running_engine)" \
+        "$(setting engineUrl BARGEE_ENGINE_URL)"; do
+        case $hint in
+            *podman*) return 0 ;;
+            *docker* | *containerd*) return 1 ;;
+        esac
+    done
+    is_installed podman && ! is_installed dockerd
+}
+
 install_files() {
     install_file "$BINARY" /usr/local/bin/bargee 755
     mkdir -p "$ROOT/etc/bargee"
@@ -106,8 +142,10 @@ install_files() {
     chmod 700 "$ROOT/var/lib/bargee"
     if [ "$INIT" = systemd ]; then
         install_file "$HERE/service/bargee.service" /etc/systemd/system/bargee.service 644
-        if [ -x "$ROOT/usr/bin/podman" ]; then
+        if uses_podman; then
             install_file "$HERE/service/podman.conf" "$DROP_INS/podman.conf" 644
+        else
+            rm -f "$ROOT$DROP_INS/podman.conf"
         fi
     else
         install_file "$HERE/service/bargee.init" /etc/init.d/bargee 755

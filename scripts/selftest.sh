@@ -216,6 +216,11 @@ install_into() { sh scripts/install.sh --root "$WORK/root" --binary "$WORK/bin" 
 # has_mode OCTAL FILE
 has_mode() { [ "$(stat -c %a "$WORK/root$2")" = "$1" ]; }
 
+# installs_drop_in CODE : installs, and expects the Podman drop-in to exist (0) or not (1).
+installs_drop_in() {
+    install_into --init systemd && exits_with "$1" test -e "$WORK/root$drop_in"
+}
+
 test_install() {
     local wants=/etc/systemd/system/multi-user.target.wants/bargee.service
     local drop_in=/etc/systemd/system/bargee.service.d/podman.conf
@@ -232,6 +237,14 @@ test_install() {
     install -m 755 /dev/null "$WORK/root/usr/bin/podman"
     check "install with Podman present" install_into --init systemd
     check "install: the Podman drop-in" has_mode 644 "$drop_in"
+    install -m 755 /dev/null "$WORK/root/usr/bin/dockerd"
+    check "install: Docker is preferred, so the drop-in is removed" installs_drop_in 1
+    echo 'engine: "podman" # not docker' >"$WORK/root/etc/bargee/config.yaml"
+    check "install: config.yaml selects Podman" installs_drop_in 0
+    rm "$WORK/root/usr/bin/dockerd"
+    mkdir -p "$WORK/root/etc/default"
+    echo BARGEE_ENGINE=containerd >"$WORK/root/etc/default/bargee"
+    check "install: BARGEE_ENGINE overrides config.yaml" installs_drop_in 1
     rm "$WORK/root/usr/bin/podman"
     echo two >"$WORK/bin"
     check "install: a wrong checksum is refused" exits_with 1 install_into --init sysv

@@ -10,6 +10,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Once;
 use std::time::Duration;
 
 use nix::errno::Errno;
@@ -81,6 +82,14 @@ impl Supervisor {
         // limits and seccomp filter. Proceed only if Podman's own conmon process for the container
         // has the same restrictions.
         if restrictions(parent)? != restrictions(std::process::id())? {
+            static WARNING: Once = Once::new();
+            WARNING.call_once(|| {
+                log::warn!(
+                    "the agent's privileges differ from Podman's, so health checks use Podman's \
+                     API, which writes to disk for each check; if the agent runs under systemd, \
+                     run install.sh again"
+                );
+            });
             return None;
         }
         let args = command_line(parent);
