@@ -1,4 +1,5 @@
-//! Tells systemd when the agent is ready and when it is stopping, using the `sd_notify(3)` protocol.
+//! Tells systemd when the agent is ready and when it is stopping, using the `sd_notify(3)`
+//! protocol.
 
 use std::ffi::{OsStr, OsString};
 use std::io;

@@ -33,8 +33,8 @@ impl WriteWatch {
         Ok(self.inotify.add_watch(dir, AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_ONESHOT)?)
     }
 
-    /// Waits until a watch has fired and the boot clock has reached `not_before_ms`, and returns the
-    /// watches that have fired. Returns `None` once the stop handle is dropped.
+    /// Waits until a watch has fired and the boot clock has reached `not_before_ms`, and returns
+    /// the watches that have fired. Returns `None` once the stop handle is dropped.
     pub fn wait(&self, not_before_ms: u64) -> io::Result<Option<Vec<WatchDescriptor>>> {
         let mut fds =
             [self.stop.as_fd(), self.inotify.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));

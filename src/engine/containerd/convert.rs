@@ -236,7 +236,8 @@ pub(super) enum CgroupDriver {
 
 impl Settings {
     /// Returns the cgroup driver of containerd's default runtime, which runs all of bargee's
-    /// containers. The CRI's `RuntimeConfig` call reports it too, but containerd 1.x lacks that call.
+    /// containers. The CRI's `RuntimeConfig` call reports it too, but containerd 1.x lacks that
+    /// call.
     pub fn cgroup_driver(&self) -> CgroupDriver {
         let RuntimeSettings { runtimes, default_runtime_name, .. } = &self.containerd;
         let options = runtimes[default_runtime_name]["options"].as_object();

@@ -48,7 +48,8 @@ mod tests {
 
     type Outcome = Result<(), EngineErrorKind>;
 
-    /// Runs a create whose attempts have the given outcomes. Returns the result and the steps taken.
+    /// Runs a create whose attempts have the given outcomes. Returns the result and the steps
+    /// taken.
     fn run(attempts: &[Outcome], cleanup: Outcome) -> (Outcome, Vec<&'static str>) {
         let gate = CreateGate::default();
         let (attempts, steps) = (RefCell::new(attempts.iter()), RefCell::new(Vec::new()));

@@ -72,8 +72,8 @@ impl LogFiles {
     }
 
     /// Deletes the oldest log files until those from age `newest` on are within their number, and
-    /// within their size plus `overshoot_bytes`. If the file of age `newest` alone is too large, its
-    /// end is kept.
+    /// within their size plus `overshoot_bytes`. If the file of age `newest` alone is too large,
+    /// its end is kept.
     fn prune(&self, newest: u32, overshoot_bytes: u64) -> io::Result<()> {
         let limit_bytes = self.size_of(self.max_files.saturating_sub(newest));
         let mut total_bytes = 0;

@@ -14,12 +14,13 @@ use super::log_rotation::{LogFiles, Reopen};
 use crate::os::write_watch::{WatchDescriptor, WriteWatch};
 use crate::os::{clock, thread};
 
-/// The highest rate of container output for which the pause between log size checks is short enough:
-/// 100 MB per second.
+/// The highest rate of container output for which the pause between log size checks is short
+/// enough: 100 MB per second.
 const MAX_LOG_BYTES_PER_MS: u64 = 100_000;
 /// The shortest pause between two checks of the log sizes, which bounds the agent's CPU usage.
 const MIN_PAUSE_MS: u64 = 10;
-/// The longest pause between two checks of the log sizes. This pause also follows a failed rotation.
+/// The longest pause between two checks of the log sizes. This pause also follows a failed
+/// rotation.
 const MAX_PAUSE_MS: u64 = 500;
 
 /// A function that has containerd start a new log file for the container with the given ID.
@@ -52,8 +53,9 @@ impl LogWatcher {
         Self { reopen: Arc::new(reopen), running: Mutex::default() }
     }
 
-    /// Enforces the limits of a container's log now and after future writes. Does nothing if the log
-    /// is already watched. If the system is out of inotify watches, each call checks the log once.
+    /// Enforces the limits of a container's log now and after future writes. Does nothing if the
+    /// log is already watched. If the system is out of inotify watches, each call checks the log
+    /// once.
     pub fn watch(&self, id: &str, log: &LogFiles) {
         if !log.dir.is_dir() {
             return;

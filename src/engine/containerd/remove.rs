@@ -123,8 +123,8 @@ pub(super) fn remove_sandbox(client: &Client, id: &str) -> EngineResult<()> {
     client.call_by_id(&Rpc::write("remove sandbox", id, REMOVE_SANDBOX), removal_error_kind)
 }
 
-/// Removes the pod sandboxes called `name`. containerd keeps a sandbox, and its name reserved, if it
-/// fails to undo a failed create.
+/// Removes the pod sandboxes called `name`. containerd keeps a sandbox, and its name reserved, if
+/// it fails to undo a failed create.
 pub(super) fn remove_sandboxes_named(client: &Client, name: &str) -> EngineResult<()> {
     let sandboxes = client.list_sandboxes(Some(name))?;
     sandboxes.iter().try_for_each(|sandbox| remove_sandbox(client, &sandbox.id))
