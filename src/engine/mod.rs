@@ -22,6 +22,7 @@ use crate::domain::runtime::{
 };
 use crate::domain::spec::{Image, Secret};
 use crate::domain::status::PullProgress;
+use crate::domain::time::BootInstant;
 use crate::limits::SOCKET_PATH_BYTES;
 use crate::os::cancel::Cancel;
 use crate::os::http::stdcopy;
@@ -166,6 +167,15 @@ impl Engine {
     /// it.
     pub fn ping(&self) -> EngineResult<EngineInfo> {
         dispatch!(self, client => client.ping())
+    }
+
+    /// Returns when the Docker daemon that responds now was started. Returns `None` if its process
+    /// is not visible to the agent, and for the other engines, whose restart stops no container.
+    pub fn started_at(&self) -> Option<BootInstant> {
+        match self {
+            Self::Docker(docker) => docker.started_at(),
+            Self::Containerd(_) => None,
+        }
     }
 
     /// Returns an ID for this engine installation and its data directory, or `None` if the engine

@@ -1,5 +1,6 @@
-//! Operations that have no safe Rust API: allocator settings, the terminal size, and capturing
-//! another thread's stack. This is the only file in which `unsafe` is allowed.
+//! Operations that have no safe Rust API: allocator settings, the terminal size, the sender of
+//! socket data, and capturing another thread's stack. This is the only file in which `unsafe` is
+//! allowed.
 #![allow(unsafe_code)]
 
 use std::env;
@@ -60,6 +61,28 @@ pub(crate) fn terminal_size(terminal: BorrowedFd<'_>) -> Option<(u16, u16)> {
     // SAFETY: `TIOCGWINSZ` writes exactly one `winsize`, and the pointer refers to one.
     let result = unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCGWINSZ, &raw mut size) };
     (result == 0).then_some((size.ws_col, size.ws_row))
+}
+
+/// Waits for data on a Unix socket that has `SO_PASSCRED` set, and returns the PID of the process
+/// that wrote it. The data stays unread. Returns `None` if nothing arrives, or if the writer is not
+/// visible in this PID namespace.
+pub(crate) fn sender_pid(socket: BorrowedFd<'_>) -> Option<u32> {
+    #[repr(C)]
+    struct Control {
+        header: libc::cmsghdr,
+        credentials: libc::ucred,
+    }
+    // SAFETY: both are C structs of integers and pointers, for which zero is a valid value.
+    let (mut control, mut message): (Control, libc::msghdr) = unsafe { std::mem::zeroed() };
+    let mut byte = 0_u8;
+    let mut data = libc::iovec { iov_base: (&raw mut byte).cast(), iov_len: 1 };
+    (message.msg_iov, message.msg_iovlen) = (&raw mut data, 1);
+    message.msg_control = (&raw mut control).cast();
+    message.msg_controllen = size_of::<Control>() as _;
+    // SAFETY: `message` points to local buffers of the lengths that it states.
+    let amount = unsafe { libc::recvmsg(socket.as_raw_fd(), &raw mut message, libc::MSG_PEEK) };
+    let has_sender = amount > 0 && control.header.cmsg_type == libc::SCM_CREDENTIALS;
+    u32::try_from(control.credentials.pid).ok().filter(|pid| has_sender && *pid != 0)
 }
 
 /// Returns the executable's load offset. Subtract it from a runtime address to get the

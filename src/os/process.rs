@@ -1,4 +1,4 @@
-//! Reads this process's own resource usage and thread list from the kernel.
+//! Reads information about processes from the kernel, such as this process's resource usage.
 
 use std::fs;
 
@@ -50,6 +50,18 @@ pub struct Thread {
 /// The unit of CPU times in `/proc`, in milliseconds. Linux always reports hundredths of a second,
 /// regardless of its internal tick rate.
 const TICK_MS: u64 = 10;
+
+/// Returns when process `pid` started, in milliseconds on the boot clock.
+pub fn started_at_ms(pid: u32) -> Option<u64> {
+    stat_field(pid, 22).map(|ticks| ticks * TICK_MS)
+}
+
+/// Returns the numeric field of `/proc/PID/stat` that has this number in proc(5).
+fn stat_field(pid: u32, number: usize) -> Option<u64> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // Field 2 is the command name in parentheses, which can contain any character.
+    stat.rsplit_once(") ")?.1.split(' ').nth(number - 3)?.parse().ok()
+}
 
 /// Returns all threads of this process except the calling thread.
 pub fn other_threads() -> Vec<Thread> {

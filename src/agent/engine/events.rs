@@ -10,10 +10,11 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 
 use super::detect::EngineDetector;
-use crate::agent::AgentContext;
 use crate::agent::workers::operation::catch_panic;
+use crate::agent::{AgentContext, now};
 use crate::domain::protocol::Event;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineInfo};
+use crate::domain::time::BootInstant;
 use crate::engine::Engine;
 
 /// Starts the event watcher thread. The thread exits once `stopped` has disconnected and the event
@@ -33,12 +34,12 @@ pub fn start(
             if context.engine.reopen_requested.swap(false, Ordering::AcqRel) {
                 continue;
             }
-            let error = match watched {
-                Ok(WatchError::Unreachable(error)) => error,
-                Ok(WatchError::Stream(error)) | Err(error) => {
-                    context.send(Event::StreamLost);
-                    classify_stream_error(&context, error)
+            let (error, pause) = match watched {
+                Ok(WatchError::Unreachable(error)) => (error, pause),
+                Ok(WatchError::Stream(error, reached_at)) => {
+                    diagnose(&context, error, reached_at, pause)
                 }
+                Err(error) => diagnose(&context, error, now().instant, pause),
             };
             let is_sent = context.send(Event::StreamDown(error));
             if !is_sent || stopped.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
@@ -52,17 +53,29 @@ pub fn start(
 enum WatchError {
     /// The engine was not found or did not respond to a ping.
     Unreachable(EngineError),
-    /// The engine's event stream ended or could not be opened.
-    Stream(EngineError),
+    /// The engine responded to a ping at this time, but its event stream then ended or could not be
+    /// opened.
+    Stream(EngineError, BootInstant),
 }
 
-/// Pings the engine after its event stream ended, to tell a broken stream from an unreachable
-/// engine. If the engine still responds, the error is transient and the agent falls back to
-/// polling.
-fn classify_stream_error(context: &AgentContext, error: EngineError) -> EngineError {
-    match context.engine.get().and_then(Engine::ping) {
-        Ok(_) => EngineError { kind: EngineErrorKind::Transient, ..error },
-        Err(error) => as_unreachable(error),
+/// Tells a broken event stream from an engine outage. Returns the error to report, and how long to
+/// wait before reconnecting. The error is transient only if the daemon that responded at
+/// `reached_at` still responds; the agent then falls back to polling.
+fn diagnose(
+    context: &AgentContext,
+    error: EngineError,
+    reached_at: BootInstant,
+    pause: Duration,
+) -> (EngineError, Duration) {
+    context.send(Event::StreamLost);
+    match context.engine.get().and_then(|engine| engine.ping().map(|_| engine.started_at())) {
+        Err(error) => (as_unreachable(error), pause),
+        // With socket activation, the ping waits for the next daemon, so no call ever fails.
+        Ok(Some(started_at)) if started_at > reached_at => {
+            let message = "the engine was restarted".to_owned();
+            (as_unreachable(EngineError { message, ..error }), Duration::ZERO)
+        }
+        Ok(_) => (EngineError { kind: EngineErrorKind::Transient, ..error }, pause),
     }
 }
 
@@ -82,8 +95,9 @@ fn watch(context: &AgentContext, detector: &EngineDetector) -> WatchError {
         Ok(reached) => reached,
         Err(error) => return WatchError::Unreachable(as_unreachable(error)),
     };
+    let reached_at = now().instant;
     let Err(error) = forward_events(context, engine, info);
-    WatchError::Stream(error)
+    WatchError::Stream(error, reached_at)
 }
 
 fn forward_events(
@@ -95,7 +109,7 @@ fn forward_events(
     // Open the engine's event stream before telling the reconciler that the stream is up. The
     // reconciler then lists the containers, and every change after that list must arrive as an
     // event.
-    context.send(Event::StreamUp(info));
+    context.send(Event::StreamUp(EngineInfo { started_at: engine.started_at(), ..info }));
     loop {
         context.send(Event::Container(stream.next()?));
     }

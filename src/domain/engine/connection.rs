@@ -17,6 +17,10 @@ impl EngineMonitor {
     pub fn on_stream_up(&mut self, cx: &mut Cx, info: EngineInfo) {
         self.identity.invalidate();
         self.stream_up = true;
+        self.outage_suspected = false;
+        if info.started_at != self.info.started_at {
+            self.restarted_at = info.started_at;
+        }
         self.stream_since = cx.now();
         // The engine's capabilities were unknown while it was unreachable. If it has live restore,
         // which keeps containers running without the daemon, the outage did not stop any container.
@@ -42,6 +46,7 @@ impl EngineMonitor {
         // each reconnect would rerun finished jobs.
         self.missed_events |= is_unreachable && !self.info.capabilities.live_restore;
         self.stream_up = false;
+        self.outage_suspected = false;
         // Discard the container list in flight, because it cannot show what happened after the
         // stream was lost.
         self.list_in_flight = None;
@@ -65,6 +70,7 @@ impl EngineMonitor {
         // Only losing an open event stream suggests that the engine may have been replaced. A
         // failed attempt to open one says nothing new.
         if self.stream_up {
+            self.outage_suspected = true;
             self.identity.invalidate();
             self.list_in_flight = None;
         }

@@ -82,9 +82,12 @@ impl EngineMonitor {
             }
         }
         let (context, missed_events) = (cx.env.context(), mem::take(&mut self.missed_events));
+        let restarted_at = self.restarted_at.take();
         let mut with_untracked: Vec<Uid> = Vec::new();
         cx.workloads.mark_if(|workload| {
             let summaries = by_workload.remove(workload.uid()).unwrap_or_default();
+            let missed_events = missed_events
+                || restarted_at.is_some_and(|at| workload.was_running_before(at, context));
             let comparison = workload.compare(&summaries, sent_at, missed_events, context);
             if workload.needs_relist() {
                 self.next_list_at = Some(context.now.instant);

@@ -41,6 +41,11 @@ pub(crate) struct EngineMonitor {
     /// True if the event stream was lost in an engine outage. Container exits first seen in the
     /// next container list are then attributed to the outage, not to the workload.
     missed_events: bool,
+    /// True from the end of the event stream until it is known whether the engine went down too.
+    outage_suspected: bool,
+    /// When the engine's daemon started, until the first container list from that daemon arrives.
+    /// Containers that ran before then were stopped by the restart, even if no agent saw it.
+    restarted_at: Option<BootInstant>,
     /// True once a container list has succeeded since the agent started.
     listed: bool,
     /// The pending request for the engine's container list, and the count of workload operations
@@ -88,6 +93,12 @@ impl EngineMonitor {
     /// Returns true if events were lost in an outage and no container list has arrived since.
     pub fn missed_events(&self) -> bool {
         self.missed_events
+    }
+
+    /// Returns true if it is not known yet whether an engine restart explains the exit of a
+    /// container.
+    pub fn is_outage_suspected(&self) -> bool {
+        self.outage_suspected
     }
 
     /// Returns when the containers must next be listed, or when a workload stops waiting for a

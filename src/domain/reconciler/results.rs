@@ -54,6 +54,11 @@ impl Reconciler {
             (InFlightKind::Inspect(slot), OperationResult::NotFound) if may_be_on_lost_engine => {
                 return workload.inspect_later(slot, context);
             }
+            (InFlightKind::Inspect(slot), OperationResult::Found(details))
+                if engine.is_outage_suspected() && !details.state.is_live() =>
+            {
+                return workload.inspect_later(slot, context);
+            }
             (InFlightKind::Inspect(slot), OperationResult::NotFound) => {
                 cx.workloads.unindex_container(uid, slot);
                 cx.update(uid, |workload, context| workload.observe_absent(slot, context));

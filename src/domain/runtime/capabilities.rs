@@ -1,5 +1,7 @@
 //! The identity of a container engine and the ways in which engines differ.
 
+use crate::domain::time::BootInstant;
+
 /// The differences between container engines that affect the reconciler's decisions. The default
 /// values describe Docker, and the agent uses them until it has connected to an engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -26,6 +28,8 @@ pub struct EngineInfo {
     pub version: String,
     /// The API version negotiated with the engine.
     pub api_version: String,
+    /// When the engine's daemon started, if that is known and a restart of it stops containers.
+    pub started_at: Option<BootInstant>,
     /// How the engine's behavior differs from Docker's.
     pub capabilities: Capabilities,
 }

@@ -93,6 +93,7 @@ impl Containerd {
             name: "containerd".into(),
             version: version.runtime_version,
             api_version: version.runtime_api_version,
+            started_at: None,
             capabilities: Capabilities {
                 live_restore: true,
                 recreate_on_restart: true,

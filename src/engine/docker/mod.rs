@@ -53,8 +53,9 @@ use crate::domain::runtime::{
     Attach, ContainerDetails, ContainerState, ContainerSummary, EngineError, EngineInfo,
     EngineResult, Environment,
 };
+use crate::domain::time::BootInstant;
 use crate::limits::ENGINE_STATE_LAG_POLL_INTERVAL_MS;
-use crate::os::clock;
+use crate::os::{clock, process};
 
 /// Longest time to wait for Podman to clean up after a container has exited.
 const PODMAN_CLEANUP_MS: u64 = 5_000;
@@ -89,6 +90,13 @@ impl Docker {
 
     pub(super) fn ping(&self) -> EngineResult<EngineInfo> {
         self.transport.ping()
+    }
+
+    pub(super) fn started_at(&self) -> Option<BootInstant> {
+        if self.is_podman() {
+            return None;
+        }
+        process::started_at_ms(self.transport.server_pid()?).map(BootInstant)
     }
 
     pub(super) fn identity(&self) -> EngineResult<Option<EngineId>> {

@@ -207,6 +207,7 @@ impl Transport {
             name: self.flavor.kind().as_str().into(),
             version,
             api_version: negotiated.to_string(),
+            started_at: None,
             // The client does not check whether Docker has `live-restore` enabled, and assumes that
             // it does not.
             capabilities: Capabilities {
@@ -259,13 +260,19 @@ impl Transport {
     ///
     /// A Docker daemon that is shutting down accepts no new connections, but still responds on
     /// existing ones while it stops its containers. The resulting exit events must not be treated
-    /// as the containers exiting on their own.
+    /// as the containers exiting on their own. With socket activation, the new connection waits for
+    /// the next daemon instead, and by then the event stream has ended.
     pub fn check_accepts_connections(&self) -> EngineResult<()> {
         let request = ApiRequest::get("ping engine", "", "/_ping");
         match read_reply(&request, self.send(&self.dedicated_agent(), &request, "")?)?.status {
             200 => Ok(()),
             _ => Err(request.error(Unreachable, "the engine is shutting down")),
         }
+    }
+
+    /// Returns the PID of the process that serves the engine's socket, if the agent can see it.
+    pub fn server_pid(&self) -> Option<u32> {
+        unix::responder_pid(&self.socket, "/_ping", self.timeouts.read)
     }
 
     /// Returns the negotiated Docker API version, negotiating it first if necessary.

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -19,7 +19,7 @@ use ureq::unversioned::transport::{
 use ureq::{Agent, Error, Timeout};
 
 use crate::limits::UNIX_HTTP_IDLE;
-use crate::os::unix_socket;
+use crate::os::{ffi, unix_socket};
 
 /// Size of the input buffer and of the output buffer of one HTTP connection. This also limits the
 /// size of a response's headers.
@@ -145,6 +145,20 @@ pub fn upgrade(
         (&mut stream).take(remaining).read_to_end(&mut initial_bytes).map_err(map_timeout)?;
     }
     Ok(Upgraded { status, initial_bytes, stream })
+}
+
+/// Sends a GET request and returns the PID of the process that responds, if it is visible.
+///
+/// `SO_PEERCRED` cannot tell this: it names the process that created the listening socket, which
+/// with socket activation is systemd.
+pub(crate) fn responder_pid(path: &Path, target: &str, timeout: Duration) -> Option<u32> {
+    let mut stream = connect(path, Some(timeout)).ok()?;
+    stream.set_read_timeout(Some(timeout)).ok()?;
+    socket::setsockopt(&stream, socket::sockopt::PassCred, &true).ok()?;
+    send_all(&stream, format!("GET {target} HTTP/1.1\r\nHost: local\r\n\r\n").as_bytes()).ok()?;
+    let pid = ffi::sender_pid(stream.as_fd())?;
+    // Read the response, because closing a socket with unread data resets the connection.
+    stream.read(&mut [0; 1024]).ok().map(|_| pid)
 }
 
 /// Parses an HTTP response head into its status and `Content-Length` (0 if absent). Returns

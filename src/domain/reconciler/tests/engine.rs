@@ -147,6 +147,36 @@ fn exit_inspected_across_engine_restart_is_an_interruption() {
     }
 }
 
+/// With socket activation, the inspect that follows an exit event waits for the next daemon. Its
+/// result can arrive before the agent has found out why the event stream ended.
+#[test]
+fn exit_inspected_before_the_outage_is_known_is_an_interruption() {
+    let mut world = World::new();
+    world.apply(&[&workload_with_policy("web", RestartPolicy::OnFailure)]);
+    world.faults.hanging_calls.push("inspect");
+    world.exit("web", 0);
+    world.feed(Event::StreamLost);
+    world.release_responses();
+    world.feed(Event::StreamDown(unreachable_error()));
+    revive_engine(&mut world);
+    let status = world.status_of("web");
+    assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 0));
+}
+
+#[test]
+fn engine_restart_while_no_agent_runs_is_an_interruption() {
+    for (daemon_age_ms, expected) in [(1_000, State::RunningOk), (60_000, State::SucceededOk)] {
+        let mut world = World::new();
+        world.apply(&[&workload_with_policy("web", RestartPolicy::OnFailure)]);
+        world.advance(10_000);
+        world.exit_silently("web", 0);
+        world.start_agent();
+        let started_at = Some(BootInstant(world.now - daemon_age_ms));
+        world.feed(Event::StreamUp(EngineInfo { started_at, ..EngineInfo::default() }));
+        assert_eq!(world.state("web"), expected, "{daemon_age_ms}");
+    }
+}
+
 #[test]
 fn engine_unreachable_at_agent_start_counts_as_interruption() {
     let mut world = World::new();

@@ -9,7 +9,7 @@ use crate::domain::message::Message;
 use crate::domain::record::{BootScopedInstant, Exit, ExitReason, NextStart};
 use crate::domain::runtime::{ContainerDetails, ContainerState, Observation};
 use crate::domain::spec::hash::is_comparable;
-use crate::domain::time::Millis;
+use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::rollout::rollback::UpdateFailure;
 use crate::domain::workload::{Slot, Workload};
@@ -93,6 +93,16 @@ impl Workload {
     /// device rebooted, the event stream was lost, or the agent is shutting down.
     pub fn was_interrupted(&self, context: Context) -> bool {
         self.restart.shutting_down || self.observed.missed_events || self.has_rebooted(context)
+    }
+
+    /// Returns true if the current container was observed running before `instant` of this boot,
+    /// and no exit has been recorded for that run.
+    pub fn was_running_before(&self, instant: BootInstant, context: Context) -> bool {
+        let current = self.container_id(Slot::Current).zip(self.record.current_run());
+        let Some((id, run)) = current else { return false };
+        let last_exit = self.record.runs.last_exit.as_ref();
+        let has_exited = last_exit.is_some_and(|exit| exit.is_of(id, run.started_at_ns));
+        !has_exited && run.since.boot == *context.boot && run.since.instant < instant
     }
 
     /// Returns true if the workload was last started in an earlier boot.

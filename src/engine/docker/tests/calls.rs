@@ -363,6 +363,14 @@ fn reports_exit_only_if_engine_accepts_new_connections() {
     assert_eq!(server.connections(), 2);
 }
 
+#[test]
+fn reports_the_start_time_of_the_responding_process() {
+    let (_server, docker) = engine(LONG_TIMEOUTS, |_, _| AfterResponse::Close);
+    let started_at_ms = crate::os::process::started_at_ms(std::process::id()).unwrap();
+    assert_eq!(docker.started_at().map(|at| at.0), Some(started_at_ms));
+    assert!((1..=crate::os::clock::boot_ms()).contains(&started_at_ms));
+}
+
 /// The engine's ID, read from `/info`, is only used to detect a replaced engine. All other work
 /// waits for that request, so its failure must not block an engine that otherwise works.
 #[test]
