@@ -148,6 +148,13 @@ paths:
           example: false
           description: Do not wait for the workloads that depend on this one.
           schema: {type: boolean}
+        - name: volumes
+          in: query
+          example: false
+          description: >-
+            Also delete the volumes that the image declares with `VOLUME`, with their data. Named
+            volumes are always kept.
+          schema: {type: boolean}
       responses:
         "202":
           description: The request was accepted as a background task.
@@ -2058,14 +2065,16 @@ components:
           items: {type: string}
           description: One error message for each image that could not be removed.
     Volume:
-      description: A named volume.
+      description: A named volume, or a volume that an image declares with `VOLUME`.
       type: object
       additionalProperties: false
       required: [application, name, engineName, usedBy]
       properties:
         application: {type: string, description: "The application that owns the volume."}
-        name: {type: string, description: "The volume's name in manifests."}
+        name: {type: string, description: "The volume's name in manifests, or a generated name."}
         engineName: {type: string, description: "The volume's name in the container engine."}
+        workload: {type: string, description: "The workload that an image volume was created for."}
+        path: {type: string, description: "The `VOLUME` path that an image volume was created for."}
         size:
           type: integer
           description: Disk usage in bytes. Omitted if the volume has too many files to measure.

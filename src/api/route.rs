@@ -302,7 +302,11 @@ fn logs(name: &str, query: &mut Query) -> ApiResult<Route> {
 
 fn remove_workload(name: &str, query: &mut Query) -> ApiResult<Route> {
     let (cascade, force) = (query.flag("cascade")?, query.flag("force")?);
-    let action = if force { WorkloadAction::RemoveNow } else { WorkloadAction::Remove };
+    let action = match (query.flag("volumes")?, force) {
+        (true, _) => WorkloadAction::RemoveWithVolumes { force },
+        (false, true) => WorkloadAction::RemoveNow,
+        (false, false) => WorkloadAction::Remove,
+    };
     Ok(Unary(ChangeWorkload { name: name.into(), action, cascade }))
 }
 

@@ -205,12 +205,16 @@ impl Engine {
         dispatch!(self, client => client.environment(id))
     }
 
-    /// Creates a container, after creating its network if that is missing.
+    /// Creates a container, after creating its network if that is missing. Each `VOLUME` path of
+    /// the image at which the manifest mounts nothing gets the workload's image volume.
     ///
     /// # Errors
     /// `ImageNotFound`, `NameConflict`, `InvalidSpec` or `Transient`.
     pub fn create(&self, new: &NewContainer) -> EngineResult<ContainerId> {
-        dispatch!(self, client => client.create(new))
+        match self {
+            Self::Docker(docker) => docker.create(&docker.resolve_image(new)?),
+            Self::Containerd(containerd) => containerd.create(new),
+        }
     }
 
     /// Starts a container. Succeeds if it is already running. If the container's network is managed
@@ -278,7 +282,7 @@ impl Engine {
         dispatch!(self, client => client.signal(id, signal))
     }
 
-    /// Force-removes a container and its anonymous volumes. Succeeds if the container does not
+    /// Force-removes a container, but none of its volumes. Succeeds if the container does not
     /// exist. A create that timed out but is still running in the engine can make the container
     /// appear after this call.
     ///
@@ -371,12 +375,12 @@ impl Engine {
         dispatch!(self, client => client.load_images(archive))
     }
 
-    /// Lists bargee's named volumes, including those of other agents. Never returns a partial list.
+    /// Lists bargee's volumes, including those of other agents. Never returns a partial list.
     pub fn volumes(&self) -> EngineResult<Vec<StoredVolume>> {
         dispatch!(self, client => client.volumes())
     }
 
-    /// Removes a named volume and its contents. Succeeds if the volume does not exist. The caller
+    /// Removes a volume and its contents. Succeeds if the volume does not exist. The caller
     /// must check that the volume is unused.
     ///
     /// Fails like [`Engine::remove_image`].

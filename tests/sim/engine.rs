@@ -279,6 +279,7 @@ impl World {
                 Ok(OperationResult::Removed)
             }
             OperationKind::Remove(target) => self.remove(target.as_str()),
+            OperationKind::RemoveVolumes(..) => Ok(OperationResult::VolumesRemoved),
             OperationKind::RemoveNetwork(name) => {
                 // The agent does not retry a network removal, so the network may leak if an
                 // external container is using it, or if it is in the engine data directory that the

@@ -84,7 +84,7 @@ pub fn call_kind_of(op: &OperationKind) -> CallKind {
         OperationKind::Create(_) => CallKind::Create,
         OperationKind::Start(..) => CallKind::Start,
         OperationKind::Signal(..) | OperationKind::Resize(..) => CallKind::Signal,
-        OperationKind::Remove(_) => CallKind::Remove,
+        OperationKind::Remove(_) | OperationKind::RemoveVolumes(..) => CallKind::Remove,
         OperationKind::RemoveNetwork(_) => CallKind::Network,
     }
 }

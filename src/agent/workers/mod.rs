@@ -8,3 +8,4 @@ pub(crate) mod prober;
 pub(crate) mod puller;
 pub(crate) mod queue;
 pub(crate) mod store_writer;
+mod volume_cleanup;

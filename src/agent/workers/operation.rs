@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 
-use super::{failure_output, preflight};
+use super::{failure_output, preflight, volume_cleanup};
 use crate::agent::AgentContext;
 use crate::agent::credentials::secret_files;
 use crate::domain::ids::{ListId, StoreId};
@@ -168,6 +168,9 @@ fn execute(engine: &Engine, op: &OperationKind) -> EngineResult<OperationResult>
         }
         OperationKind::Remove(container) => {
             engine.remove(container.as_str()).map(|()| OperationResult::Removed)
+        }
+        OperationKind::RemoveVolumes(owner, cleanup) => {
+            volume_cleanup::run(engine, owner, *cleanup).map(|()| OperationResult::VolumesRemoved)
         }
         OperationKind::RemoveNetwork(name) => {
             engine.remove_network(name).map(|()| OperationResult::NetworkRemoved)

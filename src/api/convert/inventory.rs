@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::api::backend::WithUsers;
 use crate::api::wire;
+use crate::domain::runtime::image_volume::VolumeOrigin;
 use crate::domain::runtime::inventory::volume_parts;
 use crate::domain::runtime::{StoredImage, StoredVolume};
 
@@ -21,10 +22,14 @@ pub fn image(entry: WithUsers<StoredImage>) -> wire::Image {
 /// Converts a volume to its JSON form.
 pub fn volume(entry: WithUsers<StoredVolume>) -> wire::Volume {
     let (application, name) = volume_parts(&entry.item.name).unwrap_or_default();
+    let origin = VolumeOrigin::parse(&entry.item.name);
+    let (workload, path) = origin.map(|origin| (origin.workload, origin.path)).unzip();
     wire::Volume {
         application: application.to_owned(),
         name: name.to_owned(),
         engine_name: entry.item.name.clone(),
+        workload,
+        path,
         size: entry.size_bytes,
         used_by: entry.users.into_iter().collect(),
     }

@@ -24,8 +24,9 @@ update get a fresh start, and the restart count is reset. Images with the pull p
 not pulled.";
 
 const RM_HELP: &str = "\
-Named volumes are kept. If running workloads depend on a workload, its removal is queued until \
-they are gone, and the command exits with code 5.";
+Named volumes are always kept. Volumes that the image declares with VOLUME are kept unless they \
+are empty. If running workloads depend on a workload, its removal is queued until they are gone, \
+and the command exits with code 5.";
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -65,6 +66,9 @@ pub(crate) enum Command {
         /// Do not wait for dependent workloads
         #[arg(short, long)]
         force: bool,
+        /// Also delete the volumes that the image declares, with their data
+        #[arg(long)]
+        volumes: bool,
     },
 }
 
@@ -131,8 +135,10 @@ impl Command {
     fn send(&self, cx: &mut Context, name: &str) -> Result<Accepted, ApiError> {
         let path = workload_path(name);
         match self {
-            Self::Rm { cascade, force, .. } => {
-                cx.delete(&format!("{path}?cascade={cascade}&force={force}"))
+            Self::Rm { cascade, force, volumes, .. } => {
+                // An older agent that is still running rejects a parameter that it does not know.
+                let volumes = if *volumes { "&volumes=true" } else { "" };
+                cx.delete(&format!("{path}?cascade={cascade}&force={force}{volumes}"))
             }
             Self::Stop { cascade, .. } => cx.post(&format!("{path}/stop?cascade={cascade}"), b""),
             Self::Kill { signal: Some(signal), .. } => {

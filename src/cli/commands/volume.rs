@@ -1,4 +1,4 @@
-//! Implements `bargee volume`, which lists and removes named volumes.
+//! Implements `bargee volume`, which lists and removes volumes.
 
 use std::cmp::Reverse;
 
@@ -10,12 +10,16 @@ use crate::cli::error::Result;
 use crate::cli::text;
 use crate::limits;
 
-/// Manage named volumes
+const LS_HELP: &str = "\
+SIZE is '-' if a volume has too many files to measure. CREATED FOR shows the workload and path of \
+a volume that an image declares with VOLUME.";
+
+/// Manage volumes
 #[derive(clap::Subcommand)]
-#[command(after_help = "Named volumes are kept when their workloads are removed.")]
+#[command(after_help = "Volumes are kept when their workloads are removed.")]
 pub(crate) enum Command {
     /// List volumes and their users, largest first
-    #[command(after_help = "SIZE is '-' if a volume has too many files to measure.")]
+    #[command(after_help = LS_HELP)]
     Ls,
     /// Remove volumes and their data
     #[command(after_help = "Fails if a workload or container uses the volume.")]
@@ -46,11 +50,14 @@ fn list(cx: &mut Context) -> Result {
         return cx.print_data(&volumes);
     }
     let rows = volumes.items.iter().map(|volume| {
+        let origin = volume.workload.as_ref().zip(volume.path.as_ref());
+        let origin = origin.map(|(name, path)| format!("{}/{name}:{path}", volume.application));
         [
             format!("{}/{}", volume.application, volume.name),
             volume.size.map_or_else(|| "-".to_owned(), text::bytes),
             volume.used_by.join(", "),
+            origin.unwrap_or_default(),
         ]
     });
-    cx.print_table(["VOLUME", "SIZE", "USED BY"], rows.collect())
+    cx.print_table(["VOLUME", "SIZE", "USED BY", "CREATED FOR"], rows.collect())
 }

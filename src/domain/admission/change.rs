@@ -177,6 +177,11 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
                 record.desired = Desired::Deleted;
                 record.removal_unblocked = true;
             }
+            WorkloadAction::RemoveWithVolumes { force } => {
+                record.desired = Desired::Deleted;
+                record.removal_unblocked |= *force;
+                record.remove_volumes = true;
+            }
             WorkloadAction::Kill(_) => {}
         },
     }
@@ -207,6 +212,7 @@ fn set_desired_running(record: &mut WorkloadRecord) {
 /// of a `bargee run` job.
 fn allow_fresh_start(record: &mut WorkloadRecord) {
     record.desired = Desired::Running;
+    record.remove_volumes = false;
     record.runs.next_start = NextStart::Fresh;
     reset_backoff(record);
     if let Some(one_off) = &mut record.one_off {

@@ -54,7 +54,10 @@ pub(crate) fn find_cycle(cx: &Cx, changes: &[PendingChange]) -> Option<Vec<Workl
                     new.entry(&manifest.key).or_insert(Some(manifest));
                 }
             }
-            PendingChange::Action(uid, WorkloadAction::Remove) => {
+            PendingChange::Action(
+                uid,
+                WorkloadAction::Remove | WorkloadAction::RemoveWithVolumes { force: false },
+            ) => {
                 if let Some(manifest) = manifest_of(uid) {
                     new.entry(&manifest.key).or_insert(None);
                 }

@@ -170,14 +170,15 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
     }
 }
 
-/// Describes a workload's named volumes as `application/name (volume, ...)`. The volumes are listed
-/// even if the workload has no container, because they outlive both containers and workloads.
+/// Describes a workload's volumes as `application/name (volume, ...)`. The volumes are listed even
+/// if the workload has no container, because they outlive both containers and workloads.
 fn describe_volumes(status: &WorkloadStatus) -> Option<String> {
     let names = status.manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
         MountSource::Volume(name) => Some(name.as_str()),
         MountSource::Host { .. } => None,
     });
-    let names: Vec<&str> = names.collect();
+    let image_volumes = status.container.image_volumes.iter().map(String::as_str);
+    let names: Vec<&str> = names.chain(image_volumes).collect();
     let is_left_behind = status.desired != Desired::Deleted && !names.is_empty();
     is_left_behind.then(|| format!("{} ({})", status.manifest.key, names.join(", ")))
 }

@@ -36,6 +36,9 @@ pub(crate) fn new_container(
         (label::SOURCE, source),
     ])));
     labels.extend(secret_names(&manifest.spec).map(|names| (label::SECRETS.to_owned(), names)));
+    if workload.is_auto_removed() {
+        labels.extend(owned([(label::AUTO_REMOVE, "true")]));
+    }
     let mut variables = manifest.spec.env.clone();
     variables.extend(owned([
         ("BARGEE_UID", workload.uid().as_str()),

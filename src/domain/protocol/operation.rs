@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, ImageId, OperationId};
 use crate::domain::record::ResourceUpdate;
+use crate::domain::runtime::image_volume::{VolumeCleanup, VolumeOwner};
 use crate::domain::runtime::{ContainerDetails, EngineError};
 use crate::domain::spec::{Port, WorkloadManifest};
 
@@ -42,9 +43,10 @@ pub enum OperationKind {
     /// Read the last lines of a container's output, redacting the secret values that its manifest
     /// reads from files.
     ReadOutput(ContainerId, Arc<WorkloadManifest>),
-    /// Force-remove a container and its anonymous volumes. Succeeds if the container does not
-    /// exist.
+    /// Force-remove a container, but none of its volumes. Succeeds if the container does not exist.
     Remove(ContainerRef),
+    /// Delete image volumes of a workload whose containers have been removed.
+    RemoveVolumes(VolumeOwner, VolumeCleanup),
     /// Remove a network that the agent created. Succeeds if the network does not exist, and leaves
     /// it alone if it is in use.
     RemoveNetwork(String),
@@ -181,6 +183,8 @@ pub enum OperationResult {
     Output(String),
     /// The container no longer exists.
     Removed,
+    /// The selected image volumes no longer exist.
+    VolumesRemoved,
     /// The network no longer exists, or was left alone because it is still in use.
     NetworkRemoved,
 }

@@ -88,12 +88,17 @@ pub enum WorkloadAction {
     Remove,
     /// Remove the workload without waiting for its dependents.
     RemoveNow,
+    /// Remove the workload, its containers and its image volumes.
+    RemoveWithVolumes {
+        /// If true, do not wait for the workload's dependents.
+        force: bool,
+    },
 }
 
 impl WorkloadAction {
     /// Returns true if the action deletes the workload.
     pub(crate) fn is_removal(&self) -> bool {
-        matches!(self, Self::Remove | Self::RemoveNow)
+        matches!(self, Self::Remove | Self::RemoveNow | Self::RemoveWithVolumes { .. })
     }
 
     /// Returns the workload action as shown in the background task that tracks it.
@@ -104,7 +109,7 @@ impl WorkloadAction {
             Self::Restart => TaskAction::Restart,
             Self::Rebuild => TaskAction::Rebuild,
             Self::Kill(_) => TaskAction::Kill,
-            Self::Remove | Self::RemoveNow => TaskAction::Remove,
+            Self::Remove | Self::RemoveNow | Self::RemoveWithVolumes { .. } => TaskAction::Remove,
         }
     }
 }

@@ -57,6 +57,8 @@ pub enum Decision {
     Recreate,
     /// Mark a requested restart as completed, because there is no running container to stop.
     RestartDone,
+    /// Delete image volumes of the workload that is being removed.
+    RemoveVolumes,
     /// Remove the application's network.
     RemoveNetwork,
     /// Delete the workload's record from the store.

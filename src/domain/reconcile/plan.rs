@@ -174,6 +174,9 @@ fn plan_removal(workload: &Workload, inputs: &PlanContext) -> Decision {
     if !workload.record().retired.is_empty() {
         return Decision::Nothing;
     }
+    if workload.pending_volume_cleanup().is_some() {
+        return Decision::RemoveVolumes;
+    }
     if inputs.last_of_application
         && !inputs.network_being_removed
         && !workload.cleanup().network_removed

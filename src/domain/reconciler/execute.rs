@@ -146,6 +146,11 @@ impl Reconciler {
                 let kind = InFlightKind::ReadOutput(cx.deadline_in(limits::FAILED_OUTPUT_MS));
                 Call::unrecorded(kind, OperationKind::ReadOutput(id, manifest))
             }
+            Decision::RemoveVolumes => {
+                let cleanup = workload.pending_volume_cleanup()?;
+                let op = OperationKind::RemoveVolumes(workload.volume_owner(), cleanup);
+                Call::unrecorded(InFlightKind::RemoveVolumes(cleanup), op)
+            }
             Decision::RemoveNetwork => {
                 let op = self.gc.begin_network_removal(cx, &manifest.key.application);
                 Call::unrecorded(InFlightKind::RemoveNetwork, op)

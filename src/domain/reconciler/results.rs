@@ -114,6 +114,9 @@ impl Reconciler {
                 cx.workloads.unindex_container(uid, Slot::Retired);
                 cx.update(uid, |workload, _| workload.pop_retired());
             }
+            (InFlightKind::RemoveVolumes(cleanup), OperationResult::VolumesRemoved) => {
+                workload.on_volume_cleanup_done(cleanup)
+            }
             (InFlightKind::RemoveNetwork, OperationResult::NetworkRemoved) => {
                 workload.on_network_removal_done()
             }
@@ -170,8 +173,15 @@ impl Reconciler {
             InFlightKind::Remove => {
                 workload.on_removal_failed(error.to_string(), context.now.instant)
             }
-            InFlightKind::RemoveNetwork if error.kind.is_result_unknown() => {
+            InFlightKind::RemoveVolumes(_) | InFlightKind::RemoveNetwork
+                if error.kind.is_result_unknown() =>
+            {
                 workload.on_unknown_result(context)
+            }
+            InFlightKind::RemoveVolumes(cleanup) => {
+                workload.on_volume_cleanup_done(cleanup);
+                let key = workload.key();
+                self.cx.out.warn(format!("failed to remove the image volumes of {key}: {error}"));
             }
             InFlightKind::RemoveNetwork => {
                 workload.on_network_removal_done();

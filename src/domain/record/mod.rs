@@ -21,6 +21,7 @@ pub use quiesce::Quiesce;
 pub use resources::{AppliedResources, ResourceUpdate};
 pub use restart_history::RestartHistory;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::domain::ids::{BootId, ContainerId, Origin, Source, Uid};
@@ -78,6 +79,11 @@ pub struct WorkloadRecord {
     /// True if the workload's removal no longer waits for its dependents, because it has already
     /// begun or was forced.
     pub removal_unblocked: bool,
+    /// True if the user asked to delete the workload's image volumes along with the workload.
+    pub remove_volumes: bool,
+    /// The paths at which the workload's containers have had image volumes. A path stays here when
+    /// a new image no longer declares it, because its volume stays too.
+    pub image_volumes: BTreeSet<String>,
     /// When the workload was first accepted, in Unix milliseconds.
     pub created_at_ms: u64,
 
@@ -142,6 +148,8 @@ impl WorkloadRecord {
             observed_generation: 0,
             desired: Desired::Running,
             removal_unblocked: false,
+            remove_volumes: false,
+            image_volumes: BTreeSet::new(),
             created_at_ms,
             current: None,
             next: None,

@@ -140,6 +140,10 @@ pub mod label {
     /// Label that lists the environment variables whose values were read from secret files, if
     /// there are any.
     pub const SECRETS: &str = "bargee.secrets";
+    /// Container label that is present if the workload is a `bargee run --rm` job.
+    pub const AUTO_REMOVE: &str = "bargee.auto-remove";
+    /// Volume label that makes the volume an alias for the anonymous volume that the label names.
+    pub const ALIAS_OF: &str = "bargee.alias-of";
     /// The prefix of all the agent's labels. Manifests may not use it.
     pub const PREFIX: &str = "bargee.";
 }
@@ -223,6 +227,8 @@ pub struct ContainerDetails {
     /// The result of the container's health check, if it has one. Meaningless once the container
     /// has exited.
     pub health: Option<HealthResult>,
+    /// The image's `VOLUME` paths at which the manifest mounts nothing.
+    pub image_volumes: Vec<String>,
 }
 
 impl ContainerDetails {

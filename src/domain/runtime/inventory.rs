@@ -19,7 +19,7 @@ pub struct StoredImage {
     pub created_ms: u64,
 }
 
-/// A named volume that the agent created.
+/// A named volume or an image volume that the agent created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoredVolume {
     /// The volume's name on the engine.

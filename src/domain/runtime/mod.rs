@@ -5,6 +5,7 @@ pub mod container;
 pub mod detect;
 pub mod error;
 pub mod health;
+pub mod image_volume;
 pub mod inventory;
 mod probe;
 pub mod redact;

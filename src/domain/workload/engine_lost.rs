@@ -19,20 +19,22 @@ impl Workload {
     }
 
     /// Returns when the workload stops waiting for the replaced engine that has its containers to
-    /// return. Returns `None` if it has named volumes on that engine, because then only the user
+    /// return. Returns `None` if it has volumes on that engine, because then only the user
     /// can end the wait.
     pub fn engine_lost_deadline(&self) -> Option<BootInstant> {
         let since = self.record.engine_lost_since.as_ref()?;
-        let may_recreate = self.named_volumes().next().is_none();
+        let may_recreate = self.volumes().next().is_none();
         may_recreate.then_some(since.instant + Millis(limits::ENGINE_REPLACED_MS))
     }
 
-    /// Returns the names of the volumes that the workload mounts.
-    pub fn named_volumes(&self) -> impl Iterator<Item = &str> {
-        self.record.manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
+    /// Returns the names of the workload's named volumes, and the paths of its image volumes.
+    pub fn volumes(&self) -> impl Iterator<Item = &str> {
+        let mounts = self.record.manifest.spec.mounts.iter();
+        let named = mounts.filter_map(|mount| match &mount.source {
             MountSource::Volume(name) => Some(name.as_str()),
             MountSource::Host { .. } => None,
-        })
+        });
+        named.chain(self.record.image_volumes.iter().map(String::as_str))
     }
 
     /// Records that a different container engine is responding, and discards everything that was

@@ -14,6 +14,7 @@ mod engine_lost;
 mod events;
 mod failure_log;
 pub mod health;
+mod image_volumes;
 mod names;
 mod observe;
 mod one_off;

@@ -170,6 +170,7 @@ impl Workload {
         self.add_probe_result(slot, &mut details, context);
         self.operation.reset_retries();
         self.record_id(slot, &details);
+        self.record_image_volumes(&details);
         let state = details.state.clone();
         let ran = details.started_at_ns != 0;
         let health = self.known_health(slot, &details);
@@ -347,5 +348,6 @@ pub(super) fn assumed_details(id: ContainerId, state: ContainerState) -> Contain
         image_id: String::new(),
         stop_signal: None,
         health: None,
+        image_volumes: Vec::new(),
     }
 }

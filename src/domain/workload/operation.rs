@@ -3,6 +3,7 @@
 
 use crate::domain::ids::{CommitId, OperationId, TaskId};
 use crate::domain::record::ResourceUpdate;
+use crate::domain::runtime::image_volume::VolumeCleanup;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
@@ -84,6 +85,8 @@ pub enum InFlightKind {
     ReadOutput(BootInstant),
     /// Removes the first of the containers that are queued for removal.
     Remove,
+    /// Deletes image volumes of the workload, because it is being removed.
+    RemoveVolumes(VolumeCleanup),
     /// Removes the application's network, because its last workload is being removed.
     RemoveNetwork,
     /// Deletes the workload's record in the store commit with this ID. Unlike the other operations,

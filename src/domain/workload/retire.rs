@@ -6,6 +6,7 @@ use super::{Slot, Workload};
 use crate::domain::ids::ContainerName;
 use crate::domain::record::ContainerRecord;
 use crate::domain::runtime::Observation;
+use crate::domain::runtime::image_volume::VolumeCleanup;
 use crate::domain::time::BootInstant;
 
 /// Progress in removing a workload's old containers and its network.
@@ -26,6 +27,8 @@ pub struct CleanupState {
     pub failed_removals: usize,
     /// True once the application's network has been removed during this workload's removal.
     pub network_removed: bool,
+    /// The image volumes that have been deleted during this workload's removal.
+    pub(super) volumes_removed: Option<VolumeCleanup>,
 }
 
 impl Workload {

@@ -183,6 +183,7 @@ mod tests {
             size: 1,
             created_ms: 0,
             stop_signal: Some("SIGQUIT".into()),
+            volumes: Vec::new(),
         };
         let ports = spec.ports.clone();
         let inputs = CreateInputs {

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::annotations::{self, Annotations};
+use super::image_volumes::OciMounts;
 use super::wire::{containerd, cri};
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
@@ -90,6 +92,7 @@ struct Info {
     sandbox_id: String,
     pid: u32,
     removing: bool,
+    runtime_spec: OciMounts,
 }
 
 fn info(response: &cri::ContainerStatusResponse) -> Info {
@@ -109,6 +112,7 @@ pub(super) fn container_details(
     sandbox: Option<cri::PodSandboxStatus>,
 ) -> Result<ContainerDetails, String> {
     let info = info(&response);
+    let image_volumes = info.runtime_spec.image_volume_paths();
     let status = response.status.ok_or("containerd's response has no container status")?;
     let started_at_ns = u64::try_from(status.started_at)
         .map_err(|_| format!("invalid start time {}", status.started_at))?;
@@ -142,6 +146,7 @@ pub(super) fn container_details(
         image_id: annotations.image_id.unwrap_or(status.image_ref),
         stop_signal: annotations.stop_signal,
         health: None,
+        image_volumes,
         state: container_state,
     })
 }
@@ -164,6 +169,7 @@ pub(super) fn empty_sandbox_details(sandbox: cri::PodSandboxStatus) -> Container
         image_id: String::new(),
         stop_signal: None,
         health: None,
+        image_volumes: Vec::new(),
     }
 }
 
@@ -177,6 +183,8 @@ pub(super) struct Image {
     pub created_ms: u64,
     /// The stop signal from the image's configuration, if it sets one.
     pub stop_signal: Option<String>,
+    /// The paths that the image declares with `VOLUME`.
+    pub volumes: Vec<String>,
 }
 
 /// containerd-specific fields from the verbose part of a CRI image status.
@@ -197,6 +205,7 @@ struct ImageSpec {
 #[serde(default, rename_all = "PascalCase")]
 struct ImageConfig {
     stop_signal: String,
+    volumes: Option<BTreeMap<String, IgnoredAny>>,
 }
 
 /// Converts a CRI image status response. Returns `None` if the image is not present.
@@ -206,7 +215,8 @@ pub(super) fn image(response: cri::ImageStatusResponse) -> Option<Image> {
     let stop_signal = Some(info.image_spec.config.stop_signal).filter(|signal| !signal.is_empty());
     let cri::Image { id, size, .. } = response.image?;
     let created_ms = rfc3339::unix_ns(&info.image_spec.created).unwrap_or(0) / 1_000_000;
-    Some(Image { id, size, created_ms, stop_signal })
+    let volumes = info.image_spec.config.volumes.unwrap_or_default().into_keys().collect();
+    Some(Image { id, size, created_ms, stop_signal, volumes })
 }
 
 /// containerd's configuration, from the verbose part of the CRI status. Fields that containerd does

@@ -8,6 +8,7 @@ use super::annotations::Annotations;
 use super::client::{Client, Rpc};
 use super::config::{self, CreateInputs};
 use super::grpc::{Code, Status};
+use super::image_volumes::VolumeContent;
 use super::state_dirs::StateDirs;
 use super::wire::{Id, cri};
 use super::{Containerd, convert, ports, reference, remove, runtime_spec};
@@ -46,6 +47,7 @@ impl Containerd {
             let message = format!("image {} is not present on the device", spec.image);
             return Err(rpc.error(ImageNotFound, message));
         };
+        let image_volumes = self.existing_image_volumes(&rpc, new, &image.volumes)?;
         // Ask for the cgroup driver on every create, because containerd can be restarted with a
         // different one while the agent runs.
         let cgroup_driver = self.client.settings()?.cgroup_driver();
@@ -53,7 +55,8 @@ impl Containerd {
             let message = format!("failed to create a log or volume directory: {error}");
             rpc.error(Transient, message)
         })?;
-        let (sandbox, container) = config::build_configs(new, inputs);
+        let (sandbox, mut container) = config::build_configs(new, inputs);
+        container.mounts.extend(image_volumes);
         let created = self.create_gate.run(
             self.client.timeouts.read,
             || create_sandbox_and_container(&self.client, &rpc, sandbox.clone(), container.clone()),
@@ -89,6 +92,7 @@ impl Containerd {
         if let Some(patch) = &annotations.oci_patch {
             runtime_spec::apply_patch(&self.client, &rpc, patch)?;
         }
+        self.adopt_volumes(id.as_str(), VolumeContent::FromImage)?;
         let log_dir = Path::new(&status.log_path).parent().map(Path::to_owned);
         self.limit_log(id.as_str(), log_dir, &annotations);
         let _reservation =

@@ -50,6 +50,10 @@ impl Containerd {
             };
             images.iter().find(has_name).map(|image| image.id.clone()).unwrap_or_default()
         };
+        let image_volumes = self.image_volume_dirs()?;
+        let volume_at = |source: &String| {
+            self.dirs.volume_at(source).or_else(|| image_volumes.as_ref()?.volume_at(source))
+        };
         let mut users = Vec::new();
         for container in all.containers {
             let image = ids.get(&container.id).cloned();
@@ -59,7 +63,7 @@ impl Containerd {
                     format!("failed to read the mounts of container {}: {error}", container.id);
                 rpc.error(EngineErrorKind::InvalidResponse, message)
             })?;
-            let volumes = sources.iter().filter_map(|source| self.dirs.volume_at(source)).collect();
+            let volumes = sources.iter().filter_map(volume_at).collect();
             users.push(ResourceUser { name: convert::display_name(&container), image, volumes });
         }
         let sandbox_image_id = match self.client.settings()?.sandbox_image {

@@ -15,6 +15,7 @@ mod create_gate;
 mod events;
 mod exec;
 mod grpc;
+mod image_volumes;
 mod inventory;
 mod load;
 mod log_rotation;
@@ -34,7 +35,7 @@ mod wire;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use parking_lot::Mutex;
 
@@ -49,6 +50,7 @@ use super::exec::Exec;
 use super::timeouts::Timeouts;
 use super::trust::{self, Trust, TrustFile};
 use crate::domain::ids::{ContainerId, EngineId, Uid};
+use crate::domain::runtime::image_volume::VolumeOrigin;
 use crate::domain::runtime::{
     Attach, Capabilities, ContainerDetails, ContainerSummary, EngineInfo, EngineResult,
     StoredVolume,
@@ -63,6 +65,8 @@ pub struct Containerd {
     create_gate: CreateGate,
     port_reservations: PortReservations,
     owners: Arc<OwnerCache>,
+    /// Completed once the volumes of containers that an older agent created have been adopted.
+    volume_adoption: Once,
     events: Mutex<EventSlot>,
 }
 
@@ -83,6 +87,7 @@ impl Containerd {
             create_gate: CreateGate::default(),
             port_reservations: PortReservations::default(),
             owners: Arc::default(),
+            volume_adoption: Once::new(),
             events: Mutex::default(),
         }
     }
@@ -119,6 +124,7 @@ impl Containerd {
         self.dirs.remove_orphaned_logs(&convert::names(&sandboxes, &containers));
         let listed = convert::list(sandboxes, containers);
         self.owners.replace_all(&listed);
+        self.volume_adoption.call_once_force(|_| self.adopt_listed_volumes(&listed));
         Ok(listed)
     }
 
@@ -140,11 +146,18 @@ impl Containerd {
     }
 
     pub(super) fn volumes(&self) -> EngineResult<Vec<StoredVolume>> {
-        self.dirs.volumes()
+        let mut volumes = self.dirs.volumes()?;
+        if let Some(dirs) = self.image_volume_dirs()? {
+            volumes.extend(dirs.volumes()?);
+        }
+        Ok(volumes)
     }
 
     pub(super) fn remove_volume(&self, name: &str) -> EngineResult<()> {
-        self.dirs.remove_volume(name)
+        if VolumeOrigin::parse(name).is_none() {
+            return self.dirs.remove_volume(name);
+        }
+        self.image_volume_dirs()?.map_or(Ok(()), |dirs| dirs.remove_volume(name))
     }
 
     pub(super) fn exec(

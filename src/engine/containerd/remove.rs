@@ -5,8 +5,9 @@ use std::path::Path;
 
 use super::client::{Client, Rpc};
 use super::grpc::{Code, Status};
+use super::image_volumes::VolumeContent;
 use super::queries::is_full_id;
-use super::wire::containerd;
+use super::wire::{containerd, cri};
 use super::{Containerd, cni_cache};
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::EngineErrorKind::{
@@ -73,6 +74,9 @@ impl Containerd {
             stop_sandbox(&self.client, sandbox)?;
         }
         for container in &containers {
+            if container.state != cri::state::CREATED {
+                self.adopt_volumes(&container.id, VolumeContent::UserData)?;
+            }
             let rpc = Rpc::write("remove container", &container.id, REMOVE_CONTAINER);
             match self.client.call_by_id(&rpc, removal_error_kind) {
                 Err(error) if error.message.contains("cannot delete running task") => {

@@ -17,7 +17,7 @@ use crate::domain::runtime::container::label;
 use crate::domain::runtime::{EngineError, EngineResult, Environment};
 use crate::domain::spec::{Network, Spec, Tmpfs};
 
-const GET: &str = "/containerd.services.containers.v1.Containers/Get";
+pub(super) const GET: &str = "/containerd.services.containers.v1.Containers/Get";
 const UPDATE: &str = "/containerd.services.containers.v1.Containers/Update";
 
 /// Returns a JSON patch for the OCI spec with the settings that the CRI cannot express, or `None`

@@ -106,8 +106,12 @@ impl StateDirs {
         Ok(paths)
     }
 
-    /// Lists the named volumes in the agent's data directory. Disk errors are reported as
-    /// `Transient`.
+    /// Returns the directory of the volume `name`, which may not exist.
+    pub fn volume_dir(&self, name: &str) -> PathBuf {
+        self.volumes.join(name)
+    }
+
+    /// Lists the volumes. Disk errors are reported as `Transient`.
     pub fn volumes(&self) -> EngineResult<Vec<StoredVolume>> {
         let dir = self.volumes.display().to_string();
         let failed = |error: io::Error| {

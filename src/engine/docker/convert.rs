@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::value::RawValue;
 
-use super::{health, podman, wire};
+use super::{health, image_volumes, podman, wire};
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
 use crate::util::rfc3339;
@@ -72,6 +72,7 @@ pub(super) fn container_details(container: wire::Container) -> Result<ContainerD
         image_id: container.image,
         stop_signal: stop_signal.map(podman::signal_name),
         health: state.health.as_ref().and_then(health::health_result),
+        image_volumes: image_volumes::paths(&container.mounts),
     })
 }
 

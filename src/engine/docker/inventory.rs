@@ -8,8 +8,9 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
+use super::image_volumes::{self, Volume};
 use super::transport::ApiRequest;
-use super::wire::PullLine;
+use super::wire::{MountPoint, PullLine};
 use super::{Docker, url};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
 use crate::domain::runtime::{
@@ -35,32 +36,17 @@ struct Volumes {
     volumes: Option<Vec<Volume>>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Volume {
-    name: String,
-    mountpoint: String,
-}
-
 /// One entry in the response of `GET /containers/json`. It is parsed strictly, because skipping a
 /// container could make its image look unused.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Container<M = Mount> {
+struct Container<M = MountPoint> {
     id: String,
     names: Option<Vec<String>>,
     #[serde(rename = "ImageID")]
     image_id: String,
     labels: Option<BTreeMap<String, String>>,
     mounts: Option<Vec<M>>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Mount {
-    /// The volume's name, or empty if the mount is not a volume.
-    #[serde(default)]
-    name: String,
 }
 
 impl Docker {
@@ -116,16 +102,21 @@ impl Docker {
     /// Lists the engine's volumes that have bargee's naming scheme. Never returns a partial list.
     pub(crate) fn volumes(&self) -> EngineResult<Vec<StoredVolume>> {
         let request = ApiRequest::get("list volumes", "", "/volumes");
-        let all =
-            self.transport.get_json::<Volumes>(&request)?.volumes.unwrap_or_default().into_iter();
-        let ours = all.filter(|volume| inventory::volume_parts(&volume.name).is_some());
-        Ok(ours.map(|Volume { name, mountpoint: path }| StoredVolume { name, path }).collect())
+        let all = self.transport.get_json::<Volumes>(&request)?.volumes.unwrap_or_default();
+        let ours = all.iter().filter(|volume| inventory::volume_parts(&volume.name).is_some());
+        let stored = |volume: &Volume| {
+            let aliased = volume.alias_of().and_then(|name| all.iter().find(|v| v.name == name));
+            let path = aliased.unwrap_or(volume).mountpoint.clone();
+            StoredVolume { name: volume.name.clone(), path }
+        };
+        Ok(ours.map(stored).collect())
     }
 
-    /// Removes a named volume. Succeeds if the volume does not exist, and fails with `Conflict` if
-    /// it is in use.
+    /// Removes a volume. Succeeds if the volume does not exist, and fails with `Conflict` if it is
+    /// in use.
     pub(crate) fn remove_volume(&self, name: &str) -> EngineResult<()> {
-        self.transport.delete("remove volume", name, format!("/volumes/{}", url::escape(name)))
+        self.remove_aliased_volume(name)?;
+        self.delete_volume(name)
     }
 
     /// Lists all containers, including those that are not bargee's, with the image and volumes that
@@ -156,7 +147,7 @@ impl Docker {
             let users = list(json!({"volume": [volume.name]}))?;
             for container in &mut containers {
                 if users.iter().any(|user| user.id == container.id) {
-                    let mount = Mount { name: volume.name.clone() };
+                    let mount = MountPoint { name: volume.name.clone(), ..MountPoint::default() };
                     container.mounts.get_or_insert_default().push(mount);
                 }
             }
@@ -208,9 +199,10 @@ fn to_resource_user(container: Container) -> ResourceUser {
             format!("container {name}")
         }
     };
-    let mounts = container.mounts.unwrap_or_default().into_iter();
-    let volumes = mounts.map(|mount| mount.name).filter(|name| !name.is_empty());
-    ResourceUser { name, image: container.image_id, volumes: volumes.collect() }
+    let mounts = container.mounts.unwrap_or_default();
+    let aliases = image_volumes::anonymous_mounts(&labels, &mounts).into_keys();
+    let volumes = mounts.into_iter().map(|mount| mount.name).filter(|name| !name.is_empty());
+    ResourceUser { name, image: container.image_id, volumes: volumes.chain(aliases).collect() }
 }
 
 #[cfg(test)]

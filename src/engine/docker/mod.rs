@@ -6,6 +6,7 @@ mod create;
 mod events;
 mod exec;
 mod health;
+mod image_volumes;
 mod inventory;
 mod json_file;
 mod lines;
@@ -33,6 +34,7 @@ use podman::{conmon, damage};
 pub(super) use podman::Flavor;
 
 use self::events::Events;
+use self::image_volumes::AnonymousVolumes;
 use self::lines::Lines;
 use self::logs::Log;
 use self::networks::Networks;
@@ -65,6 +67,7 @@ const PODMAN_CLEANUP_MS: u64 = 5_000;
 pub struct Docker {
     transport: Arc<Transport>,
     networks: Networks,
+    anonymous_volumes: AnonymousVolumes,
     events: Mutex<EventSlot>,
     cancel_set: CancelSet,
 }
@@ -75,6 +78,7 @@ impl Docker {
         Self {
             transport: Arc::new(Transport::new(flavor, socket.to_owned(), timeouts)),
             networks: Networks::default(),
+            anonymous_volumes: AnonymousVolumes::default(),
             events: Mutex::default(),
             cancel_set: CancelSet::default(),
         }
@@ -101,6 +105,7 @@ impl Docker {
 
     pub(super) fn identity(&self) -> EngineResult<Option<EngineId>> {
         self.networks.clear_cache();
+        self.anonymous_volumes.clear();
         let request = ApiRequest::get("get engine identity", "", "/info");
         match self.transport.call(&request) {
             Ok(reply) if reply.status == 200 => {
@@ -124,7 +129,10 @@ impl Docker {
     pub(super) fn list(&self) -> EngineResult<Vec<ContainerSummary>> {
         let request = ApiRequest::get("list containers", "", url::own_containers());
         match self.transport.call(&request)?.check(&request, &[200], &[]) {
-            Ok(reply) => Ok(convert::list(reply.json(&request)?)),
+            Ok(reply) => {
+                self.adopt_anonymous_volumes(&reply.body);
+                Ok(convert::list(reply.json(&request)?))
+            }
             Err(error) if self.is_damage(&error) => damage::list(&self.transport),
             Err(error) => Err(error),
         }
@@ -287,7 +295,9 @@ impl Docker {
     }
 
     pub(super) fn remove(&self, name_or_id: &str) -> EngineResult<()> {
-        let target = format!("{}?force=1&v=1", url::container(name_or_id));
+        // Never send `v=1`. With it, Podman deletes an anonymous volume even if the container
+        // mounts it by name.
+        let target = format!("{}?force=1", url::container(name_or_id));
         self.transport.delete("remove container", name_or_id, target)
     }
 

@@ -69,6 +69,17 @@ pub(super) struct Container {
     /// The path of the container's log file.
     #[serde(default, deserialize_with = "lenient")]
     pub log_path: String,
+    #[serde(default, deserialize_with = "lenient")]
+    pub mounts: Vec<MountPoint>,
+}
+
+/// One of a container's mounts, in an inspect response or a container list.
+#[derive(Deserialize, Debug, Default)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct MountPoint {
+    /// The volume's name, or empty if the mount is not a volume.
+    pub name: String,
+    pub destination: String,
 }
 
 /// The `State` section of Docker's inspect response. The status, exit code and start time are

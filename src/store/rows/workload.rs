@@ -79,6 +79,10 @@ struct RecordRow<'a> {
     #[serde(rename = "leaves", default, skip_serializing_if = "is_default")]
     removal_unblocked: bool,
     #[serde(default, skip_serializing_if = "is_default")]
+    remove_volumes: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    image_volumes: Vec<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
     observed_generation: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     created_at_ms: u64,
@@ -288,6 +292,8 @@ impl<'a> RecordRow<'a> {
             submission: SubmissionRow::new(record.source, record.origin.as_ref(), record.one_off),
             desired: record.desired.as_str().into(),
             removal_unblocked: record.removal_unblocked,
+            remove_volumes: record.remove_volumes,
+            image_volumes: record.image_volumes.iter().cloned().collect(),
             observed_generation: record.observed_generation,
             created_at_ms: record.created_at_ms,
             current: record.current.as_ref().map(ContainerRow::from_domain).transpose()?,
@@ -349,6 +355,8 @@ impl<'a> RecordRow<'a> {
             observed_generation: self.observed_generation,
             desired: common::parse_desired(&self.desired)?,
             removal_unblocked: self.removal_unblocked,
+            remove_volumes: self.remove_volumes,
+            image_volumes: self.image_volumes.into_iter().collect(),
             created_at_ms: self.created_at_ms,
             current: self.current.map(|row| row.into_domain(parse)),
             next: self.next.map(|row| row.into_domain(parse)),

@@ -25,7 +25,7 @@ fn workload_recovers_from_recorded_engine_errors() {
     // touch them.
     assert_eq!(device.engine.count_changes(), 0, "{}", device.engine.request_summary());
 
-    device.engine.inject_next(Route::Create, 1, replay_fault("create-no-image"));
+    device.engine.inject_next(Route::Image, 1, replay_fault("image-absent"));
     device.engine.inject_next(Route::Pull, 1, replay_fault("pull-no-tag"));
     device.engine.inject_next(Route::Start, 1, replay_fault("start-port-taken"));
     let web = workload("web", "serve", "restart: {delay: 100ms}, stop: {grace: 1s}");

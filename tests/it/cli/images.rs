@@ -46,6 +46,7 @@ fn agent() -> TestServer {
         state.inventory.volumes = vec![
             volume("bargee-shop.many", None, &[]),
             volume("bargee-shop.data", Some(2048), &["container pg", "shop/web"]),
+            volume("bargee-shop._db_var_lib_db", Some(1024), &[]),
         ];
     });
     server

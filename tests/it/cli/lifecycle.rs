@@ -177,6 +177,16 @@ fn does_not_retry_a_busy_agent_whose_engine_is_unreachable() {
 }
 
 #[test]
+fn rm_volumes_reaches_the_agent() {
+    let server = agent(&[TaskState::Done], "");
+    for command in ["rm db --volumes", "rm db --volumes --force"] {
+        assert_eq!(Terminal::of(&server).run(command).exit, 0, "{command}");
+    }
+    let expected = [false, true].map(|force| WorkloadAction::RemoveWithVolumes { force });
+    assert_eq!(received_actions(&server), expected);
+}
+
+#[test]
 fn cascade_and_force_reach_the_agent() {
     let server = agent(&[TaskState::Done], "");
     for command in ["rm db --cascade", "rm db -f", "rm --force --cascade db", "stop --cascade db"] {

@@ -17,6 +17,7 @@ mod health;
 mod health_parity;
 mod host_resources;
 mod image_pull;
+mod image_volumes;
 mod images_and_volumes;
 mod lifecycle;
 mod logs;

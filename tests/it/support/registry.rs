@@ -295,7 +295,20 @@ pub fn archive(image: &str) -> Vec<u8> {
 /// `compress`.
 pub fn archive_compressed(image: &str, compress: impl Fn(&[u8]) -> Vec<u8>) -> Vec<u8> {
     let layer = tar("busybox", &unique_busybox(0, image));
-    let (layer, config) = (compress(&layer), config(&layer).into_bytes());
+    pack(image, compress(&layer), config(&layer).into_bytes())
+}
+
+/// Returns an archive of one image that declares a `VOLUME` at `/data` and at `/empty`. The image
+/// contains `/busybox` and `/data/seed`.
+pub fn archive_with_volumes(image: &str) -> Vec<u8> {
+    let mut layer = tar("busybox", &unique_busybox(0, image));
+    layer.truncate(layer.len() - 1_024);
+    layer.extend(tar("data/seed", b"seed\n"));
+    let config = config(&layer).replace(r#""Cmd""#, r#""Volumes":{"/data/":{},"/empty":{}},"Cmd""#);
+    pack(image, layer, config.into_bytes())
+}
+
+fn pack(image: &str, layer: Vec<u8>, config: Vec<u8>) -> Vec<u8> {
     let names = format!(r#""RepoTags":["{image}"],"Layers":["layer/layer.tar"]"#);
     let manifest = format!(r#"[{{"Config":"config.json",{names}}}]"#).into_bytes();
     let files = [("layer/layer.tar", layer), ("config.json", config), ("manifest.json", manifest)];

@@ -380,7 +380,9 @@ fn desired_state_after(action: &WorkloadAction) -> Option<Desired> {
             Some(Desired::Running)
         }
         WorkloadAction::Stop => Some(Desired::Stopped),
-        WorkloadAction::Remove | WorkloadAction::RemoveNow => Some(Desired::Deleted),
+        WorkloadAction::Remove
+        | WorkloadAction::RemoveNow
+        | WorkloadAction::RemoveWithVolumes { .. } => Some(Desired::Deleted),
         WorkloadAction::Kill(_) => None,
     }
 }

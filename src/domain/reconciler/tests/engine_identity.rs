@@ -518,3 +518,16 @@ fn engine_kind_is_persisted() {
     });
     assert_eq!(status, Some(stored));
 }
+
+#[test]
+fn workload_with_image_volume_is_not_recreated_without_confirmation() {
+    let mut world = populated_world();
+    let id = world.container_id("web");
+    world.engine.find_mut(id.as_str()).image_volumes = vec!["/data".into()];
+    world.request_action("web", WorkloadAction::Restart);
+    swap_data_root(&mut world, empty_data_root("B"));
+    reconnect(&mut world);
+    world.advance(2 * REPLACEMENT_WAIT_MS);
+    let reason = StatusReason::EngineLost { volumes: vec!["/data".into()] };
+    assert_eq!(world.status_of("web").reason, reason);
+}

@@ -38,6 +38,7 @@ mod engine_migration;
 mod field_reports;
 mod health;
 mod idle;
+mod image_volumes;
 mod images;
 mod interactions;
 mod journal;

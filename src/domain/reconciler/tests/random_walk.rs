@@ -137,7 +137,9 @@ fn request_and_track_action(
             Desired::Running
         }
         WorkloadAction::Stop => Desired::Stopped,
-        WorkloadAction::Remove | WorkloadAction::RemoveNow => Desired::Deleted,
+        WorkloadAction::Remove
+        | WorkloadAction::RemoveNow
+        | WorkloadAction::RemoveWithVolumes { .. } => Desired::Deleted,
         WorkloadAction::Kill(_) => return drop(world.try_request(Request::Action(action, uid))),
     };
     let expected = acknowledged.entry(uid.clone()).or_default();

@@ -66,5 +66,6 @@ pub(in crate::engine::docker) fn details(
         image_id: String::new(),
         stop_signal: None,
         health: None,
+        image_volumes: Vec::new(),
     })
 }

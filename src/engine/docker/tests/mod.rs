@@ -3,6 +3,7 @@
 
 mod calls;
 mod failures;
+mod image_volumes;
 mod podman;
 mod streams;
 

@@ -248,6 +248,9 @@ fn execute(route: Route, object: &str, request: &Request, state: &mut EngineStat
             let tag = request.query.get("tag").map_or("", String::as_str);
             pull::pull(state, object, tag)
         }
+        Route::Image if !validation::is_reference(object) => {
+            Reply::error(400, "invalid reference format")
+        }
         Route::Image => {
             let details = inventory::image(state, object)
                 .map(|image| json!({"Id": inventory::image_id(&image)}));

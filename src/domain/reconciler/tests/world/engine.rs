@@ -220,6 +220,10 @@ impl Engine {
             }
             OperationKind::ReadOutput(id, _) => self.read_output(id),
             OperationKind::Remove(name) => self.remove(name.as_str()),
+            OperationKind::RemoveVolumes(_, cleanup) => {
+                self.calls.push(format!("delete volumes: {cleanup:?}"));
+                Ok(OperationResult::VolumesRemoved)
+            }
             OperationKind::RemoveNetwork(name) => {
                 self.calls.push("remove network".to_owned());
                 self.fail_if_injected(FaultPoint::RemoveNetwork)?;

@@ -1,0 +1,45 @@
+//! Deletes the image volumes of a workload that is being removed.
+
+use std::fs;
+
+use crate::domain::runtime::EngineResult;
+use crate::domain::runtime::image_volume::{VolumeCleanup, VolumeOwner};
+use crate::domain::runtime::inventory::users_of_volume;
+use crate::engine::Engine;
+
+/// Deletes those of `owner`'s image volumes that `cleanup` selects and that no container uses.
+pub fn run(engine: &Engine, owner: &VolumeOwner, cleanup: VolumeCleanup) -> EngineResult<()> {
+    for volume in engine.volumes()?.into_iter().filter(|volume| owner.owns(&volume.name)) {
+        let name = &volume.name;
+        if cleanup == VolumeCleanup::Empty && !is_known_empty(&volume.path) {
+            log::info!("keeping volume {name}; run `bargee volume rm {name}` to delete its data");
+        } else if let Some(user) = users_of_volume(name, &engine.resource_users()?).first() {
+            log::warn!("keeping volume {name}, because it is in use by {user}");
+        } else {
+            engine.remove_volume(name)?;
+            log::info!("removed volume {name}");
+        }
+    }
+    Ok(())
+}
+
+/// Returns true only if the directory can be read and has no entries. An agent that does not run as
+/// root usually cannot read the engine's volumes.
+fn is_known_empty(path: &str) -> bool {
+    fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_volume_does_not_count_as_empty() {
+        let volume = tempfile::tempdir().unwrap();
+        let path = volume.path().to_str().unwrap();
+        assert!(is_known_empty(path));
+        assert!(!is_known_empty(&format!("{path}/missing")));
+        fs::File::create(volume.path().join(".db")).unwrap();
+        assert!(!is_known_empty(path));
+    }
+}

@@ -1,0 +1,51 @@
+//! Tests which image volumes are deleted with a workload.
+
+use super::*;
+use crate::domain::record::OneOffRun;
+
+/// Returns a test world with the workload `db`, whose container has an image volume.
+fn world_with_image_volume() -> World {
+    let mut world = World::new();
+    world.apply(&[&workload("db", |_| {})]);
+    world.engine.all_mut().for_each(|container| container.image_volumes = vec!["/data".into()]);
+    world.request_action("db", WorkloadAction::Restart);
+    world
+}
+
+fn volume_calls(world: &World) -> Vec<&str> {
+    world.engine.calls.iter().filter_map(|call| call.strip_prefix("delete volumes: ")).collect()
+}
+
+#[test]
+fn update_deletes_no_volume_and_removal_only_empty_ones() {
+    let mut world = world_with_image_volume();
+    // The new image declares no volume, but the old image's volume still exists.
+    world.apply(&[&workload("db", |spec| spec.image = "image:2".into())]);
+    world.advance(60_000);
+    assert_eq!((world.container_count(), volume_calls(&world)), (1, vec![]));
+    world.request_action("db", WorkloadAction::Remove);
+    assert_eq!(volume_calls(&world), ["Empty"]);
+    assert!(world.store.durable.rows.is_empty());
+}
+
+#[test]
+fn request_to_delete_volumes_survives_agent_crash() {
+    let mut world = world_with_image_volume();
+    world.fail_next(FaultPoint::Remove, &[EngineErrorKind::Transient]);
+    world.request_action("db", WorkloadAction::RemoveWithVolumes { force: false });
+    assert_eq!(volume_calls(&world), [""; 0], "the container still uses the volume");
+    world.crash_and_restart();
+    world.advance(60_000);
+    assert_eq!(volume_calls(&world), ["All"]);
+    assert!(world.store.durable.rows.is_empty());
+}
+
+#[test]
+fn auto_removed_run_deletes_its_volumes() {
+    let mut world = World::new();
+    let job = workload_with_policy("job", RestartPolicy::Never);
+    let one_off = OneOffRun { auto_remove: true, ..OneOffRun::default() };
+    world.send_request(Request::Run(job, Uid::new("job"), one_off));
+    world.request_action("job", WorkloadAction::Remove);
+    assert_eq!(volume_calls(&world), ["All"]);
+}

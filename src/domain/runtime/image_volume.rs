@@ -1,0 +1,169 @@
+//! Names the volumes that back an image's `VOLUME` paths.
+//!
+//! For a `VOLUME` path that the manifest mounts nothing at, engines create an anonymous volume that
+//! belongs to one container. bargee mounts an *image volume* there instead. Its name is derived
+//! from the workload's name and the path, so every container of the workload gets the same volume
+//! and no data has to be carried over. The names are a stored format and must never change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use sha2::{Digest, Sha256};
+
+use super::container::{OwnerLabels, label};
+use super::inventory::{volume_parts, volume_prefix};
+use crate::domain::ids::{Uid, WorkloadKey};
+use crate::domain::spec::Spec;
+
+/// The longest name of an image volume. Engines use the name as a directory name.
+const MAX_NAME_BYTES: usize = 240;
+/// The characters of a path that are escaped in the name of an image volume.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-');
+
+/// The workload that a set of image volumes belongs to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VolumeOwner {
+    /// The start of each volume's name on the engine: `bargee-APPLICATION._WORKLOAD`. A volume name
+    /// in a manifest cannot start with `_`, so the two kinds of volume never collide.
+    prefix: String,
+}
+
+impl VolumeOwner {
+    /// Returns the owner for the workload `key`. `temporary` is the UID of a `bargee run --rm` job.
+    /// The job's volumes are deleted with it, so it must not get those that an earlier workload of
+    /// the same name has left.
+    pub fn new(key: &WorkloadKey, temporary: Option<&Uid>) -> Self {
+        let mut prefix = format!("{}_{}", volume_prefix(&key.application), key.name);
+        if let Some(uid) = temporary {
+            prefix.push('.');
+            prefix.extend(uid.as_str().chars().take(8));
+        }
+        Self { prefix }
+    }
+
+    /// Returns the owner of a container's image volumes, or `None` if the container is not
+    /// bargee's.
+    pub fn from_labels(labels: &BTreeMap<String, String>) -> Option<Self> {
+        let owner = OwnerLabels::read(|name| labels.get(name).map(String::as_str))?;
+        Some(Self::new(&owner.key, labels.contains_key(label::AUTO_REMOVE).then_some(&owner.uid)))
+    }
+
+    /// Returns the engine's name for the image volume at `path`. In the name, `/` becomes `_`, and
+    /// other special bytes become `.` and two hex digits.
+    pub fn volume_name(&self, path: &str) -> String {
+        let path = normalize(path);
+        let escaped = utf8_percent_encode(&path, ESCAPED).to_string();
+        let mut name = format!("{}{}", self.prefix, escaped.replace('%', ".").replace('/', "_"));
+        if name.len() > MAX_NAME_BYTES {
+            let digest = Sha256::digest(&path);
+            let hash: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+            name.truncate(MAX_NAME_BYTES - hash.len());
+            name.push_str(&hash);
+        }
+        name
+    }
+
+    /// Returns true if the engine's volume `name` is one of this workload's image volumes.
+    pub fn owns(&self, name: &str) -> bool {
+        name.strip_prefix(&self.prefix).is_some_and(|path| path.starts_with('_'))
+    }
+}
+
+/// The workload and path that an image volume was created for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VolumeOrigin {
+    /// The workload's name within its application.
+    pub workload: String,
+    /// The image's `VOLUME` path. A very long path is cut short and ends with a hash.
+    pub path: String,
+}
+
+impl VolumeOrigin {
+    /// Parses a volume's name on the engine. Returns `None` if it is not an image volume.
+    pub fn parse(name: &str) -> Option<Self> {
+        let (owner, path) = volume_parts(name)?.1.strip_prefix('_')?.split_once('_')?;
+        let escaped = path.replace('_', "/").replace('.', "%");
+        Some(Self {
+            workload: owner.split('.').next()?.to_owned(),
+            path: format!("/{}", percent_decode_str(&escaped).decode_utf8_lossy()),
+        })
+    }
+}
+
+/// Which of a workload's image volumes are deleted along with the workload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum VolumeCleanup {
+    /// Only the image volumes that contain nothing are deleted.
+    Empty,
+    /// All image volumes are deleted with their data.
+    All,
+}
+
+/// Returns those of an image's `VOLUME` paths at which `spec` mounts neither a volume, a host path
+/// nor a tmpfs. The returned paths are normalized.
+pub fn uncovered_paths<'a>(
+    spec: &Spec,
+    declared: impl IntoIterator<Item = &'a String>,
+) -> BTreeSet<String> {
+    let mounts = spec.mounts.iter().map(|mount| &mount.target);
+    let tmpfs = spec.security_context.tmpfs.iter().map(|tmpfs| &tmpfs.target);
+    let covered: BTreeSet<String> = mounts.chain(tmpfs).map(|path| normalize(path)).collect();
+    let paths = declared.into_iter().map(|path| normalize(path));
+    paths.filter(|path| path != "/" && !covered.contains(path)).collect()
+}
+
+/// Returns a path in a container in absolute form, without empty, `.` and `..` components.
+pub fn normalize(path: &str) -> String {
+    let mut parts = Vec::new();
+    for part in path.split('/').filter(|part| !matches!(*part, "" | ".")) {
+        if part == ".." {
+            parts.pop();
+        } else {
+            parts.push(part);
+        }
+    }
+    format!("/{}", parts.join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::ids::DnsLabel;
+
+    fn owner(name: &str, temporary: Option<&str>) -> VolumeOwner {
+        let label = |text| DnsLabel::parse(text).unwrap();
+        let key = WorkloadKey { application: label("shop"), name: label(name) };
+        VolumeOwner::new(&key, temporary.map(Uid::new).as_ref())
+    }
+
+    #[test]
+    fn names_are_stable_and_tell_workload_and_path() {
+        for (temporary, path, name) in [
+            (None, "/var/lib/my-db", "bargee-shop._db_var_lib_my-db"),
+            (None, "/var_lib/.ä", "bargee-shop._db_var.5Flib_.2E.C3.A4"),
+            (Some("0123abcd-ffff"), "/data", "bargee-shop._db.0123abcd_data"),
+        ] {
+            assert_eq!(owner("db", temporary).volume_name(&format!("{path}/")), name);
+            let origin = VolumeOrigin { workload: "db".into(), path: path.into() };
+            assert_eq!(VolumeOrigin::parse(name), Some(origin));
+        }
+        assert_eq!(VolumeOrigin::parse("bargee-shop.db_data"), None);
+    }
+
+    #[test]
+    fn long_paths_get_distinct_names_that_fit_a_file_name() {
+        let name = |last| owner("db", None).volume_name(&format!("/{}/{last}", "x".repeat(300)));
+        assert_ne!(name("a"), name("b"));
+        assert_eq!(name("a").len(), MAX_NAME_BYTES);
+    }
+
+    #[test]
+    fn each_volume_has_one_owner() {
+        let owners = [owner("db", None), owner("db-2", None), owner("db", Some("0123abcd"))];
+        for creator in &owners {
+            let name = creator.volume_name("/data");
+            let owning: Vec<_> = owners.iter().filter(|owner| owner.owns(&name)).collect();
+            assert_eq!(owning, [creator]);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Tracks a workload's image volumes, and decides which of them are deleted with the workload.
+
+use super::Workload;
+use crate::domain::runtime::ContainerDetails;
+use crate::domain::runtime::image_volume::{VolumeCleanup, VolumeOwner};
+
+impl Workload {
+    /// Returns true if the workload is a `bargee run --rm` job.
+    pub fn is_auto_removed(&self) -> bool {
+        self.record.one_off.is_some_and(|one_off| one_off.auto_remove)
+    }
+
+    /// Returns the value from which the names of the workload's image volumes are derived.
+    pub fn volume_owner(&self) -> VolumeOwner {
+        VolumeOwner::new(self.key(), self.is_auto_removed().then_some(self.uid()))
+    }
+
+    /// Adds the image volumes of an inspected container to the workload's record.
+    pub(super) fn record_image_volumes(&mut self, details: &ContainerDetails) {
+        for path in &details.image_volumes {
+            self.persist.dirty |= self.record.image_volumes.insert(path.clone());
+        }
+    }
+
+    /// Returns which image volumes must still be deleted to finish the workload's removal.
+    pub fn pending_volume_cleanup(&self) -> Option<VolumeCleanup> {
+        let wanted = if self.record.remove_volumes || self.is_auto_removed() {
+            Some(VolumeCleanup::All)
+        } else {
+            (!self.record.image_volumes.is_empty()).then_some(VolumeCleanup::Empty)
+        };
+        wanted.filter(|_| wanted != self.cleanup.volumes_removed)
+    }
+
+    /// Records that the image volumes which `cleanup` selects were deleted, or that the agent has
+    /// given up on them.
+    pub fn on_volume_cleanup_done(&mut self, cleanup: VolumeCleanup) {
+        self.cleanup.volumes_removed = Some(cleanup);
+    }
+}

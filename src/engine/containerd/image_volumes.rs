@@ -1,0 +1,207 @@
+//! Keeps a workload's image volumes on containerd.
+//!
+//! For a `VOLUME` path without a mount, the CRI creates a directory that belongs to the container,
+//! copies the image's files into it, and deletes it with the container. Before the container
+//! starts, the agent *adopts* that directory: it renames it to `bargee/volumes/NAME` in
+//! containerd's data directory, from where later containers mount it. Unlike a copy into the
+//! agent's data directory, a rename is atomic, needs no disk space, keeps all file attributes, and
+//! also works for a running container that an older agent created.
+
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+use serde::Deserialize;
+use serde_json::json;
+
+use super::client::Rpc;
+use super::state_dirs::StateDirs;
+use super::wire::cri;
+use super::{Containerd, runtime_spec};
+use crate::domain::protocol::NewContainer;
+use crate::domain::runtime::EngineErrorKind::{ContainerNotFound, InvalidSpec, Transient};
+use crate::domain::runtime::image_volume::{VolumeOrigin, VolumeOwner, normalize, uncovered_paths};
+use crate::domain::runtime::{ContainerState, ContainerSummary, EngineResult};
+use crate::os::{atomic_file, sync};
+
+/// The content of a directory that the CRI created for a `VOLUME` path.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum VolumeContent {
+    /// The container has not run, so the directory has only a copy of the image's files.
+    FromImage,
+    /// The container has run, and may have written to the directory.
+    UserData,
+}
+
+/// The mounts in a container's OCI spec.
+#[derive(Deserialize, Debug, Default)]
+#[serde(default)]
+pub(super) struct OciMounts {
+    mounts: Vec<OciMount>,
+}
+
+#[derive(Deserialize, Debug, Default)]
+#[serde(default)]
+struct OciMount {
+    source: String,
+    destination: String,
+}
+
+impl OciMounts {
+    /// Returns the paths at which the container has an image volume, adopted or not.
+    pub fn image_volume_paths(&self) -> Vec<String> {
+        let is_adopted = |source: &str| source.rsplit('/').next().and_then(VolumeOrigin::parse);
+        let mounts = self.mounts.iter();
+        mounts
+            .filter(|mount| {
+                cri_owner(&mount.source).is_some() || is_adopted(&mount.source).is_some()
+            })
+            .map(|mount| normalize(&mount.destination))
+            .collect()
+    }
+}
+
+/// Returns the ID of the container for which the CRI created the volume directory `source`, or
+/// `None` if `source` is another path.
+fn cri_owner(source: &str) -> Option<&str> {
+    let (_, below) = source.split_once("/io.containerd.grpc.v1.cri/containers/")?;
+    Some(below.split_once("/volumes/")?.0)
+}
+
+impl Containerd {
+    /// Returns the directories of the image volumes, or `None` if the agent cannot see containerd's
+    /// data directory, for example because the agent runs in a container.
+    pub(super) fn image_volume_dirs(&self) -> EngineResult<Option<StateDirs>> {
+        let root = self.client.settings()?.containerd_root_dir;
+        let root = Path::new(&root);
+        let is_visible =
+            root.is_absolute() && root.join("io.containerd.content.v1.content").is_dir();
+        Ok(is_visible.then(|| StateDirs::new(&root.join("bargee"))))
+    }
+
+    /// Returns the mounts for those image volumes of a new container that already exist. `declared`
+    /// are the image's `VOLUME` paths. The CRI creates directories for the remaining ones.
+    pub(super) fn existing_image_volumes(
+        &self,
+        rpc: &Rpc,
+        new: &NewContainer,
+        declared: &[String],
+    ) -> EngineResult<Vec<cri::Mount>> {
+        let paths = uncovered_paths(&new.manifest.spec, declared);
+        let owner = VolumeOwner::from_labels(&new.labels);
+        let Some((owner, first)) = owner.zip(paths.first()) else { return Ok(Vec::new()) };
+        let dirs = self.image_volume_dirs()?.ok_or_else(|| {
+            let message = format!(
+                "the image declares the volume {first}, whose data cannot be kept without access \
+                 to containerd's data directory; mount a volume or tmpfs there in the manifest"
+            );
+            rpc.error(InvalidSpec, message)
+        })?;
+        let mut mounts = Vec::new();
+        for container_path in paths {
+            let dir = dirs.volume_dir(&owner.volume_name(&container_path));
+            let host_path = dir.display().to_string();
+            let failed =
+                |error| rpc.error(Transient, format!("failed to read {host_path}: {error}"));
+            if dir.try_exists().map_err(failed)? {
+                mounts.push(cri::Mount { container_path, host_path, readonly: false });
+            }
+        }
+        Ok(mounts)
+    }
+
+    /// Adopts the volumes of the listed containers that have run, so that their data also survives
+    /// a removal outside the agent. Failures are only logged, because a removal tries again.
+    pub(super) fn adopt_listed_volumes(&self, listed: &[ContainerSummary]) {
+        let has_run = |one: &&ContainerSummary| {
+            matches!(one.state, ContainerState::Running | ContainerState::Exited)
+        };
+        for container in listed.iter().filter(has_run) {
+            if let Err(error) = self.adopt_volumes(container.id.as_str(), VolumeContent::UserData) {
+                log::warn!("{error}");
+                if error.kind.is_result_unknown() {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Turns the volume directories that the CRI created for the container `id` into its workload's
+    /// image volumes, and points the container's OCI spec to them. Can be repeated after a crash.
+    pub(super) fn adopt_volumes(&self, id: &str, content: VolumeContent) -> EngineResult<()> {
+        let rpc = Rpc::write("keep the volumes of container", id, runtime_spec::GET);
+        let (container, spec) = match runtime_spec::read(&self.client, &rpc) {
+            Err(error) if error.kind == ContainerNotFound => return Ok(()),
+            result => result?,
+        };
+        let Some(owner) = VolumeOwner::from_labels(&container.labels) else { return Ok(()) };
+        for mount in spec["mounts"].as_array().into_iter().flatten() {
+            let OciMount { source, destination } = OciMount::deserialize(mount).unwrap_or_default();
+            if cri_owner(&source) != Some(id) {
+                continue;
+            }
+            let Some(dirs) = self.image_volume_dirs()? else { return Ok(()) };
+            let mut target = dirs.volume_dir(&owner.volume_name(&destination));
+            let source = Path::new(&source);
+            if content == VolumeContent::UserData && source.exists() && target.exists() {
+                // Both directories may hold data, for example after a downgrade of the agent.
+                let path = format!("{}-{id:.12}", normalize(&destination));
+                target = dirs.volume_dir(&owner.volume_name(&path));
+            }
+            move_unless_present(source, &target).map_err(|error| {
+                let (source, target) = (source.display(), target.display());
+                rpc.error(Transient, format!("failed to move {source} to {target}: {error}"))
+            })?;
+            let mut moved = mount.clone();
+            moved["source"] = target.display().to_string().into();
+            runtime_spec::apply_patch(&self.client, &rpc, &json!({"mounts": [moved]}).to_string())?;
+        }
+        Ok(())
+    }
+}
+
+/// Durably renames the directory `source` to `target`. Does nothing if `target` exists or `source`
+/// does not.
+fn move_unless_present(source: &Path, target: &Path) -> io::Result<()> {
+    if target.try_exists()? || !source.try_exists()? {
+        return Ok(());
+    }
+    let parent = target.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
+    // The CRI does not flush its copy of the image's files. A power cut could otherwise leave empty
+    // files in a volume that is never filled again.
+    sync::sync_file_system(source)?;
+    fs::rename(source, target)?;
+    atomic_file::sync_directory(parent)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_image_volumes_before_and_after_adoption() {
+        let container = "/c/io.containerd.grpc.v1.cri/containers/c1";
+        let spec = json!({"mounts": [
+            {"destination": "/new/", "source": format!("{container}/volumes/0a")},
+            {"destination": "/kept", "source": "/c/bargee/volumes/bargee-shop._db_kept"},
+            {"destination": "/named", "source": "/d/volumes/bargee-shop.data"},
+            {"destination": "/etc/hosts", "source": format!("{container}/hosts")},
+        ]});
+        assert_eq!(OciMounts::deserialize(&spec).unwrap().image_volume_paths(), ["/new", "/kept"]);
+    }
+
+    #[test]
+    fn adoption_can_be_repeated_and_never_replaces_a_volume() {
+        let root = tempfile::tempdir().unwrap();
+        let target = root.path().join("bargee/volumes/data");
+        for name in ["first", "second"] {
+            let source = root.path().join(name);
+            fs::create_dir_all(source.join(name)).unwrap();
+            move_unless_present(&source, &target).unwrap();
+            move_unless_present(&source, &target).unwrap();
+        }
+        assert!(target.join("first").exists() && !target.join("second").exists());
+    }
+}

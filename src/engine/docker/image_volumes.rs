@@ -1,0 +1,235 @@
+//! Mounts a workload's image volumes on Docker and Podman. Both copy the image's files and their
+//! owner into a new volume, as they do for an anonymous one.
+//!
+//! A container that an older agent created has anonymous volumes instead, and a volume cannot be
+//! renamed. Such a volume stays in use under its random name. An *alias*, an empty volume with the
+//! image volume's name and a label that names the anonymous volume, records the connection on the
+//! engine, so that it outlives the container, the workload and the agent's database.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+use super::transport::ApiRequest;
+use super::wire::MountPoint;
+use super::{Docker, url};
+use crate::domain::protocol::NewContainer;
+use crate::domain::runtime::EngineErrorKind::{ImageNotFound, InvalidSpec};
+use crate::domain::runtime::container::label;
+use crate::domain::runtime::image_volume::{VolumeOrigin, VolumeOwner, normalize, uncovered_paths};
+use crate::domain::runtime::{EngineError, EngineResult};
+use crate::domain::spec::{Mount, MountSource};
+
+/// The anonymous volumes that container lists have shown, by the name of the image volume that each
+/// one stands in for.
+#[derive(Debug, Default)]
+pub(super) struct AnonymousVolumes(Mutex<BTreeMap<String, String>>);
+
+impl AnonymousVolumes {
+    /// Forgets the anonymous volumes, so that the next container list checks their aliases again.
+    pub fn clear(&self) {
+        self.0.lock().clear();
+    }
+}
+
+/// A volume in the response of `GET /volumes` or `GET /volumes/{name}`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Volume {
+    pub name: String,
+    pub mountpoint: String,
+    labels: Option<BTreeMap<String, String>>,
+}
+
+impl Volume {
+    /// Returns the name of the anonymous volume that holds the data, if this volume is an alias.
+    pub fn alias_of(&self) -> Option<&str> {
+        self.labels.as_ref()?.get(label::ALIAS_OF).map(String::as_str)
+    }
+}
+
+/// The response of `GET /images/{name}/json`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Image {
+    id: String,
+    config: Option<ImageConfig>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ImageConfig {
+    volumes: Option<BTreeMap<String, IgnoredAny>>,
+}
+
+/// The fields of an entry of `GET /containers/json` that tell which volumes hold a workload's data.
+#[derive(Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
+struct ListedMounts {
+    names: Option<Vec<String>>,
+    state: String,
+    /// When the container was created, in Unix seconds.
+    created: i64,
+    labels: Option<BTreeMap<String, String>>,
+    mounts: Option<Vec<MountPoint>>,
+}
+
+impl Docker {
+    /// Completes a create request with what depends on the image: which image to use, and the
+    /// mounts of its image volumes. The result names all volumes by their names on the engine.
+    pub(crate) fn resolve_image(&self, new: &NewContainer) -> EngineResult<NewContainer> {
+        let (reference, image) = self.find_image(new)?;
+        let mut resolved = NewContainer { volume_prefix: String::new(), ..new.clone() };
+        let spec = &mut Arc::make_mut(&mut resolved.manifest).spec;
+        spec.image = reference;
+        for mount in &mut spec.mounts {
+            if let MountSource::Volume(name) = &mut mount.source {
+                name.insert_str(0, &new.volume_prefix);
+            }
+        }
+        let Some(owner) = VolumeOwner::from_labels(&new.labels) else { return Ok(resolved) };
+        let declared = image.config.and_then(|config| config.volumes).unwrap_or_default();
+        for target in uncovered_paths(spec, declared.keys()) {
+            let source = MountSource::Volume(self.volume_to_mount(owner.volume_name(&target))?);
+            spec.mounts.push(Mount { source, target, read_only: false });
+        }
+        Ok(resolved)
+    }
+
+    /// Returns the image for a new container, and the reference to create the container with. That
+    /// is the manifest's reference, unless it has moved away from the image that must be reused.
+    fn find_image(&self, new: &NewContainer) -> EngineResult<(String, Image)> {
+        let reference = &new.manifest.spec.image;
+        let tagged = self.inspect_image(reference)?;
+        if let Some(id) = &new.image_id
+            && tagged.as_ref().is_none_or(|image| image.id != id.as_str())
+            && let Some(earlier) = self.inspect_image(id.as_str())?
+        {
+            return Ok((id.to_string(), earlier));
+        }
+        let image = tagged.ok_or_else(|| {
+            let message = format!("image {reference} is not present on the device");
+            EngineError::new(ImageNotFound, "create container", new.name.as_str(), message)
+        })?;
+        Ok((reference.clone(), image))
+    }
+
+    fn inspect_image(&self, image: &str) -> EngineResult<Option<Image>> {
+        let target = format!("/images/{}/json", url::escape(image));
+        let request = ApiRequest::get("inspect image", image, target);
+        let reply = self.transport.call(&request)?;
+        reply.check(&request, &[200, 404], &[(400, InvalidSpec)])?.json_if_found(&request)
+    }
+
+    /// Returns the name of the volume that holds the data of the image volume `name`.
+    fn volume_to_mount(&self, name: String) -> EngineResult<String> {
+        let listed = self.anonymous_volumes.0.lock().get(&name).cloned();
+        if let Some(anonymous) = listed {
+            // Check the alias again, because `docker volume prune` removes it as unused.
+            self.write_alias(&name, &anonymous)?;
+            return Ok(anonymous);
+        }
+        let volume = self.inspect_volume(&name)?;
+        Ok(volume.as_ref().and_then(Volume::alias_of).map_or(name, str::to_owned))
+    }
+
+    /// Creates aliases for the anonymous volumes in `list`, the body of a container list response.
+    /// Calls the engine only for a volume that no earlier list has shown.
+    pub(super) fn adopt_anonymous_volumes(&self, list: &[u8]) {
+        let mut containers: Vec<ListedMounts> = serde_json::from_slice(list).unwrap_or_default();
+        // During an update, each container of a workload has its own anonymous volumes. Prefer
+        // those of the running container, and then those of the newest one that has run.
+        containers.sort_by_key(|one| (one.state == "running", one.state != "created", one.created));
+        let mut found = BTreeMap::new();
+        for ListedMounts { names, labels, mounts, .. } in containers {
+            // A container with another name may have inherited bargee's labels from an image that
+            // `docker commit` made, and its volumes are not the workload's.
+            let labels = labels.unwrap_or_default();
+            let instance = labels.get(label::INSTANCE).map(String::as_str);
+            if names.iter().flatten().any(|name| Some(name.trim_start_matches('/')) == instance) {
+                found.extend(anonymous_mounts(&labels, &mounts.unwrap_or_default()));
+            }
+        }
+        for (name, anonymous) in found {
+            let known = self.anonymous_volumes.0.lock().insert(name.clone(), anonymous.clone());
+            if known.as_ref() != Some(&anonymous)
+                && let Err(error) = self.write_alias(&name, &anonymous)
+            {
+                // The next create writes the alias, and fails if it cannot.
+                log::warn!("failed to adopt the anonymous volume {anonymous}: {error}");
+            }
+        }
+    }
+
+    /// Makes `name` an alias of the volume `anonymous`. Never replaces a volume that holds data.
+    fn write_alias(&self, name: &str, anonymous: &str) -> EngineResult<()> {
+        if let Some(existing) = self.inspect_volume(name)? {
+            if existing.alias_of().is_none_or(|current| current == anonymous) {
+                return Ok(());
+            }
+            self.delete_volume(name)?;
+        }
+        let body = json!({"Name": name, "Labels": {(label::ALIAS_OF): anonymous}});
+        let request = ApiRequest::post("create volume", name, "/volumes/create").json(body);
+        self.transport.call(&request)?.check(&request, &[200, 201], &[]).map(drop)
+    }
+
+    /// Removes the anonymous volume that `name` is an alias of, if there is one.
+    pub(super) fn remove_aliased_volume(&self, name: &str) -> EngineResult<()> {
+        if VolumeOrigin::parse(name).is_none() {
+            return Ok(());
+        }
+        if let Some(anonymous) = self.inspect_volume(name)?.as_ref().and_then(Volume::alias_of) {
+            self.delete_volume(anonymous)?;
+        }
+        self.anonymous_volumes.0.lock().remove(name);
+        Ok(())
+    }
+
+    fn inspect_volume(&self, name: &str) -> EngineResult<Option<Volume>> {
+        let target = format!("/volumes/{}", url::escape(name));
+        let request = ApiRequest::get("inspect volume", name, target);
+        self.transport.call(&request)?.json_if_found(&request)
+    }
+
+    /// Deletes the engine's volume `name`, without following an alias.
+    pub(super) fn delete_volume(&self, name: &str) -> EngineResult<()> {
+        self.transport.delete("remove volume", name, format!("/volumes/{}", url::escape(name)))
+    }
+}
+
+/// Returns the paths at which a container has an image volume or an anonymous volume.
+pub(super) fn paths(mounts: &[MountPoint]) -> Vec<String> {
+    let is_for_image = |name: &str| is_anonymous(name) || VolumeOrigin::parse(name).is_some();
+    let mounts = mounts.iter().filter(|mount| is_for_image(&mount.name));
+    mounts.map(|mount| normalize(&mount.destination)).collect()
+}
+
+/// Returns the anonymous volumes of a container, by the name of the image volume that each one
+/// stands in for. The result is empty if the container is not bargee's.
+pub(super) fn anonymous_mounts(
+    labels: &BTreeMap<String, String>,
+    mounts: &[MountPoint],
+) -> BTreeMap<String, String> {
+    // Docker creates an anonymous volume for a relative `VOLUME` path even if another mount has the
+    // absolute form of that path and hides the volume.
+    let is_hidden = |mount: &MountPoint| {
+        let path = normalize(&mount.destination);
+        path != mount.destination && mounts.iter().any(|other| other.destination == path)
+    };
+    let anonymous = mounts.iter().filter(|mount| is_anonymous(&mount.name) && !is_hidden(mount));
+    let with_name = |mount: &MountPoint| {
+        let name = VolumeOwner::from_labels(labels)?.volume_name(&mount.destination);
+        Some((name, mount.name.clone()))
+    };
+    anonymous.filter_map(with_name).collect()
+}
+
+/// Returns true if a volume has a name that the engine generated.
+fn is_anonymous(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}

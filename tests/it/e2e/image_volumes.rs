@@ -1,0 +1,60 @@
+//! Tests that the data at an image's `VOLUME` paths outlives the workload's containers.
+
+use bargee::api::wire::{List, Volume};
+
+use crate::support::agent::{Agent, write_file};
+use crate::support::engine::shared;
+use crate::support::manifest::Manifest;
+use crate::support::registry::archive_with_volumes;
+
+const IMAGE: &str = "archive.test/shop/volumes:1";
+
+/// Deploys a revision of the workload `db` that adds its name to `/data/seed` and keeps running.
+fn deploy(agent: &Agent, revision: &str) {
+    let line =
+        format!("echo {revision} >>/data/seed; /busybox touch /ready; /busybox sleep 100000");
+    let db = Manifest::new("db", &["/busybox", "sh", "-c", &line]).with("image", IMAGE);
+    agent.deploy(&[db.with("stop.signal", "SIGKILL")]);
+}
+
+/// Waits for a container of `db` other than `old`. Returns its ID and the words in `/data/seed`.
+fn next_container(agent: &Agent, old: &str) -> (String, String) {
+    crate::support::until("a new container to be ready", || {
+        let id = agent.workload("db").container_id;
+        let read = ["exec", "db", "--", "/busybox", "cat", "/ready", "/data/seed"];
+        let output = (!id.is_empty() && id != old).then(|| agent.run(&read))?;
+        (output.code == 0).then(|| (id, output.out.trim().replace('\n', " ")))
+    })
+}
+
+/// Returns the paths of the image volumes in `application`.
+fn volume_paths(agent: &Agent, application: &str) -> Vec<String> {
+    let volumes: List<Volume> = agent.json(&["volume", "ls"]);
+    let own = volumes.items.into_iter().filter(|volume| volume.application == application);
+    own.filter_map(|volume| volume.path).collect()
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn data_outlives_containers_until_the_user_deletes_it() {
+    let agent = Agent::on(shared());
+    let file = agent.data_dir().join("image.tar");
+    write_file(&file, &archive_with_volumes(IMAGE));
+    agent.ok(&["image", "load", file.to_str().unwrap()]);
+
+    deploy(&agent, "a");
+    let (first, data) = next_container(&agent, "");
+    assert_eq!(data, "seed a");
+    deploy(&agent, "b");
+    let (second, data) = next_container(&agent, &first);
+    assert_eq!(data, "seed a b");
+
+    let application = agent.workload("db").application;
+    agent.ok(&["rm", "db"]);
+    assert_eq!(volume_paths(&agent, &application), ["/data"], "only the empty volume should go");
+    deploy(&agent, "c");
+    assert_eq!(next_container(&agent, &second).1, "seed a b c");
+    agent.ok(&["rm", "--volumes", "db"]);
+    assert_eq!(volume_paths(&agent, &application), [""; 0]);
+    agent.ok(&["image", "rm", IMAGE]);
+}
