@@ -217,7 +217,7 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
         // Keep the current container running while the new image is pulled, which may take hours.
     }
     if workload.record().current.is_none() {
-        if inputs.context.engine.recreate_on_restart && workload.previous_matches_desired() {
+        if workload.recreates_on_rollback(inputs.context) && workload.previous_matches_desired() {
             return Decision::RollBack;
         }
         return plan_first_container(workload, inputs);
@@ -287,6 +287,9 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
         Some(Stopping) => return Decision::Inspect(Slot::Current),
         Some(Removing) if !workload.is_external_removal_stuck() => {
             return Decision::Inspect(Slot::Current);
+        }
+        Some(Created | Exited) if workload.restart_would_differ(Slot::Current, inputs.context) => {
+            Decision::RetireForRestart
         }
         Some(Created) if !workload.must_recreate_after_failed_start(inputs.context) => {
             Decision::Start(Slot::Current)

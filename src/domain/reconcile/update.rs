@@ -10,7 +10,7 @@ use crate::domain::workload::{Slot, Workload};
 /// start the new one. The old container is removed once the new one is stable.
 pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
     let now = context.now.instant;
-    if context.engine.recreate_on_restart {
+    if workload.updates_without_old_container(context) {
         return plan_recreate(workload, context);
     }
     if workload.is_in_state(Slot::Next, &ContainerState::Damaged) {
@@ -31,12 +31,16 @@ pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
         return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RollBack);
     }
     if next_exists {
+        // The new container has already run if a reboot interrupted the update.
+        if workload.restart_would_differ(Slot::Next, context) {
+            return plan_stop(workload, Slot::Next, now).unwrap_or(Decision::Retire(Slot::Next));
+        }
         return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::Start(Slot::Next));
     }
     if workload.must_pull_before_create() { Decision::Pull } else { Decision::Create }
 }
 
-/// Decides the next step of an update on an engine that cannot restart containers: pull the image,
+/// Decides the next step of an update that cannot keep the old container: pull the image,
 /// check host paths and ports, stop the old container, and only then create the new one. The old
 /// spec is kept for rollback until the new container is stable.
 fn plan_recreate(workload: &Workload, context: Context) -> Decision {

@@ -17,6 +17,9 @@ pub struct Capabilities {
     /// True if the agent runs the health checks defined in manifests, because the engine cannot be
     /// relied on to run them.
     pub agent_runs_probes: bool,
+    /// True if the engine looks up device numbers and picks free host ports when it creates a
+    /// container, and not again when it restarts the container.
+    pub binds_host_at_create: bool,
 }
 
 /// The engine's description of itself, obtained when the agent connects.

@@ -96,7 +96,7 @@ impl Workload {
     /// Makes `found` the workload's current container. `found` has the workload's labels but was
     /// not in the workload's persisted record.
     fn adopt_as_current(&mut self, found: ContainerRecord, context: Context) {
-        if context.engine.recreate_on_restart && !self.may_be_running(Slot::Current) {
+        if self.recreates_on_restart(context) && !self.may_be_running(Slot::Current) {
             self.retire_for_restart(context);
         }
         let hash = &found.spec_hash;

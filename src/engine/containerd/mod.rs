@@ -103,6 +103,7 @@ impl Containerd {
                 live_restore: true,
                 recreate_on_restart: true,
                 agent_runs_probes: true,
+                binds_host_at_create: true,
             },
         })
     }

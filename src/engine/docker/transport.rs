@@ -214,6 +214,7 @@ impl Transport {
                 live_restore: self.flavor == Flavor::Podman,
                 recreate_on_restart: false,
                 agent_runs_probes: self.flavor == Flavor::Podman,
+                binds_host_at_create: self.flavor == Flavor::Podman,
             },
         })
     }

@@ -67,6 +67,7 @@ impl EngineBehavior {
             live_restore: self.live_restore && !is_docker,
             recreate_on_restart: self.recreate_on_restart,
             agent_runs_probes: !self.runs_health_checks,
+            binds_host_at_create: !is_docker,
         }
     }
 }

@@ -191,3 +191,14 @@ fn json_output_matches_api_and_engine() {
     }
     assert_eq!(agent.run(&["inspect", "none"]).code, 4);
 }
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn tmpfs_keeps_its_mode_after_restart() {
+    let agent = Agent::on(shared());
+    let tmpfs = serde_json::json!(["/cache:mode=1777"]);
+    agent.deploy(&[Manifest::service("web").with("user", "1000").with("tmpfs", tmpfs)]);
+    agent.until_running(&["web"]);
+    agent.ok(&["restart", "web"]);
+    assert_eq!(agent.ok(&["exec", "web", "--", "stat", "-c", "%a", "/cache"]), "1777\n");
+}

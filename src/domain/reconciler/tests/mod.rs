@@ -14,7 +14,9 @@ use crate::domain::runtime::health::failure_message;
 use crate::domain::runtime::{
     ContainerState, EngineError, EngineErrorKind, EngineInfo, OwnerLabels,
 };
-use crate::domain::spec::{Mount, MountSource, PullPolicy, RestartPolicy, Spec, WorkloadManifest};
+use crate::domain::spec::{
+    Mount, MountSource, PullPolicy, RestartPolicy, Spec, Tmpfs, WorkloadManifest,
+};
 use crate::domain::status::{
     Pull, PullStage, Replacement, RolloutPhase, RuntimeState, State, StatusReason, StopCause,
     TaskState, UpdateStep,
@@ -89,6 +91,11 @@ fn disk_mount() -> Mount {
         target: "/data".to_owned(),
         read_only: false,
     }
+}
+
+fn add_tmpfs(spec: &mut Spec) {
+    let tmpfs = Tmpfs { target: "/cache".into(), size_bytes: None, mode: None, exec: false };
+    spec.security_context.tmpfs.push(tmpfs);
 }
 
 fn workload_with_policy(name: &str, policy: RestartPolicy) -> Arc<WorkloadManifest> {

@@ -282,6 +282,10 @@ fn random_step(world: &mut World, acknowledged: &mut Acknowledged, random: &mut 
             let health_check = random_health_check(random);
             let name: &str = random.pick::<&str>(&NAMES);
             let manifest = workload(name, |spec| {
+                // Revisions with a tmpfs are recreated for a restart on every engine.
+                if image.ends_with('1') {
+                    add_tmpfs(spec);
+                }
                 spec.image = image;
                 spec.restart = restart;
                 spec.health_check = health_check;

@@ -1,9 +1,9 @@
-//! Restarts and updates on engines that cannot start an exited container again, such as
-//! containerd's CRI.
+//! Restarts that create a new container. They are needed on engines that cannot start an exited
+//! container again, such as containerd's CRI, and on other engines if the second start of a
+//! container would differ from its first.
 //!
-//! Every restart creates a new container, and a new container is never created while the old one
-//! runs. So the record keeps the *revision* in place of a stopped container: a `ContainerRecord`
-//! without an ID, which describes what to create.
+//! The new container is never created while the old one runs. So the record keeps the *revision* in
+//! place of a stopped container: a `ContainerRecord` without an ID, which describes what to create.
 
 use std::sync::Arc;
 
@@ -80,10 +80,51 @@ impl Workload {
     /// Returns true if the current container failed to start and must be recreated, because the
     /// engine cannot start it a second time.
     pub fn must_recreate_after_failed_start(&self, context: Context) -> bool {
-        let current = self.container_id(Slot::Current);
+        context.engine.recreate_on_restart && self.failed_to_start(Slot::Current)
+    }
+
+    fn failed_to_start(&self, slot: Slot) -> bool {
+        self.container_id(slot).is_some_and(|id| self.restart.failed_to_start.as_ref() == Some(id))
+    }
+
+    /// Returns true if starting the container in `slot` again would not give what a new container
+    /// gives, so that it must be recreated. Returns false if its manifest is no longer known.
+    pub fn restart_would_differ(&self, slot: Slot, context: Context) -> bool {
+        let Some((container, manifest)) = self.container(slot).zip(self.manifest_of(slot)) else {
+            return false;
+        };
+        let (spec, failed) = (&manifest.spec, self.failed_to_start(slot));
+        let has_run = container.run.is_some()
+            || self.details(slot).is_some_and(|details| details.started_at_ns != 0);
+        // The first start creates a missing mount point with mode 0755, even if it fails later. On
+        // further starts, runc gives the tmpfs the mode of that mount point.
+        let loses_tmpfs_mode = !spec.security_context.tmpfs.is_empty();
+        // A device can have other numbers after it was plugged in again or after a reboot, and
+        // another process can take the host port that the engine picked.
+        let has_stale_binding = context.engine.binds_host_at_create
+            && (!spec.security_context.devices.is_empty()
+                || failed && spec.ports.iter().any(|port| port.host_port.is_none()));
+        (has_run || failed)
+            && (loses_tmpfs_mode || has_stale_binding)
+            && self.revision_of(container).is_some()
+    }
+
+    /// Returns true if the next start of the workload must use a new container.
+    pub(in crate::domain::workload) fn recreates_on_restart(&self, context: Context) -> bool {
+        context.engine.recreate_on_restart || self.restart_would_differ(Slot::Current, context)
+    }
+
+    /// Returns true if a rollback would create a container instead of starting a kept one.
+    pub fn recreates_on_rollback(&self, context: Context) -> bool {
+        let previous = self.record.previous.as_ref();
         context.engine.recreate_on_restart
-            && current.is_some()
-            && current == self.restart.failed_to_start.as_ref()
+            || previous.is_some_and(|previous| previous.container.id.is_none())
+    }
+
+    /// Returns true if an update saves the old revision for a rollback instead of keeping the old
+    /// container.
+    pub fn updates_without_old_container(&self, context: Context) -> bool {
+        context.engine.recreate_on_restart || self.revision_to_recreate().is_some()
     }
 
     /// Returns the record of `container` without its ID, from which it can be recreated, or `None`
@@ -101,10 +142,11 @@ impl Workload {
         Some(ContainerRecord { id: None, spec_hash: hash.clone(), ..container.clone() })
     }
 
-    /// Returns true if the engine recreates containers on restart and the current container's
-    /// manifest is known, so it can be recreated after removal.
+    /// Returns true if an update does not keep the current container, but the container's manifest
+    /// is known, so it can be recreated after removal.
     pub(super) fn can_be_recreated(&self, context: Context) -> bool {
-        let current = self.record.current.as_ref().filter(|_| context.engine.recreate_on_restart);
+        let current =
+            self.record.current.as_ref().filter(|_| self.updates_without_old_container(context));
         current.is_some_and(|current| self.revision_of(current).is_some())
     }
 
@@ -112,7 +154,7 @@ impl Workload {
     /// container can be created.
     pub fn retire_for_restart(&mut self, context: Context) {
         let Some(current) = &self.record.current else { return };
-        let revision = self.revision_of(current).filter(|_| context.engine.recreate_on_restart);
+        let revision = self.revision_of(current).filter(|_| self.recreates_on_restart(context));
         let is_absent = self.is_absent(Slot::Current);
         self.retire_slot(Slot::Current);
         if is_absent && let Some(gone) = self.record.retired.last_mut() {
@@ -193,8 +235,9 @@ impl WorkloadRecord {
 
     /// Prepares the workload's record for a change of manifest to `new`. The records of containers
     /// from the old manifest keep their image name, and the whole old manifest if `keep_manifest`
-    /// is true, so that the containers can be recreated.
+    /// is true or the manifest has a tmpfs, so that the containers can be recreated.
     pub fn preserve_revisions(&mut self, new: &WorkloadManifest, keep_manifest: bool) {
+        let keep_manifest = keep_manifest || !self.manifest.spec.security_context.tmpfs.is_empty();
         let old_image = &self.manifest.spec.image;
         let image = (new.spec.image != *old_image).then(|| old_image.clone());
         let (old, new) = (spec_hash(&self.manifest), spec_hash(new));

@@ -4,6 +4,7 @@
 use super::*;
 use crate::limits;
 
+mod fresh_restart;
 mod health;
 mod interruptions;
 mod logging;

@@ -22,6 +22,7 @@ impl World {
             live_restore: recreate_on_restart,
             recreate_on_restart,
             agent_runs_probes,
+            ..self.engine.model.behavior.capabilities()
         };
         Event::StreamUp(EngineInfo { capabilities, ..EngineInfo::default() })
     }
