@@ -11,7 +11,7 @@ use super::grpc::{Code, Status};
 use super::image_volumes::VolumeContent;
 use super::state_dirs::StateDirs;
 use super::wire::{Id, cri};
-use super::{Containerd, convert, ports, reference, remove, runtime_spec};
+use super::{Containerd, convert, ports, remove, runtime_spec};
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::protocol::NewContainer;
 use crate::domain::runtime::EngineErrorKind::{
@@ -19,6 +19,7 @@ use crate::domain::runtime::EngineErrorKind::{
 };
 use crate::domain::runtime::EngineResult;
 use crate::domain::runtime::container::label;
+use crate::domain::spec::image_ref;
 use crate::engine::host::paths;
 use crate::limits::SILENT_PULL_TIMEOUT_MS;
 
@@ -32,7 +33,7 @@ impl Containerd {
     pub(crate) fn create(&self, new: &NewContainer) -> EngineResult<ContainerId> {
         let spec = &new.manifest.spec;
         let rpc = Rpc::write("create container", new.name.as_str(), RUN_SANDBOX);
-        if let Some(problem) = reference::validation_error(&spec.image) {
+        if let Some(problem) = image_ref::validation_error(&spec.image) {
             return Err(rpc.error(InvalidSpec, problem));
         }
         paths::check(spec)?;

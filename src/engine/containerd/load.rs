@@ -13,13 +13,14 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::Containerd;
 use super::client::{Client, Rpc, decode};
 use super::grpc::Code;
 use super::state_dirs::StateDirs;
 use super::wire::containerd::{self, WriteContentRequest};
-use super::{Containerd, reference};
 use crate::domain::runtime::EngineErrorKind::{Conflict, InvalidSpec, Timeout, Transient};
 use crate::domain::runtime::{EngineError, EngineResult};
+use crate::domain::spec::image_ref;
 use crate::engine::archive::{self, Kind};
 use crate::limits::{
     ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, MAX_ARCHIVE_METADATA_BYTES,
@@ -175,7 +176,7 @@ impl ArchiveLoader<'_> {
         let size = manifest.len() as u64;
         let manifest = self.write_blob(size, &mut manifest.as_bytes(), gc_labels.collect())?;
         let repo_tags = image.repo_tags.iter().flatten();
-        let names: Vec<String> = repo_tags.map(|tag| reference::fully_qualified(tag)).collect();
+        let names: Vec<String> = repo_tags.map(|tag| image_ref::fully_qualified(tag)).collect();
         if names.is_empty() {
             let text = "an image has no tag, and containerd cannot store untagged images";
             return Err(self.invalid_archive(text));

@@ -25,7 +25,6 @@ mod ports;
 mod pull;
 mod pull_progress;
 mod queries;
-mod reference;
 mod remove;
 mod resources;
 mod runtime_spec;

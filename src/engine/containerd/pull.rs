@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
+use super::Containerd;
 use super::client::{Rpc, decode};
 use super::grpc::connection::TransportError;
 use super::pull_progress::ProgressTracker;
 use super::wire::cri;
-use super::{Containerd, reference};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
 use crate::domain::runtime::EngineResult;
 use crate::domain::spec::Secret;
-use crate::domain::spec::image_ref::host_of;
+use crate::domain::spec::image_ref::{self, host_of};
 use crate::domain::status::PullProgress;
 use crate::engine::cancel_set::Cancelable;
 use crate::engine::{PullRequest, trust};
@@ -30,7 +30,9 @@ impl Containerd {
         on_progress: &mut dyn FnMut(PullProgress),
     ) -> EngineResult<bool> {
         let rpc = Rpc::write("pull", image, PULL);
-        if let Some(problem) = reference::validation_error(image) {
+        // containerd returns the same gRPC code for an invalid reference as for an unreachable
+        // registry, and only the latter is worth retrying.
+        if let Some(problem) = image_ref::validation_error(image) {
             return Err(rpc.error(InvalidSpec, problem));
         }
         let before = self.client.image_status(image)?;
