@@ -86,7 +86,9 @@ pub fn parse(
 pub fn parse_stored(text: &str) -> Result<WorkloadManifest, String> {
     let mut diagnostics = RefCell::new(Diagnostics::default());
     let manifest = match yaml::read(text, STORED, diagnostics.get_mut()).as_slice() {
-        [node] => decode::document(&Field::root(node, &diagnostics), &mut ParseContext::default()),
+        [node] => {
+            decode::document(&Field::root(node, &diagnostics), &mut ParseContext::for_stored())
+        }
         _ => None,
     };
     match (diagnostics.take().into_parts().0.into_iter().next(), manifest) {

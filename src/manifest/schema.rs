@@ -55,6 +55,14 @@ pub const SPEC: Schema = Schema {
 /// The keys of a `spec.env` value that is given as a mapping.
 pub const ENV_VALUE: Schema = Schema { path: "spec.env.NAME", keys: &["file"] };
 
+/// The keys of a `spec.volumes` item that is given as a mapping.
+pub const VOLUME: Schema =
+    Schema { path: "spec.volumes[]", keys: &["source", "target", "readOnly", "mounted"] };
+
+/// The keys of a `spec.devices` item that is given as a mapping.
+pub const DEVICE: Schema =
+    Schema { path: "spec.devices[]", keys: &["source", "target", "permissions"] };
+
 /// The keys allowed under `spec.resources` in a workload manifest.
 pub const RESOURCES: Schema = Schema {
     path: "spec.resources",
@@ -101,6 +109,8 @@ pub const ALL: &[&Schema] = &[
     &METADATA,
     &SPEC,
     &ENV_VALUE,
+    &VOLUME,
+    &DEVICE,
     &ULIMIT,
     &RESOURCES,
     &RESTART,

@@ -7,8 +7,8 @@ use crate::limits::MANIFEST_NAME_BYTES;
 use crate::util::text::quoted;
 use crate::yaml::field::Field;
 
-/// Parses an image reference. Only obviously invalid references are rejected; the engine validates
-/// the rest.
+/// Parses an image reference. Only common mistakes are rejected here, each with its own message.
+/// New manifests are also checked against the full grammar, but stored ones are not.
 pub fn image(field: &Field) -> Option<String> {
     let expected = "an image such as nginx:1.27 or registry.example/team/app:2";
     field.parse(expected, |text| match image_error(text) {

@@ -16,6 +16,8 @@ pub struct ParseContext<'a> {
     /// The engine that must support every field in the manifests. `None` skips that check, because
     /// it was done earlier or the engine is unknown.
     pub engine: Option<EngineKind>,
+    /// True if the manifest comes from the store, and not from a user.
+    pub is_stored: bool,
     file: &'a str,
     names: BTreeMap<WorkloadKey, Location<'a>>,
     registries: BTreeMap<DnsLabel, Location<'a>>,
@@ -68,6 +70,11 @@ impl<'a> ParseContext<'a> {
     /// Creates the state for parsing a set of manifests, whose fields `engine` must support.
     pub fn new(engine: Option<EngineKind>) -> Self {
         Self { engine, ..Self::default() }
+    }
+
+    /// Creates the state for parsing a manifest that the agent stored.
+    pub fn for_stored() -> Self {
+        Self { is_stored: true, ..Self::default() }
     }
 
     /// Records the name of the manifest file that is parsed next, for use in error messages.

@@ -75,6 +75,9 @@ const ONLY_DOCKER: [Support; 3] = [Native, Unsupported, Unsupported];
 /// Engine support for a manifest field that works on Docker and Podman and is rejected on
 /// containerd.
 const NOT_ON_CONTAINERD: [Support; 3] = [Native, Native, Unsupported];
+/// Engine support for a manifest field that works on Docker and containerd and is rejected on
+/// Podman.
+const NOT_ON_PODMAN: [Support; 3] = [Native, Unsupported, Native];
 /// Engine support for a manifest field that Docker and Podman implement natively and that the agent
 /// implements on containerd.
 const AGENT_ON_CONTAINERD: [Support; 3] = [Native, Native, Emulated];
@@ -155,8 +158,27 @@ pub const TABLE: &[FieldSupport] = &[
     for_values(("spec.volumes", "a named volume"), AGENT_ON_CONTAINERD, |s| {
         s.mounts.iter().any(|mount| matches!(mount.source, MountSource::Volume(_)))
     }),
+    // Podman's Docker-compatible API joins the fields of a mount with commas, without quoting, and
+    // then parses the result as CSV.
+    for_values(("spec.volumes", "a path with a comma, quote or line break"), NOT_ON_PODMAN, |s| {
+        let targets = s.mounts.iter().map(|mount| mount.target.as_str());
+        let mut paths = s.host_paths().map(|(path, _)| path).chain(targets);
+        paths.any(|path| path.contains([',', '"', '\n', '\r']))
+    }),
+    native("spec.volumes[].source"),
+    native("spec.volumes[].target"),
+    native("spec.volumes[].readOnly"),
+    emulated("spec.volumes[].mounted"),
     native("spec.tmpfs"),
     native("spec.devices"),
+    // Podman joins the fields of a device with colons and splits them again. The adapter avoids a
+    // colon in the host path by resolving symlinks.
+    for_values(("spec.devices", "a target with a colon"), NOT_ON_PODMAN, |s| {
+        s.security_context.devices.iter().any(|device| device.target.contains(':'))
+    }),
+    native("spec.devices[].source"),
+    native("spec.devices[].target"),
+    native("spec.devices[].permissions"),
     native("spec.network"),
     // CRI pods always join the single network that the device's CNI configuration provides.
     for_values(("spec.network", "an external network"), NOT_ON_CONTAINERD, |s| {

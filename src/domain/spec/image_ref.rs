@@ -24,6 +24,9 @@ pub fn path_of(image: &str) -> String {
 /// The host name of Docker Hub in image references.
 pub const DOCKER_HUB: &str = "docker.io";
 
+/// Maximum length of an image reference without its tag and digest.
+const MAX_NAME_BYTES: usize = 255;
+
 /// Returns an error message if `image` is not a valid image reference according to the grammar of
 /// `github.com/distribution/reference`.
 pub fn validation_error(image: &str) -> Option<String> {
@@ -38,7 +41,8 @@ pub fn validation_error(image: &str) -> Option<String> {
         Some((host, path)) if is_host_like(host) => (Some(host), path),
         _ => (None, name),
     };
-    let is_valid = host.is_none_or(is_host)
+    let is_valid = name.len() <= MAX_NAME_BYTES
+        && host.is_none_or(is_host)
         && path.split('/').all(is_component)
         && tag.is_none_or(is_tag)
         && digest.is_none_or(is_digest);
@@ -102,10 +106,10 @@ fn is_tag(text: &str) -> bool {
 
 fn is_digest(text: &str) -> bool {
     let Some((algorithm, hex)) = text.split_once(':') else { return false };
-    let has_valid_chars =
-        algorithm.bytes().all(|b| b.is_ascii_alphanumeric() || b"+._-".contains(&b));
-    let is_hex = hex.len() >= 32 && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
-    has_valid_chars && !algorithm.is_empty() && is_hex
+    // The grammar allows any algorithm, but the engines only accept the ones that they implement.
+    let has_known_length =
+        matches!((algorithm, hex.len()), ("sha256", 64) | ("sha384", 96) | ("sha512", 128));
+    has_known_length && hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 #[cfg(test)]
@@ -168,6 +172,8 @@ mod tests {
             "x.y:p/a",
             "[::1/x",
             "[z]/x",
+            &"a".repeat(256),
+            &format!("a@sha256:{}", "ab".repeat(16)),
         ] {
             assert!(validation_error(bad).is_some(), "{bad}");
         }

@@ -220,6 +220,7 @@ impl Docker {
         if is_podman {
             let ports = ports::without_wildcards(&new.manifest.spec.ports);
             body["HostConfig"]["PortBindings"] = serde_json::json!(create::port_bindings(&ports));
+            podman::resolve_device_paths(&mut body)?;
         }
         let request = ApiRequest::post("create container", name, target).json(body);
         let mut reply = self.transport.call(&request)?;

@@ -35,7 +35,7 @@ apiVersion: bargee/v1
 kind: Workload
 metadata: {name: web, application: shop, labels: {tier: front, rev: 08}}
 spec:
-  image: registry.example:5000/team/app:2@sha256:00
+  image: registry.example:5000/team/app:2
   pull: always
   entrypoint: [/entry]
   command: [sleep, 3600, \"a b\", no]
@@ -60,7 +60,7 @@ spec:
     );
     assert_eq!(
         spec,
-        "{\"image\":\"registry.example:5000/team/app:2@sha256:00\",\"pull\":\"always\",\
+        "{\"image\":\"registry.example:5000/team/app:2\",\"pull\":\"always\",\
          \"entrypoint\":[\"/entry\"],\"command\":[\"sleep\",\"3600\",\"a b\",\"no\"],\
          \"workingDir\":\"/srv\",\"user\":\"101:101\",\"env\":{\"EMPTY\":\"\",\"NO\":\"no\",\
          \"NULL\":\"null\",\"OCT\":\"08\",\"TZ\":\"Europe/Oslo\",\"VERSION\":\"1.10\"},\
@@ -181,7 +181,9 @@ fn validates_string_fields() {
         let text = workload("").replace("image: a", &format!("image: {input}"));
         assert_rejected(&text, &[&format!("f.yaml:6: spec.image: {}", image(found, detail))]);
     }
-    for good in ["localhost:5000/a", "Host/a:Tag", "a@sha256:0", "a/b-c_d.e:1.2"] {
+    for good in
+        ["localhost:5000/a", "Host/a:Tag", &format!("a@sha256:{}", "0".repeat(64)), "a/b-c_d.e:1.2"]
+    {
         let text = workload("").replace("image: a", &format!("image: {good}"));
         assert_eq!(accepted(&text).spec.image, good);
     }
@@ -322,7 +324,7 @@ fn validates_volumes() {
     let mount = "a mount such as data:/var/lib/app, /etc/app:/etc/app:ro or /mnt/disk:/d:mounted";
     for (input, detail) in [
         ("/data", ""),
-        ("a:/b:ro:x", ""),
+        ("a:/b:ro:x", "; for a path with a colon, write {source: ..., target: ...}"),
         ("a:b", "; a mount target must be an absolute path"),
         ("a:/", "; a mount target must not be /"),
         ("a:/b:xx", "; the mount options \"xx\" are not a valid combination of ro, rw and mounted"),
@@ -349,6 +351,61 @@ fn validates_volumes() {
         accepted(&workload("  volumes: [\"/a:/b:mounted,ro\", A.b-c_1:/d:rw]\n")).spec.mounts;
     assert_eq!(mounts[0].source, MountSource::Host { path: "/a".to_owned(), mounted: true });
     assert!(mounts[0].read_only && !mounts[1].read_only);
+}
+
+#[test]
+fn long_form_of_volumes_and_devices_equals_the_short_form() {
+    let short =
+        "  volumes: [data:/d, \"/a:/b:ro,mounted\"]\n  devices: [/dev/a, /dev/b:/dev/c:rw]\n";
+    let long = "  volumes:
+  - {source: data, target: /d}
+  - {source: /a, target: /b, readOnly: true, mounted: true}
+  devices:
+  - {source: /dev/a}
+  - {source: /dev/b, target: /dev/c, permissions: wr}
+";
+    assert_eq!(accepted(&workload(long)), accepted(&workload(short)));
+    assert_each_rejected(&[
+        ("  volumes: [{source: data}]\n", "7: spec.volumes[0].target: is missing"),
+        (
+            "  volumes: [{source: data, target: /d, mounted: true}]\n",
+            "7: spec.volumes[0].source: the option mounted is only allowed for host paths",
+        ),
+        (
+            "  devices: [{source: /dev/a, target: b}]\n",
+            "7: spec.devices[0].target: must be an absolute path other than /, found \"b\"",
+        ),
+    ]);
+}
+
+#[test]
+fn rejects_paths_that_podman_would_split() {
+    for (spec, field) in [
+        ("volumes: [{source: /a, target: '/b,ro'}]", Some("spec.volumes")),
+        ("volumes: [{source: '/a:b', target: '/c:d'}]", None),
+        ("devices: [{source: '/dev/a:b'}]", Some("spec.devices")),
+        ("devices: [{source: '/dev/a:b', target: /dev/c}]", None),
+    ] {
+        let files = [("f.yaml".to_owned(), workload(&format!("  {spec}\n")))];
+        let rejected = |engine| Some(parse(&files, Some(engine)).err()?.remove(0).field);
+        assert_eq!(rejected(EngineKind::Podman).as_deref(), field, "{spec}");
+        assert_eq!(rejected(EngineKind::Docker), None, "{spec}");
+    }
+}
+
+#[test]
+fn stored_manifest_loads_even_if_a_new_one_would_be_rejected() {
+    for (old, new, field) in [
+        ("image: a", "image: 'nginx:${TAG}'", "spec.image"),
+        ("image: a", "image: a@sha256:00", "spec.image"),
+        ("image: a", "image: a\n  env: {' A': b}", "spec.env"),
+        ("name: web", "name: web\n  labels: {a=b: c}", "metadata.labels"),
+    ] {
+        let text = workload("").replace(old, new);
+        assert!(parse_stored(&text).is_ok(), "{new}");
+        let errors = parse(&[("f.yaml".to_owned(), text)], None).unwrap_err();
+        assert_eq!(errors[0].field, field);
+    }
 }
 
 #[test]

@@ -324,7 +324,7 @@ fn validates_tmpfs_and_devices() {
             "/dev/a:/dev/b:",
             "; device permissions must be a combination of r, w and m without repeats",
         ),
-        ("/dev/a:/b:r:w", ""),
+        ("/dev/a:/b:r:w", "; for a path with a colon, write {source: ..., target: ...}"),
     ] {
         let error = format!("7: spec.devices[0]: {device} {input:?}{detail}");
         assert_each_rejected(&[(&format!("  devices: [\"{input}\"]\n"), &error)]);
@@ -451,6 +451,8 @@ fn secret_digest_affects_spec_hash_but_is_not_rendered() {
 const SAMPLES: &[(&str, &str, &str)] = &[
     ("spec.platform", "", "platform: linux/arm64"),
     ("spec.groupAdd", "a group name", "groupAdd: [20, dialout]"),
+    ("spec.volumes", "a path with a comma, quote or line break", "volumes: ['/a,b:/c']"),
+    ("spec.devices", "a target with a colon", "devices: [{source: '/dev/a:b'}]"),
     ("spec.network", "an external network", "network: lan"),
     ("spec.extraHosts", "", "extraHosts: {a: ::1}"),
     ("spec.securityOpt", "an SELinux label", "securityOpt: [label=disable]"),

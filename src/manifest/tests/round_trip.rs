@@ -31,7 +31,7 @@ fn value() -> impl Strategy<Value = String> {
 }
 
 fn name() -> impl Strategy<Value = String> {
-    "[^=\\p{Cc}]{1,20}".prop_filter("names", |name| {
+    "[^= \\p{Cc}][^=\\p{Cc}]{0,19}".prop_filter("names", |name| {
         !name.starts_with("BARGEE_") && !name.starts_with("bargee.") && name.len() <= 128
     })
 }
@@ -60,10 +60,10 @@ fn ports() -> impl Strategy<Value = Vec<Port>> {
 }
 
 fn mounts() -> impl Strategy<Value = Vec<Mount>> {
-    let host = ("/[^:\\x00]{0,9}", any::<bool>())
+    let host = ("/:?[^\\x00]{0,9}", any::<bool>())
         .prop_map(|(path, mounted)| MountSource::Host { path, mounted });
     let volume = "[a-zA-Z0-9][a-zA-Z0-9_.-]{0,9}".prop_map(MountSource::Volume);
-    let mount = (prop_oneof![host, volume], "[^:\\x00]{0,9}", any::<bool>());
+    let mount = (prop_oneof![host, volume], ":?[^\\x00]{0,9}", any::<bool>());
     proptest::collection::vec(mount, 0..4).prop_map(|mounts| {
         let mount = |(index, (source, end, read_only))| Mount {
             source,
@@ -110,7 +110,7 @@ fn files() -> impl Strategy<Value = (Vec<Tmpfs>, Vec<Device>)> {
         let (targets, size_bytes, mode, exec) = tmpfs;
         let tmpfs = targets.into_iter().map(|target| Tmpfs { target, size_bytes, mode, exec });
         let device = |target: String| Device {
-            path: format!("/dev{target}"),
+            path: format!("/dev{target}{}", if exec { ":0" } else { "" }),
             target,
             permissions: rights.to_owned(),
         };

@@ -7,7 +7,7 @@ use super::{depends, env, health, kernel, ports, render, security, volumes};
 use crate::domain::ids::{DnsLabel, WorkloadKey};
 use crate::domain::spec::{
     LogSpec, Network, PullPolicy, Registry, Rerun, Resources, RestartPolicy, RestartSpec, Spec,
-    StopSpec, WorkloadManifest, engine_support,
+    StopSpec, WorkloadManifest, engine_support, image_ref,
 };
 use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};
@@ -56,6 +56,9 @@ pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
     let spec = document.required("spec", |field| spec(field, context));
     version?;
     let ((key, labels), spec) = (metadata?, spec?);
+    if !context.is_stored {
+        check_new_manifest(root, &labels, &spec)?;
+    }
     if let Some(engine) = context.engine {
         let unsupported: Vec<_> = engine_support::unsupported(&spec, engine).collect();
         for row in &unsupported {
@@ -67,6 +70,31 @@ pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
     }
     let manifest = Arc::from(render::manifest(&key, &labels, &spec));
     Some(Document::Workload(Box::new(WorkloadManifest { key, labels, spec, json: manifest })))
+}
+
+/// Applies the rules that a stored manifest is exempt from. An earlier version of the agent may
+/// have accepted such a manifest, and its workload must still load.
+fn check_new_manifest(root: &Field, labels: &BTreeMap<String, String>, spec: &Spec) -> Option<()> {
+    let image = image_ref::validation_error(&spec.image).map(|error| {
+        let has_variable = spec.image.contains('$');
+        if has_variable { format!("{error}; variables are not substituted") } else { error }
+    });
+    // Podman splits a label at its first '=', and trims the name of an environment variable.
+    let label = labels.keys().find(|name| name.contains('='));
+    let label = label.map(|name| format!("the label name {} must not contain '='", quoted(name)));
+    let mut variables = spec.env.keys().chain(spec.env_files.keys());
+    let variable = variables.find(|name| name.starts_with(' '));
+    let variable = variable
+        .map(|name| format!("the variable name {} must not begin with a space", quoted(name)));
+    let mut is_valid = true;
+    for (path, error) in [("metadata.labels", label), ("spec.image", image), ("spec.env", variable)]
+    {
+        if let Some(error) = error {
+            root.report_at(path, error);
+            is_valid = false;
+        }
+    }
+    is_valid.then_some(())
 }
 
 fn metadata(

@@ -1,40 +1,49 @@
-//! Parses and renders devices (`/dev/a[:/dev/b[:rwm]]`) and tmpfs mounts
-//! (`/path[:size=8Mi,mode=1777,exec]`).
+//! Parses and renders devices (`/dev/a[:/dev/b[:rwm]]` or `{source, target, permissions}`) and
+//! tmpfs mounts (`/path[:size=8Mi,mode=1777,exec]`).
 
 use std::collections::BTreeMap;
 
-use super::volumes::{is_target, normalize_path};
+use serde_json::{Value, json};
+
+use super::volumes::{self, is_target, normalize_path};
 use crate::domain::spec::{Device, Tmpfs};
+use crate::manifest::{schema, strings};
 use crate::util::size::{format_size, size};
 use crate::util::text::quoted;
 use crate::yaml::field::Field;
 
 const DEVICE: &str = "a device such as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw";
+const PERMISSIONS: &str = "a combination of r, w and m without repeats";
 const TMPFS: &str = "a tmpfs mount such as /tmp or /tmp:size=8Mi,mode=1777";
 
 /// Parses `spec.devices`. No two devices may have the same path in the container.
 pub fn devices(field: &Field) -> Option<Vec<Device>> {
     let expected = r#"a list of devices such as ["/dev/ttyUSB0"]"#;
-    list_with_unique_targets(field, (expected, DEVICE), device, |device| &device.target)
+    let read = |item: &Field| match item.is_mapping() {
+        true => long_device(item),
+        false => item.parse(DEVICE, device),
+    };
+    list_with_unique_targets(field, expected, read, |device| &device.target)
 }
 
 /// Parses `spec.tmpfs`, a workload's list of tmpfs mounts.
 pub fn tmpfs(field: &Field) -> Option<Vec<Tmpfs>> {
     let expected = r#"a list of tmpfs mounts such as ["/tmp:size=8Mi"]"#;
-    list_with_unique_targets(field, (expected, TMPFS), parse_tmpfs, |tmpfs| &tmpfs.target)
+    let read = |item: &Field| item.parse(TMPFS, parse_tmpfs);
+    list_with_unique_targets(field, expected, read, |tmpfs| &tmpfs.target)
 }
 
 /// Parses a manifest's list of mounts or devices, whose items must all have different paths in the
 /// container.
 pub fn list_with_unique_targets<T>(
     field: &Field,
-    (expected_list, expected_item): (&str, &str),
-    parse: fn(&str) -> Result<T, String>,
+    expected_list: &str,
+    read: fn(&Field) -> Option<T>,
     target: fn(&T) -> &str,
 ) -> Option<Vec<T>> {
     let mut taken = BTreeMap::new();
     field.list_of(expected_list, |index, item| {
-        let value = item.parse(expected_item, parse)?;
+        let value = read(item)?;
         let target = target(&value);
         match taken.insert(normalize_path(target), index) {
             Some(first) => item.reject(format!("{target} is also the target of item [{first}]")),
@@ -50,7 +59,7 @@ fn device(text: &str) -> Result<Device, String> {
         [path] => (*path, *path, "rwm"),
         [path, target] => (*path, *target, "rwm"),
         [path, target, permissions] => (*path, *target, *permissions),
-        _ => return Err(invalid("")),
+        _ => return Err(invalid(volumes::LONG_FORM_HINT)),
     };
     if !path.starts_with('/') {
         return Err(invalid("; the device path on the host must be absolute"));
@@ -58,19 +67,36 @@ fn device(text: &str) -> Result<Device, String> {
     if !is_target(target) {
         return Err(invalid("; the device path in the container must be absolute"));
     }
-    let in_order: String = "rwm".chars().filter(|right| permissions.contains(*right)).collect();
-    if in_order.is_empty() || in_order.len() != permissions.len() {
-        return Err(invalid(
-            "; device permissions must be a combination of r, w and m without repeats",
-        ));
-    }
-    let (path, target) = (path.to_owned(), target.to_owned());
-    Ok(Device { path, target, permissions: in_order })
+    let permissions = parse_permissions(permissions)
+        .ok_or_else(|| invalid(&format!("; device permissions must be {PERMISSIONS}")))?;
+    Ok(Device { path: path.to_owned(), target: target.to_owned(), permissions })
 }
 
-/// Formats a host device mapping in manifest syntax, as in `/dev/a:/dev/b:rwm`.
-pub fn format_device(device: &Device) -> String {
-    format!("{}:{}:{}", device.path, device.target, device.permissions)
+fn long_device(field: &Field) -> Option<Device> {
+    let members = field.members(&schema::DEVICE)?;
+    let path = members.required("source", strings::absolute);
+    let target = members.optional("target", volumes::target);
+    let permissions = members.or("permissions", "rwm".to_owned(), |field| {
+        field.parse_opt(PERMISSIONS, parse_permissions)
+    });
+    let path = members.if_valid(path)??;
+    let target = target.or_else(|| volumes::target(&members.get("source")?))?;
+    Some(Device { path, target, permissions })
+}
+
+/// Parses device permissions, and returns them in the order `rwm`.
+fn parse_permissions(text: &str) -> Option<String> {
+    let in_order: String = "rwm".chars().filter(|right| text.contains(*right)).collect();
+    (!in_order.is_empty() && in_order.len() == text.len()).then_some(in_order)
+}
+
+/// Renders a device in the short form, as in `/dev/a:/dev/b:rwm`, or in the long form if a path
+/// contains a colon.
+pub fn render_device(Device { path, target, permissions }: &Device) -> Value {
+    if path.contains(':') || target.contains(':') {
+        return json!({"source": path, "target": target, "permissions": permissions});
+    }
+    format!("{path}:{target}:{permissions}").into()
 }
 
 fn parse_tmpfs(text: &str) -> Result<Tmpfs, String> {

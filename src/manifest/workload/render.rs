@@ -28,8 +28,13 @@ impl Object {
         self
     }
 
-    /// Adds a field with a list of strings to the JSON object, unless the list is empty.
-    fn with_list<T>(self, key: &'static str, items: &[T], format: fn(&T) -> String) -> Self {
+    /// Adds a field with a list to the JSON object, unless the list is empty.
+    fn with_list<T, R: Serialize>(
+        self,
+        key: &'static str,
+        items: &[T],
+        format: fn(&T) -> R,
+    ) -> Self {
         self.with(key, items.iter().map(format).collect::<Vec<_>>())
     }
 }
@@ -76,7 +81,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("user", &spec.user)
         .with("env", env_json(spec))
         .with_list("ports", &spec.ports, ports::format_port)
-        .with_list("volumes", &spec.mounts, volumes::format_mount)
+        .with_list("volumes", &spec.mounts, volumes::render_mount)
         .with("network", enums::network_name(&spec.network));
     with_security(json, &spec.security_context)
         .with("resources", resources_json(&spec.resources))
@@ -102,7 +107,7 @@ fn with_security(json: Object, security: &SecurityContext) -> Object {
     });
     json.with("groupAdd", &security.groups)
         .with_list("tmpfs", &security.tmpfs, devices::format_tmpfs)
-        .with_list("devices", &security.devices, devices::format_device)
+        .with_list("devices", &security.devices, devices::render_device)
         .with("hostname", &security.hostname)
         .with("extraHosts", &security.extra_hosts)
         .with("dns", &security.dns)

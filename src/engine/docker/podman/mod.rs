@@ -12,11 +12,12 @@ use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 use serde::Deserialize;
+use serde_json::Value;
 use ureq::http::HeaderMap;
 
 use super::{url, wire};
 use crate::domain::ids::{EngineId, EngineKind};
-use crate::domain::runtime::ContainerState;
+use crate::domain::runtime::{ContainerState, EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::HealthCheck;
 use crate::engine::LogRequest;
 use crate::engine::cancel_set::CancelSet;
@@ -113,6 +114,30 @@ pub(super) fn docker_status(status: u16, body: &[u8]) -> u16 {
 /// reports this only at start, with status 404.
 pub(super) fn is_network_not_found(body: &[u8]) -> bool {
     cause(body) == "network not found"
+}
+
+/// Replaces each device path with a colon in the body of a create request by the path that it links
+/// to, because Podman splits device paths at colons. Most links in `/dev/*/by-path` have colons.
+///
+/// # Errors
+/// `HostPath` if the device is missing, and `InvalidSpec` if its real path has a colon too.
+pub(super) fn resolve_device_paths(body: &mut Value) -> EngineResult<()> {
+    let devices = body.pointer_mut("/HostConfig/Devices").and_then(Value::as_array_mut);
+    for device in devices.into_iter().flatten() {
+        let path = device["PathOnHost"].as_str().filter(|path| path.contains(':'));
+        let Some(path) = path else { continue };
+        let error = |kind, text: String| EngineError::new(kind, "device", path, text);
+        let real = fs::canonicalize(path).map_err(|cause| {
+            error(EngineErrorKind::HostPath, format!("device is not available: {cause}"))
+        })?;
+        let real = real.to_string_lossy().into_owned();
+        if real.contains(':') {
+            let text = format!("Podman does not support the colon in the device path {real}");
+            return Err(error(EngineErrorKind::InvalidSpec, text));
+        }
+        device["PathOnHost"] = real.into();
+    }
+    Ok(())
 }
 
 /// Podman's default limit on the number of processes and threads in a container.
@@ -247,6 +272,22 @@ mod tests {
         assert_eq!(docker_status(500, b"Not Found"), 500);
         assert!(is_network_not_found(error_body("network not found").as_bytes()));
         assert!(!is_network_not_found(b"{}"));
+    }
+
+    #[test]
+    fn resolves_device_paths_that_contain_a_colon() {
+        let directory = tempfile::tempdir().unwrap();
+        let resolve = |name: &str| {
+            let device = serde_json::json!({"PathOnHost": directory.path().join(name)});
+            let mut body = serde_json::json!({"HostConfig": {"Devices": [device]}});
+            resolve_device_paths(&mut body).map_err(|error| error.kind)?;
+            Ok(body["HostConfig"]["Devices"][0]["PathOnHost"].clone())
+        };
+        std::os::unix::fs::symlink("/dev/null", directory.path().join("usb-0:8:1.0")).unwrap();
+        fs::create_dir(directory.path().join("0:0")).unwrap();
+        assert_eq!(resolve("usb-0:8:1.0"), Ok(Value::from("/dev/null")));
+        assert_eq!(resolve("0:0"), Err(EngineErrorKind::InvalidSpec));
+        assert_eq!(resolve("0:1"), Err(EngineErrorKind::HostPath));
     }
 
     #[test]

@@ -5,12 +5,13 @@ use std::fs;
 use std::io::Read;
 use std::process::Command;
 
-use bargee::domain::ids::ContainerId;
+use bargee::domain::ids::{ContainerId, EngineKind};
 use bargee::domain::protocol::{AppNetwork, ContainerAction, NewContainer};
 use bargee::domain::record::ResourceUpdate;
 use bargee::domain::runtime::{ContainerState, EngineErrorKind};
 use bargee::domain::spec::{
-    Device, Network, Resources, SecurityContext, SecurityOpt, Spec, Tmpfs, Ulimit,
+    Device, Mount, MountSource, Network, Resources, SecurityContext, SecurityOpt, Spec, Tmpfs,
+    Ulimit,
 };
 
 use super::exec;
@@ -242,6 +243,30 @@ pub fn exposes_device_with_permissions(engine: &EngineUnderTest) {
     let new =
         shell_with_security("writable", line, |isolation| isolation.devices = vec![device("rwm")]);
     assert_eq!(output_of(engine, &new), "both\n");
+}
+
+/// Uses every special character that the engine support table allows on the engine.
+pub fn special_characters_arrive_unchanged(engine: &EngineUnderTest) {
+    let is_podman = engine.kind() == EngineKind::Podman;
+    let (name, device) = if is_podman { ("a:b=c d", "a,b") } else { ("a:b=c d,\"e", "a,b:c") };
+    let dir = tempfile::tempdir().unwrap();
+    let (source, link) = (dir.path().join(name), dir.path().join("usb-0:8:1.0,a"));
+    fs::create_dir(&source).unwrap();
+    fs::File::create(source.join("file")).unwrap();
+    std::os::unix::fs::symlink("/dev/zero", &link).unwrap();
+    let line = format!(
+        "ls '/{name}' && test -c '/dev/{device}' && grep -c ' /t,u ' /proc/mounts && echo \"$V\""
+    );
+    let mut new = with_spec(shell("special", &line), |spec| {
+        let source = MountSource::Host { path: source.display().to_string(), mounted: false };
+        spec.mounts = vec![Mount { source, target: format!("/{name}"), read_only: true }];
+        let (path, target) = (link.display().to_string(), format!("/dev/{device}"));
+        spec.security_context.devices = vec![Device { path, target, permissions: "r".into() }];
+        spec.security_context.tmpfs =
+            vec![Tmpfs { target: "/t,u".into(), size_bytes: None, mode: None, exec: false }];
+    });
+    new.env.insert("V".into(), " a:b,c=\"$d\"".into());
+    assert_eq!(output_of(engine, &new), "file\n1\n a:b,c=\"$d\"\n");
 }
 
 pub fn network_none_has_only_loopback(engine: &EngineUnderTest) {
