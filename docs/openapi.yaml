@@ -1239,7 +1239,8 @@ components:
         reason:
           type: string
           enum: [NotInspected, Queued, WaitingForDependency, WaitingForDependents,
-            WaitingForRemoval, HostPathUnavailable, ForeignContainer, EngineReplaced,
+            WaitingForRemoval, WaitingForHostPort, HostPathUnavailable, ForeignContainer,
+            EngineReplaced,
             ImagePullQueued, PullingImage, ImagePullBackOff, ContainerCreating, ContainerStarting,
             StartBackOff, SpecRejected, Running, Unhealthy, Updating, VerifyingRollout, RolledBack,
             Restarting, CrashLoopBackOff, BackoffLimitExceeded, OOMKilled, Completed, Error,
@@ -1252,6 +1253,7 @@ components:
             - `WaitingForDependency`: A dependency is not met; see `dependencies`.
             - `WaitingForDependents`: A stop, removal or update waits for dependent workloads.
             - `WaitingForRemoval`: A previous workload with this name is still being removed.
+            - `WaitingForHostPort`: Another workload has not released a host port yet.
             - `HostPathUnavailable`: A mount source, device or secret file is missing on the host.
             - `ForeignContainer`: The workload's container was created by an agent with a different database.
             - `EngineReplaced`: The engine was replaced and does not have the workload's container.

@@ -12,6 +12,7 @@ pub mod message;
 pub(crate) mod mode;
 pub(crate) mod operations;
 pub(crate) mod persistence;
+pub(crate) mod ports;
 pub mod protocol;
 pub mod reconcile;
 pub mod reconciler;

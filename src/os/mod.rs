@@ -24,6 +24,7 @@ pub(crate) mod process_tree;
 pub(crate) mod random;
 pub mod service_manager;
 pub(crate) mod signal;
+pub(crate) mod sockets;
 pub(crate) mod sync;
 pub(crate) mod tcp;
 pub mod terminal;

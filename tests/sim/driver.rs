@@ -168,6 +168,7 @@ impl World {
             prune,
             start,
             overcommit: false,
+            host_listeners: Vec::new(),
         }));
     }
 

@@ -28,6 +28,7 @@ use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::{NodeStatus, Task, WorkloadStatus};
 use crate::domain::time::{Millis, Now};
 use crate::engine::LogOptions;
+use crate::engine::host::ports;
 use crate::limits;
 use crate::manifest::Documents;
 
@@ -164,11 +165,22 @@ impl Commands for AgentBackend {
     fn apply(&self, files: &[ManifestFile], options: ApplyOptions) -> BackendResult<Changes> {
         let Documents { workloads, registries } = self.parse(files)?;
         let uids = workloads.iter().map(|_| generate_uid()).collect::<Result<_, _>>()?;
+        let host_listeners =
+            ports::find_listeners(workloads.iter().flat_map(|workload| &workload.spec.ports));
         let manifests = workloads.into_iter().map(Arc::new).collect();
         let ApplyOptions { dry_run, prune, start, overcommit } = options;
         let source = Source::Local;
-        let apply =
-            Apply { source, manifests, registries, uids, dry_run, prune, start, overcommit };
+        let apply = Apply {
+            source,
+            manifests,
+            registries,
+            uids,
+            dry_run,
+            prune,
+            start,
+            overcommit,
+            host_listeners,
+        };
         self.send_apply(Request::Apply(apply))
     }
 

@@ -42,6 +42,9 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         Detail::WaitingForDependents { .. }
         | Detail::Updating(_, UpdateStep::WaitingForDependents(_)) => Reason::WaitingForDependents,
         Detail::WaitingForOldWorkload => Reason::WaitingForRemoval,
+        Detail::WaitingForHostPort(_) | Detail::Updating(_, UpdateStep::WaitingForHostPort(_)) => {
+            Reason::WaitingForHostPort
+        }
         Detail::HostPathUnavailable(_) => Reason::HostPathUnavailable,
         Detail::ForeignContainer(_) => Reason::ForeignContainer,
         Detail::EngineLost { .. } => Reason::EngineReplaced,

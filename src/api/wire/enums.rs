@@ -63,7 +63,7 @@ api_enum! {
     /// Why a workload is in its state. `docs/openapi.yaml` explains each value.
     Reason {
         NotInspected, Queued, WaitingForDependency, WaitingForDependents, WaitingForRemoval,
-        HostPathUnavailable, ForeignContainer, EngineReplaced,
+        WaitingForHostPort, HostPathUnavailable, ForeignContainer, EngineReplaced,
         ImagePullQueued, PullingImage, ImagePullBackOff,
         ContainerCreating, ContainerStarting, StartBackOff, SpecRejected,
         Running, Unhealthy, Updating, VerifyingRollout, RolledBack,

@@ -54,6 +54,11 @@ impl PendingChange {
         }
     }
 
+    /// Returns the new or existing workload that this change affects.
+    pub fn target(&self) -> Option<&Uid> {
+        if let Self::Insert(record) = self { Some(&record.uid) } else { self.uid() }
+    }
+
     /// Returns the store write for a change that adds a workload or concerns the whole node.
     pub(super) fn own_write(&self) -> Option<Write> {
         match self {
@@ -64,10 +69,11 @@ impl PendingChange {
         }
     }
 
-    /// Returns true if this change frees a workload name, or changes a dependency or a registry, so
-    /// that a manifest rejected earlier because of a conflict may now be acceptable.
+    /// Returns true if this change frees a workload name, a host port or CPUs, or changes a
+    /// dependency or a registry, so that a manifest rejected earlier may now be acceptable.
     pub fn may_resolve_conflicts(&self) -> bool {
-        matches!(self, Self::UpdateSpec(..) | Self::Registries(_))
+        matches!(self, Self::UpdateSpec(..) | Self::SetResources(..) | Self::Registries(_))
+            || matches!(self, Self::Action(_, WorkloadAction::Stop))
             || matches!(self, Self::Action(_, action) if action.is_removal())
     }
 

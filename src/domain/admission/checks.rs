@@ -7,14 +7,16 @@ use std::sync::Arc;
 use super::change::PendingChange;
 use crate::domain::dependencies::cycle;
 use crate::domain::ids::{DnsLabel, Source, Uid, WorkloadKey};
+use crate::domain::ports::{self, PortClaim};
 use crate::domain::protocol::{Rejection, WorkloadAction};
+use crate::domain::record::Desired;
 use crate::domain::spec::{Registries, WorkloadManifest};
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 use crate::limits;
 
-/// Rejects `changes` if they exceed the node's limit on the number of workloads, or create a
-/// dependency cycle.
+/// Rejects `changes` if they exceed the node's limit on the number of workloads, publish a host
+/// port twice, or create a dependency cycle.
 ///
 /// A workload that `changes` removes does not count toward the limit. A workload whose removal was
 /// requested earlier counts until it is gone, so that unfinished removals cannot pile up.
@@ -32,7 +34,67 @@ pub(crate) fn check_workloads(cx: &Cx, changes: &[PendingChange]) -> Result<(), 
         let max = limits::MAX_WORKLOADS;
         return Err(Rejection::Conflict(format!("a node can have at most {max} workloads")));
     }
+    check_ports(cx, changes)?;
     find_cycle(cx, changes).map_or(Ok(()), |keys| Err(Rejection::Manifest(cycle::describe(&keys))))
+}
+
+/// Rejects `changes` if a workload would publish the host port of another one.
+pub(super) fn check_ports(cx: &Cx, changes: &[PendingChange]) -> Result<(), Rejection> {
+    let conflict = ports::find_conflict(cx, &port_claims(cx, changes));
+    conflict.map_or(Ok(()), |(_, text)| Err(Rejection::Conflict(text)))
+}
+
+/// Returns the ports that each workload which `changes` creates, updates, starts or stops would
+/// publish afterward.
+pub(crate) fn port_claims<'a>(cx: &'a Cx, changes: &'a [PendingChange]) -> Vec<PortClaim<'a>> {
+    let mut claims = Vec::new();
+    // The changes to one workload are adjacent.
+    for changes in changes.chunk_by(|a, b| a.target() == b.target()) {
+        let Some(uid) = changes[0].target() else { continue };
+        let existing = cx.workloads.get(uid).map(Workload::record);
+        let mut manifest = existing.map(|record| &record.manifest);
+        let mut should_run = existing.is_none_or(|record| record.desired == Desired::Running);
+        let mut is_changed = false;
+        for change in changes {
+            match change {
+                PendingChange::Insert(record) => manifest = Some(&record.manifest),
+                PendingChange::UpdateSpec(_, new, _) => manifest = Some(new),
+                PendingChange::CancelRemoval(_) => should_run = true,
+                PendingChange::Action(_, WorkloadAction::Kill(_)) => continue,
+                PendingChange::Action(_, action) => {
+                    should_run = *action != WorkloadAction::Stop && !action.is_removal();
+                }
+                _ => continue,
+            }
+            is_changed = true;
+        }
+        if let Some(manifest) = manifest.filter(|_| is_changed) {
+            let ports = if should_run { manifest.spec.ports.as_slice() } else { &[] };
+            claims.push(PortClaim { uid, key: &manifest.key, ports });
+        }
+    }
+    claims
+}
+
+/// Returns the manifest that each workload in `changes` would have afterward, or `None` if it is
+/// removed. If a workload is listed twice, the last entry counts.
+pub(crate) fn changed_manifests<'a>(
+    cx: &'a Cx,
+    changes: &'a [PendingChange],
+) -> Vec<(&'a Uid, Option<&'a Arc<WorkloadManifest>>)> {
+    let manifests = changes.iter().filter_map(|change| match change {
+        PendingChange::Insert(record) => Some((&record.uid, Some(&record.manifest))),
+        PendingChange::UpdateSpec(uid, manifest, _)
+        | PendingChange::SetResources(uid, manifest) => Some((uid, Some(manifest))),
+        PendingChange::Action(uid, action) if action.is_removal() => Some((uid, None)),
+        _ => None,
+    });
+    let restored = cx.workloads.select(changes.iter().filter_map(|change| match change {
+        PendingChange::CancelRemoval(uid) => Some(uid),
+        _ => None,
+    }));
+    let restored = restored.map(|workload| (workload.uid(), Some(&workload.record().manifest)));
+    restored.chain(manifests).collect()
 }
 
 /// Returns the workloads of a dependency cycle that would exist after `changes`, if there is

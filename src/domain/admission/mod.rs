@@ -19,7 +19,10 @@ mod checks;
 mod validator;
 
 pub(crate) use change::{PendingChange, change_record, classify_change, summarize_changes};
-pub(crate) use checks::{check_workloads, find_blocked_removal, find_cycle, plan_registry_change};
+pub(crate) use checks::{
+    changed_manifests, check_workloads, find_blocked_removal, find_cycle, plan_registry_change,
+    port_claims,
+};
 pub(crate) use validator::Validator;
 
 /// The validated changes to the desired state that an API request asks for, and the reply to send

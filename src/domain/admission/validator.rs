@@ -5,10 +5,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::change::{PendingChange, classify_change, next_generation};
-use super::checks::{check_workloads, find_blocked_removal, plan_registry_change};
+use super::checks::{
+    changed_manifests, check_ports, check_workloads, find_blocked_removal, plan_registry_change,
+    port_claims,
+};
 use super::{Proposal, Reply, Verdict};
 use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey};
 use crate::domain::mode::NodeMode;
+use crate::domain::ports::check_host_processes;
 use crate::domain::protocol::{
     Applied, AppliedRegistry, Apply, Change, Rejection, Response, WorkloadAction,
 };
@@ -87,6 +91,7 @@ impl Validator<'_> {
         let (registries, all) = self.merge_registries(apply.registries)?;
         changes.extend(plan_registry_change(self.registries, all)?);
         check_workloads(self.cx, &changes)?;
+        check_host_processes(self.cx, &port_claims(self.cx, &changes), &apply.host_listeners)?;
         self.check_capacity(&changes, apply.overcommit)?;
         if apply.dry_run {
             changes.clear();
@@ -185,8 +190,9 @@ impl Validator<'_> {
         if matches!(action, WorkloadAction::Kill(_)) || self.tasks.of(uid).is_empty() {
             self.tasks.check_limit()?;
         }
-        let changes =
+        let changes: Vec<_> =
             all.into_iter().map(|uid| PendingChange::Action(uid, action.clone())).collect();
+        check_ports(self.cx, &changes)?;
         Ok(Proposal { changes, reply: Reply::Task { uid: uid.clone(), done_message } })
     }
 
@@ -277,22 +283,8 @@ impl Validator<'_> {
 
     /// Checks that the node has enough CPUs and memory for the desired state after `changes`.
     fn check_capacity(&self, changes: &[PendingChange], overcommit: bool) -> Result<(), Rejection> {
-        let manifests = changes.iter().filter_map(|change| match change {
-            PendingChange::Insert(record) => Some((&record.uid, Some(&record.manifest))),
-            PendingChange::UpdateSpec(uid, manifest, _)
-            | PendingChange::SetResources(uid, manifest) => Some((uid, Some(manifest))),
-            PendingChange::Action(uid, action) if action.is_removal() => Some((uid, None)),
-            _ => None,
-        });
-        let restored = self.cx.workloads.select(changes.iter().filter_map(|change| match change {
-            PendingChange::CancelRemoval(uid) => Some(uid),
-            _ => None,
-        }));
-        let restored = restored.map(|workload| (workload.uid(), Some(&workload.record().manifest)));
-        // The CPU and memory check uses the last manifest listed for each workload. List the old
-        // manifests of workloads whose removal is canceled first, so that newly applied manifests
-        // override them.
-        self.resources.check_capacity(self.cx, restored.chain(manifests), overcommit)
+        let manifests = changed_manifests(self.cx, changes).into_iter();
+        self.resources.check_capacity(self.cx, manifests, overcommit)
     }
 }
 

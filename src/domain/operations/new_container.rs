@@ -1,6 +1,7 @@
 //! Builds the description of a container to create: its network, labels and environment.
 
 use crate::domain::ids::{EngineKind, ImageId};
+use crate::domain::ports;
 use crate::domain::protocol::{AppNetwork, NewContainer};
 use crate::domain::record::ContainerRecord;
 use crate::domain::runtime::container::{app_network_name, label};
@@ -8,17 +9,17 @@ use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::redact::secret_names;
 use crate::domain::spec::Network;
 use crate::domain::spec::hash::spec_hash;
-use crate::domain::state::Env;
+use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 
 /// Describes how to create `container` for a workload, on an engine of the given kind.
 pub(crate) fn new_container(
-    env: &Env,
+    cx: &Cx,
     workload: &Workload,
     container: ContainerRecord,
     engine: Option<EngineKind>,
 ) -> NewContainer {
-    let manifest = workload.manifest_for_create();
+    let (env, manifest) = (&cx.env, workload.manifest_for_create());
     let (key, source) = (&manifest.key, workload.record().source.as_str());
     let owner_labels = [
         (label::STORE, env.store.as_str()),
@@ -64,7 +65,7 @@ pub(crate) fn new_container(
         env: variables,
         network,
         volume_prefix: volume_prefix(&key.application),
-        ports_to_check: workload.ports_to_check(),
+        ports_to_check: ports::ports_to_check(cx, workload),
         manifest,
     }
 }

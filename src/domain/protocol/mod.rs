@@ -15,7 +15,7 @@ pub(crate) use operation::StartLimits;
 pub use operation::{
     AppNetwork, ContainerRef, NewContainer, Operation, OperationKind, OperationResult, Signal,
 };
-pub use request::{Apply, Request, WorkloadAction};
+pub use request::{Apply, HostListener, Request, WorkloadAction};
 pub(crate) use response::Outcome;
 pub use response::{Applied, AppliedRegistry, Change, Rejection, Response};
 pub(crate) use scan::UniqueName;

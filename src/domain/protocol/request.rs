@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::domain::ids::{DnsLabel, Source, Uid};
 use crate::domain::record::{OneOffRun, Seq};
-use crate::domain::spec::{Image, Registry, WorkloadManifest};
+use crate::domain::spec::{Image, Port, Registry, WorkloadManifest};
 use crate::domain::status::{ConditionType, TaskAction};
 use crate::domain::time::Millis;
 
@@ -69,6 +69,20 @@ pub struct Apply {
     /// If true, allow the workloads to reserve more memory in total than is available for
     /// workloads.
     pub overcommit: bool,
+    /// The processes of the host that were listening on the manifests' ports when the request
+    /// arrived.
+    pub host_listeners: Vec<HostListener>,
+}
+
+/// A process of the host that listens on a port which a manifest publishes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HostListener {
+    /// The port as the manifest publishes it.
+    pub port: Port,
+    /// The command name of the listening process.
+    pub process: String,
+    /// The ID of the listening process.
+    pub pid: u32,
 }
 
 /// An action that a user can request for one workload.

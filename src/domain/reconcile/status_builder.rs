@@ -340,6 +340,10 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
         };
         return summary(State::PendingWaitingToStart, idle, reason);
     }
+    if let Some(wait) = workload.awaited_port() {
+        let reason = StatusReason::WaitingForHostPort(wait.clone());
+        return summary(State::PendingWaitingToStart, idle, reason);
+    }
     let (runtime, reason) = match in_flight_kind(workload) {
         Some(InFlightKind::Create) => (RuntimeState::Creating, StatusReason::Creating),
         Some(InFlightKind::Start(_)) => (RuntimeState::Starting, StatusReason::Starting),
@@ -440,6 +444,9 @@ fn updating(workload: &Workload) -> StatusReason {
         Some(current) if current.spec_hash == *workload.desired_hash() => Replacement::Rebuild,
         _ => Replacement::Update(record.generation),
     };
+    if let Some(wait) = workload.awaited_port() {
+        return StatusReason::Updating(replacement, UpdateStep::WaitingForHostPort(wait.clone()));
+    }
     let step = match in_flight_kind(workload) {
         _ if workload.is_pulling() => UpdateStep::Pulling(pull(workload)),
         _ if !dependencies.unmet.is_empty() => {

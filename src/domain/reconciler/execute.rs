@@ -6,6 +6,7 @@ use crate::domain::ids::{Uid, WorkloadKey};
 use crate::domain::journal::WriteAhead;
 use crate::domain::operations::new_container;
 use crate::domain::persistence::CommitKind;
+use crate::domain::ports;
 use crate::domain::protocol::{ContainerRef, Effect, Operation, OperationKind, Signal};
 use crate::domain::reconcile::decision::Decision;
 use crate::domain::record::{ContainerRecord, Intent};
@@ -93,7 +94,8 @@ impl Reconciler {
                 Call::unrecorded(InFlightKind::Inspect(slot), op)
             }
             Decision::Preflight => {
-                let op = OperationKind::Preflight(manifest, workload.ports_to_check());
+                let workload = cx.workloads.get(uid)?;
+                let op = OperationKind::Preflight(manifest, ports::ports_to_check(cx, workload));
                 Call::unrecorded(InFlightKind::Preflight(workload.record().generation), op)
             }
             Decision::Start(slot) => {
@@ -179,7 +181,8 @@ impl Reconciler {
             let container_name = container.name.clone();
             WriteAhead::Intent(Intent::Create { uid: uid.clone(), container_name })
         };
-        let new = new_container(&self.cx.env, workload, container, self.engine.kind());
+        let workload = self.cx.workloads.get(uid)?;
+        let new = new_container(&self.cx, workload, container, self.engine.kind());
         Some(Call::new(InFlightKind::Create, OperationKind::Create(Box::new(new)), write_ahead))
     }
 

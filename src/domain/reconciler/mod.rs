@@ -25,6 +25,7 @@ use crate::domain::journal::Journal;
 use crate::domain::mode::NodeMode;
 use crate::domain::operations::Operations;
 use crate::domain::persistence::Persistence;
+use crate::domain::ports::PortHandover;
 use crate::domain::protocol::{Effect, Event, ManifestDirPath};
 use crate::domain::record::{
     Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
@@ -114,6 +115,7 @@ pub struct Reconciler {
     journal: Journal,
     mode: NodeMode,
     operations: Operations,
+    ports: PortHandover,
     resources: ResourceManager,
     sources: Sources,
     tasks: Tasks,
@@ -155,6 +157,7 @@ impl Reconciler {
             journal: Journal::new(initial.token, initial.next_seq),
             mode: NodeMode::default(),
             operations: Operations::new(initial.seed),
+            ports: PortHandover::default(),
             resources: ResourceManager::new(initial.capacity),
             sources: Sources { directory: DirectorySource::new(initial.manifests) },
             tasks: Tasks::default(),

@@ -5,6 +5,7 @@ use std::mem;
 
 use super::Reconciler;
 use crate::domain::ids::Uid;
+use crate::domain::ports::PortGate;
 use crate::domain::protocol::Effect;
 use crate::domain::reconcile::decision::{self, Decision};
 use crate::domain::reconcile::plan::{self, PlanContext};
@@ -39,11 +40,7 @@ impl Reconciler {
     pub(super) fn run_pass(&mut self) {
         let bound = limits::MAX_PASS_ITERATIONS_PER_WORKLOAD * (self.cx.workloads.len() + 1);
         let mut iterations = 0;
-        // Start waiting containers only after all queued workloads are reconciled, because a queued
-        // workload may come earlier in the start order.
-        while let Some(uid) =
-            self.cx.workloads.pop_due().or_else(|| self.operations.next_start(self.cx.now()))
-        {
+        while let Some(uid) = self.next_due() {
             self.reconcile_in_order(uid);
             iterations += 1;
             if iterations == bound {
@@ -58,6 +55,16 @@ impl Reconciler {
         if let Some(orphans) = self.gc.end_sweep() {
             self.journal.sweep_orphans(&mut self.cx, &orphans);
         }
+    }
+
+    /// Returns the next workload to reconcile. Workloads that wait for a host port or a start slot
+    /// come last, because a queued workload may release the port or come first in the start order.
+    fn next_due(&mut self) -> Option<Uid> {
+        if let Some(uid) = self.cx.workloads.pop_due() {
+            return Some(uid);
+        }
+        self.ports.wake(&mut self.cx);
+        self.cx.workloads.pop_due().or_else(|| self.operations.next_start(self.cx.now()))
     }
 
     /// Reports that a reconcile loop reached its iteration limit, which only a bug can cause. Debug
@@ -83,6 +90,7 @@ impl Reconciler {
     /// Plans and executes decisions for one workload until nothing is left to do, then schedules
     /// its next timer and publishes its status.
     pub(super) fn reconcile_workload(&mut self, uid: &Uid) {
+        self.ports.begin_pass(&mut self.cx, uid);
         let is_idle = !self.engine.is_ready() || self.cx.env.suspended;
         let context = self.cx.env.context();
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
@@ -127,7 +135,11 @@ impl Reconciler {
             }
             let starts = decision::leads_to_start(workload, &decision);
             if !self.mode.is_draining() {
-                is_waiting = !self.dependencies.allows(&mut self.cx, uid, &decision);
+                is_waiting = match self.ports.check(&mut self.cx, uid, &decision) {
+                    PortGate::Open => !self.dependencies.allows(&mut self.cx, uid, &decision),
+                    PortGate::Closed => true,
+                    PortGate::Replan => continue,
+                };
                 if is_waiting
                     || starts && !self.operations.try_acquire_start_slot(&mut self.cx, uid)
                 {

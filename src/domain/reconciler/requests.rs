@@ -7,6 +7,7 @@ use crate::domain::admission::{
 };
 use crate::domain::ids::{RequestId, Uid};
 use crate::domain::mode::draining_rejection;
+use crate::domain::ports::retry_related_updates;
 use crate::domain::protocol::{CommitError, Rejection, Request, Response, WorkloadAction};
 use crate::domain::resources::reapply_resources;
 use crate::domain::status::ConditionType;
@@ -133,7 +134,9 @@ impl Reconciler {
     fn confirm(&mut self, kind: ConditionType) -> Option<Proposal> {
         let (cx, engine, registries) = (&mut self.cx, &mut self.engine, self.images.registries());
         match kind {
-            ConditionType::ManifestSyncSuspended => self.sources.directory.confirm(cx, registries),
+            ConditionType::ManifestSyncSuspended => {
+                self.sources.directory.confirm(cx, registries, &self.resources)
+            }
             ConditionType::EngineReplaced => {
                 let lost = engine.lost_workloads(cx);
                 let keys = cx.workloads.format_keys(lost.iter().copied());
@@ -165,7 +168,8 @@ impl Reconciler {
     /// is out of sync.
     pub(super) fn sync_sources(&mut self) {
         if self.can_commit_changes()
-            && let Some(change_set) = self.sources.sync(&mut self.cx, self.images.registries())
+            && let Some(change_set) =
+                self.sources.sync(&mut self.cx, self.images.registries(), &self.resources)
         {
             self.admission.commit(&mut self.cx, change_set);
         }
@@ -221,6 +225,10 @@ impl Reconciler {
         if result.is_ok() {
             set.changes.iter().for_each(|change| self.apply_change(change, &set.requester));
             self.resources.assign_cpus(&mut self.cx);
+            retry_related_updates(
+                &mut self.cx,
+                set.changes.iter().filter_map(PendingChange::target),
+            );
             // Recompute the order in which workloads are stopped at shutdown, because a change that
             // was still being committed when the shutdown began may affect that order.
             self.mode.reorder_drain(&mut self.cx);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
-use crate::domain::ids::Uid;
+use crate::domain::ids::{Uid, WorkloadKey};
 use crate::domain::protocol::{Rejection, Response};
 use crate::domain::record::Desired;
 use crate::domain::spec::WorkloadManifest;
@@ -87,6 +87,33 @@ impl ResourceManager {
              lower their cpus, or use cpuBind on fewer workloads",
             names.join(", ")
         )))
+    }
+
+    /// Returns a changed workload for which the node lacks the CPUs, and an error message.
+    /// `changes` is as for [`Self::check_capacity`].
+    pub fn find_cpu_shortage<'a>(
+        &self,
+        cx: &'a Cx,
+        changes: &[(&'a Uid, Option<&'a Arc<WorkloadManifest>>)],
+    ) -> Option<(&'a WorkloadKey, String)> {
+        let Err(Rejection::Conflict(text) | Rejection::Manifest(text)) =
+            self.check_capacity(cx, changes.iter().copied(), true)
+        else {
+            return None;
+        };
+        let changed = || changes.iter().filter_map(|&(uid, manifest)| Some((uid, manifest?)));
+        for (_, manifest) in changed() {
+            if let Err(Rejection::Manifest(text)) = self.check_cpus(manifest) {
+                return Some((&manifest.key, text));
+            }
+        }
+        let growth = |&(uid, manifest): &(&Uid, &Arc<WorkloadManifest>)| {
+            let before = cx.workloads.get(uid).map(|workload| &*workload.record().manifest);
+            exclusive_millicpus(manifest)?
+                .checked_sub(before.and_then(exclusive_millicpus).unwrap_or(0))
+        };
+        let (_, manifest) = changed().filter(|one| growth(one) > Some(0)).max_by_key(growth)?;
+        Some((&manifest.key, text))
     }
 
     fn check_cpus(&self, manifest: &WorkloadManifest) -> Result<(), Rejection> {

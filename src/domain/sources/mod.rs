@@ -9,6 +9,7 @@
 use crate::domain::admission::ChangeSet;
 use crate::domain::ids::Source;
 use crate::domain::protocol::Scan;
+use crate::domain::resources::ResourceManager;
 use crate::domain::spec::Registries;
 use crate::domain::state::Cx;
 use crate::domain::time::BootInstant;
@@ -34,8 +35,13 @@ impl Sources {
 
     /// Returns the changes to the desired state from the first workload source, such as the
     /// manifests directory, that is out of sync.
-    pub fn sync(&mut self, cx: &mut Cx, registries: &Registries) -> Option<ChangeSet> {
-        self.directory.sync(cx, registries)
+    pub fn sync(
+        &mut self,
+        cx: &mut Cx,
+        registries: &Registries,
+        resources: &ResourceManager,
+    ) -> Option<ChangeSet> {
+        self.directory.sync(cx, registries, resources)
     }
 
     /// Schedules another sync of a workload source, such as the manifests directory, whose changes

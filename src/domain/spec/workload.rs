@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use super::dependency::Dependency;
@@ -135,6 +135,36 @@ pub struct Port {
     pub container_port: u16,
     /// Whether TCP or UDP traffic is forwarded.
     pub protocol: Protocol,
+}
+
+impl Port {
+    /// Returns true if both ports need the same host port and protocol on a common address. A port
+    /// whose host port the engine picks overlaps no other.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let shares_address = match (self.host_ip, other.host_ip) {
+            (Some(a), Some(b)) if a.is_unspecified() || b.is_unspecified() => {
+                a.is_ipv4() == b.is_ipv4()
+            }
+            (Some(a), Some(b)) => a == b,
+            _ => true,
+        };
+        let is_same_port = (self.host_port, self.protocol) == (other.host_port, other.protocol);
+        self.host_port.is_some() && is_same_port && shares_address
+    }
+
+    /// Returns true if the port [overlaps](Self::overlaps) one of `others`.
+    pub fn overlaps_any<'a>(&self, others: impl IntoIterator<Item = &'a Self>) -> bool {
+        others.into_iter().any(|other| self.overlaps(other))
+    }
+
+    /// Formats the host's side of the port for a message, as in `80/tcp` or `127.0.0.1:53/udp`.
+    pub fn host_side(&self) -> String {
+        let (number, protocol) = (self.host_port.unwrap_or_default(), self.protocol.as_str());
+        match self.host_ip {
+            Some(ip) => format!("{}/{protocol}", SocketAddr::new(ip, number)),
+            None => format!("{number}/{protocol}"),
+        }
+    }
 }
 
 /// The transport protocol of a published port.

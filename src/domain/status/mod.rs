@@ -14,7 +14,7 @@ pub use condition::{ConditionType, Conditions};
 pub use node::{
     JournalCounts, LastPull, ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress,
 };
-pub use reason::{Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep};
+pub use reason::{PortWait, Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep};
 pub use state::{RuntimeState, State};
 pub use task::{Task, TaskAction, TaskState};
 pub use transition::{Transition, TransitionReason};

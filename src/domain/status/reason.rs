@@ -29,6 +29,8 @@ pub enum StatusReason {
     /// A workload with the same name is being removed and still has a container, so the new
     /// workload cannot start yet.
     WaitingForOldWorkload,
+    /// The workload cannot start until another workload has released a host port.
+    WaitingForHostPort(PortWait),
     /// The container with this name belongs to the workload, but was created by an agent with a
     /// different state store.
     ForeignContainer(String),
@@ -195,6 +197,8 @@ pub enum UpdateStep {
     WaitingForDependencies(Vec<UnmetDependency>),
     /// The old container keeps running until these dependents have stopped or finished.
     WaitingForDependents(Vec<WorkloadKey>),
+    /// The update waits until another workload has released a host port.
+    WaitingForHostPort(PortWait),
     /// The update waits for its turn, because the number of concurrent starts is limited.
     StartQueued,
     /// The update waits because the user has paused reconciliation.
@@ -210,6 +214,15 @@ pub enum UpdateStep {
     Starting,
     /// The update is between two steps, with no engine operation in flight.
     BetweenSteps,
+}
+
+/// A host port that a workload is waiting for.
+#[derive(Clone, PartialEq, Debug)]
+pub struct PortWait {
+    /// The host's side of the port, such as `80/tcp`.
+    pub port: String,
+    /// The workload whose container still has the port.
+    pub holder: WorkloadKey,
 }
 
 /// The state of the pull that a workload is waiting for.
@@ -252,6 +265,7 @@ impl StatusReason {
             Self::WaitingForOldWorkload => {
                 "the previous workload with this name is still being removed".into()
             }
+            Self::WaitingForHostPort(wait) => wait.to_string().into(),
             Self::ForeignContainer(name) => Message::from(format!(
                 "container {name} was created by an agent with a different database; restore \
                  that database, or adopt the container with `bargee adopt`"
@@ -329,6 +343,7 @@ impl fmt::Display for UpdateStep {
             Self::Pulling(pull) => pull.fmt(f),
             Self::WaitingForDependencies(unmet) => f.write_str(&waiting_for_dependencies(unmet)),
             Self::WaitingForDependents(keys) => f.write_str(&after_dependents("replaced", keys)),
+            Self::WaitingForHostPort(wait) => wait.fmt(f),
             Self::StartQueued => {
                 let limit = limits::MAX_CONCURRENT_STARTS;
                 write!(f, "waiting for other containers to start ({limit} at a time)")
@@ -340,6 +355,12 @@ impl fmt::Display for UpdateStep {
             Self::Starting => f.write_str("starting the new container"),
             Self::BetweenSteps => f.write_str("in progress"),
         }
+    }
+}
+
+impl fmt::Display for PortWait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "waiting for {} to release host port {}", self.holder, self.port)
     }
 }
 

@@ -160,7 +160,7 @@ impl Workload {
 
     /// Returns true if the running container will be replaced as soon as the new image is pulled
     /// and the new container is created.
-    fn is_preparing_update(&self, context: Context) -> bool {
+    pub fn is_preparing_update(&self, context: Context) -> bool {
         let should_run = self.record.desired == Desired::Running && self.is_alive();
         let needs_next =
             self.needs_update() && !self.previous_matches_desired() && self.blocked_on.is_none();

@@ -20,6 +20,7 @@ mod observe;
 mod one_off;
 mod operation;
 mod persist;
+mod ports;
 mod pull;
 mod resize;
 pub mod restart;
@@ -179,7 +180,13 @@ impl Workload {
     /// Returns the manifest that one of the workload's containers was created from, if it is still
     /// known. `slot` says which container, such as the current one or its replacement.
     fn manifest_of(&self, slot: Slot) -> Option<&Arc<WorkloadManifest>> {
-        let container = self.container(slot)?;
+        self.manifest_for(self.container(slot)?)
+    }
+
+    fn manifest_for<'a>(
+        &'a self,
+        container: &'a ContainerRecord,
+    ) -> Option<&'a Arc<WorkloadManifest>> {
         let is_old =
             container.spec_hash != self.desired_hash && is_comparable(&container.spec_hash);
         if is_old { container.manifest.as_ref() } else { Some(&self.record.manifest) }

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use crate::domain::status::PortWait;
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Dispatch, InFlightKind, Workload};
@@ -10,6 +11,8 @@ use crate::domain::workload::{Dispatch, InFlightKind, Workload};
 #[derive(Debug, Default)]
 pub(super) struct ScheduleState {
     deferral: Option<Deferral>,
+    /// The host port that the workload waited for in the last reconcile pass.
+    awaited_port: Option<Box<PortWait>>,
     /// The workload's position in the order in which a drain stops all workloads, if it has to stop
     /// later than usual because of its dependents.
     drain_rank: Option<DrainRank>,
@@ -39,6 +42,7 @@ impl Workload {
     /// Prepares the workload for planning by applying its expired timers.
     pub fn begin_pass(&mut self, context: Context) {
         self.schedule.deferral = None;
+        self.schedule.awaited_port = None;
         self.expire_crash_loop(context);
         self.expire_unconfirmed_stop(context);
         self.check_timeout(context);
@@ -53,6 +57,16 @@ impl Workload {
     /// Returns true if the last reconcile pass put off the workload's pending work for `reason`.
     pub fn is_deferred(&self, reason: Deferral) -> bool {
         self.schedule.deferral == Some(reason)
+    }
+
+    /// Records that the workload waits for a host port in this reconcile pass.
+    pub fn wait_for_port(&mut self, wait: PortWait) {
+        self.schedule.awaited_port = Some(Box::new(wait));
+    }
+
+    /// Returns the host port that the workload waited for in the last reconcile pass.
+    pub fn awaited_port(&self) -> Option<&PortWait> {
+        self.schedule.awaited_port.as_deref()
     }
 
     /// Returns the earliest future deadline at which the workload must be reconciled again, even if

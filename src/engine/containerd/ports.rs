@@ -57,7 +57,7 @@ impl PortReservations {
         }
         {
             let mut reserved = self.0.lock();
-            if let Some(port) = ports.iter().find(|port| overlaps_any(port, &*reserved)) {
+            if let Some(port) = ports.iter().find(|port| port.overlaps_any(&*reserved)) {
                 return Err(port_in_use(rpc, port, "another workload that is starting"));
             }
             reserved.extend(ports.iter().cloned());
@@ -88,7 +88,7 @@ fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> EngineResult
             continue;
         }
         let sandbox_ports = Annotations::decode(&sandbox.annotations).ports;
-        let Some(port) = ports.iter().find(|port| overlaps_any(port, &sandbox_ports)) else {
+        let Some(port) = ports.iter().find(|port| port.overlaps_any(&sandbox_ports)) else {
             continue;
         };
         match PortHolder::new(sandbox.state, container.map(|item| item.state)) {
@@ -129,17 +129,6 @@ impl PortHolder {
             Some(_) => Self::Running,
         }
     }
-}
-
-fn overlaps_any<'a>(port: &Port, others: impl IntoIterator<Item = &'a Port>) -> bool {
-    others.into_iter().any(|other| overlap(other, port))
-}
-
-/// Returns true if two port mappings use the same host port and protocol on overlapping addresses.
-fn overlap(first: &Port, second: &Port) -> bool {
-    first.protocol == second.protocol
-        && first.host_port == second.host_port
-        && (first.host_ip.is_none() || second.host_ip.is_none() || first.host_ip == second.host_ip)
 }
 
 fn port_in_use(rpc: &Rpc, port: &Port, owner: &str) -> EngineError {

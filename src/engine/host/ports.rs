@@ -1,10 +1,52 @@
-//! Checks whether host ports are available, and finds free ones.
+//! Checks whether host ports are available, finds the processes that use them, and finds free
+//! ones.
 
-use std::io;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
+use std::{io, slice};
 
+use crate::domain::protocol::HostListener;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::{Port, Protocol};
+use crate::os::sockets;
+
+/// Prefixes of the names of the processes that hold a published port for a container engine. Such a
+/// port belongs to a container, or the engine has failed to release it.
+const ENGINE_PROCESSES: &[&str] =
+    &["docker", "conmon", "podman", "rootless", "slirp4netns", "pasta", "passt"];
+
+/// Returns the processes, other than those of a container engine, that listen on one of `ports`.
+/// Leaves out a process that the agent may not inspect, because it could be the engine's.
+pub fn find_listeners<'a>(ports: impl Iterator<Item = &'a Port>) -> Vec<HostListener> {
+    let ports: Vec<&Port> = ports.filter(|port| port.host_port.is_some()).collect();
+    if ports.is_empty() {
+        return Vec::new();
+    }
+    let mut blocked = Vec::new();
+    for (protocol, all) in [(Protocol::Tcp, sockets::tcp()), (Protocol::Udp, sockets::udp())] {
+        for socket in all {
+            let (ip, host_port) = (socket.address.ip(), Some(socket.address.port()));
+            let bound = Port { host_ip: Some(ip), host_port, container_port: 0, protocol };
+            // A socket on `::` usually has the IPv4 port too, but only binding that port tells.
+            let is_dual_stack = |port: &Port| {
+                ip.is_ipv6()
+                    && ip.is_unspecified()
+                    && Port { host_ip: None, ..bound }.overlaps(port)
+                    && check(slice::from_ref(port)).is_err()
+            };
+            let same = ports.iter().filter(|port| bound.overlaps(port) || is_dual_stack(port));
+            blocked.extend(same.map(|port| (*port, socket.inode)));
+        }
+    }
+    let owners = sockets::owners(&blocked.iter().map(|(_, inode)| *inode).collect::<BTreeSet<_>>());
+    let listeners = blocked.into_iter().filter_map(|(port, inode)| {
+        let owner = owners.get(&inode)?;
+        let is_engine = ENGINE_PROCESSES.iter().any(|prefix| owner.name.starts_with(prefix));
+        let (port, process) = (port.clone(), owner.name.clone());
+        (!is_engine).then_some(HostListener { port, process, pid: owner.pid })
+    });
+    listeners.collect()
+}
 
 /// Checks that the host ports in `ports` are free by briefly binding each one. Fails with a
 /// `Transient` error that names the first unavailable port.
@@ -87,6 +129,22 @@ mod tests {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let number = socket.local_addr().unwrap().port();
         assert!(check(&[port(Protocol::Udp, number)]).is_err());
+    }
+
+    #[test]
+    fn finds_the_process_that_listens_on_a_port() {
+        let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
+        let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
+        for (protocol, address) in
+            [(Protocol::Tcp, tcp.local_addr()), (Protocol::Udp, udp.local_addr())]
+        {
+            let same = port(protocol, address.unwrap().port());
+            let all = Port { host_ip: None, ..same };
+            let other = Port { host_ip: Some(Ipv4Addr::new(127, 0, 0, 2).into()), ..same };
+            let found = find_listeners([&same, &all, &other].into_iter());
+            let found: Vec<_> = found.into_iter().map(|found| (found.port, found.pid)).collect();
+            assert_eq!(found, [(same, std::process::id()), (all, std::process::id())]);
+        }
     }
 
     #[test]

@@ -234,8 +234,9 @@ fn b109_update_with_stalled_pull_causes_no_downtime() {
     assert_update_completes(&agent);
 }
 
-/// The updated manifest publishes an additional host port that another process is already using.
-/// The update must fail without stopping the old container.
+/// The updated manifest publishes an additional host port that another process is using. The deploy
+/// must be rejected. If the process takes the port after the deploy, the update must fail without
+/// stopping the old container.
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
 fn update_with_host_port_in_use_causes_no_downtime() {
@@ -248,8 +249,13 @@ fn update_with_host_port_in_use_causes_no_downtime() {
     let taken = listener.local_addr().unwrap().port();
     let ports = json!([format!("127.0.0.1:{port}:80"), format!("127.0.0.1:{taken}:80")]);
     let two = web(port, RUN_FOREVER).with("ports", ports);
-    let output = agent.deploy_with(&["--wait"], &[two]);
-    assert_eq!(output.code, 1, "{output:?}");
+    let output = agent.deploy_with(&[], std::slice::from_ref(&two));
+    assert!(output.err.contains(&format!("(PID {})", std::process::id())), "{output:?}");
+    drop(listener);
+    agent.ok(&["quiesce"]);
+    agent.deploy(&[two]);
+    let listener = TcpListener::bind(("127.0.0.1", taken)).unwrap();
+    agent.ok(&["resume"]);
     assert_rolled_back(&agent, &old, &taken.to_string());
     assert_eq!(
         agent.container("web").started_at,
@@ -266,6 +272,25 @@ fn update_with_host_port_in_use_causes_no_downtime() {
         until("the service to respond", || responds_to_http(port).then_some(()));
     }
     assert_update_completes(&agent);
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn one_deploy_swaps_the_host_ports_of_two_workloads() {
+    let agent = Agent::on(shared());
+    let ports = [free_port(), free_port()];
+    let server = |name: &str, port: u16| {
+        Manifest::new(name, &["httpd", "-f", "-p", "80", "-h", "/"])
+            .with("stop.signal", "SIGKILL")
+            .bridged()
+            .with("ports", json!([format!("127.0.0.1:{port}:80")]))
+    };
+    for (a, b) in [(ports[0], ports[1]), (ports[1], ports[0])] {
+        agent.deploy_with(&["--wait"], &[server("a", a), server("b", b)]).expect(0, &["deploy"]);
+        for port in ports {
+            until("the service to respond", || responds_to_http(port).then_some(()));
+        }
+    }
 }
 
 /// A crash of the agent or of the engine while an update's new container is not yet stable must not

@@ -1,7 +1,5 @@
 //! Tests of updating a workload by deploying a changed manifest.
 
-use std::net::TcpListener;
-
 use serde_json::json;
 
 use crate::e2e::adoption::container_runs;
@@ -56,11 +54,9 @@ fn failed_update_leaves_old_container_running() {
     let wrong = good.clone().with("command", json!(["/no/such/command"]));
     assert_update_fails(&agent, 3, wrong, "/no/such/command");
 
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port().to_string();
-    let ports = json!([format!("127.0.0.1:{port}:80")]);
-    let port_in_use = good.clone().bridged().with("ports", ports);
-    assert_update_fails(&agent, 4, port_in_use.clone(), &port);
+    let disk = agent.data_dir().join("disk");
+    let with_disk = good.clone().with("volumes", json!([format!("{}:/disk", disk.display())]));
+    assert_update_fails(&agent, 4, with_disk.clone(), disk.to_str().unwrap());
 
     // A restarted agent remembers the failed update and does not retry it immediately.
     let last = agent.container("web");
@@ -69,8 +65,8 @@ fn failed_update_leaves_old_container_running() {
     assert_eq!(web.failed_update.unwrap().generation, 4);
     assert_eq!((&web.container_id, web.restart_count), (&last.id, 0));
 
-    drop(listener);
-    let better = port_in_use.with("env", json!({"TRY": "again"}));
+    std::fs::create_dir(&disk).unwrap();
+    let better = with_disk.with("env", json!({"TRY": "again"}));
     agent.deploy_with(&["--wait"], &[better]).expect(0, &["deploy"]);
     let web = agent.workload("web");
     assert_eq!((web.generation, web.observed_generation), (5, 5));

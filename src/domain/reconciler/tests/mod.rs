@@ -15,7 +15,7 @@ use crate::domain::runtime::{
     ContainerState, EngineError, EngineErrorKind, EngineInfo, OwnerLabels,
 };
 use crate::domain::spec::{
-    Mount, MountSource, PullPolicy, RestartPolicy, Spec, Tmpfs, WorkloadManifest,
+    Mount, MountSource, Port, Protocol, PullPolicy, RestartPolicy, Spec, Tmpfs, WorkloadManifest,
 };
 use crate::domain::status::{
     Pull, PullStage, Replacement, RolloutPhase, RuntimeState, State, StatusReason, StopCause,
@@ -39,6 +39,7 @@ mod engine_identity;
 mod engine_migration;
 mod field_reports;
 mod health;
+mod host_ports;
 mod idle;
 mod image_volumes;
 mod images;
@@ -96,6 +97,10 @@ fn disk_mount() -> Mount {
 fn add_tmpfs(spec: &mut Spec) {
     let tmpfs = Tmpfs { target: "/cache".into(), size_bytes: None, mode: None, exec: false };
     spec.security_context.tmpfs.push(tmpfs);
+}
+
+fn tcp_port(number: u16) -> Port {
+    Port { host_ip: None, host_port: Some(number), container_port: 80, protocol: Protocol::Tcp }
 }
 
 fn workload_with_policy(name: &str, policy: RestartPolicy) -> Arc<WorkloadManifest> {

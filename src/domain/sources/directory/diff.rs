@@ -152,23 +152,24 @@ pub fn plan_sync(
 }
 
 /// Returns the files that define any of the workloads in `keys`, each marked invalid with `message`
-/// as a `spec.dependsOn` error. Used to reject files that would create a dependency cycle.
-pub fn reject_cycle_files(
+/// as an error in the manifest field `field`.
+pub fn reject_files(
     path: &str,
     listing: &DirectoryListing,
-    keys: &[&WorkloadKey],
+    keys: &[WorkloadKey],
+    field: &str,
     message: &str,
 ) -> Vec<(Arc<str>, FileState)> {
     let invalid = listing.files.iter().filter_map(|(file, content)| {
         let FileState::Valid(contents) = content else { return None };
-        let is_in_cycle = contents.workloads.iter().any(|manifest| keys.contains(&&manifest.key));
+        let is_affected = contents.workloads.iter().any(|manifest| keys.contains(&manifest.key));
         let error = || ValidationError {
             file: format!("{path}/{file}"),
             line: 0,
-            field: "spec.dependsOn".to_owned(),
+            field: field.to_owned(),
             message: message.to_owned(),
         };
-        is_in_cycle.then(|| (file.clone(), FileState::Invalid([error()].into())))
+        is_affected.then(|| (file.clone(), FileState::Invalid([error()].into())))
     });
     invalid.collect()
 }

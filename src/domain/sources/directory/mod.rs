@@ -7,16 +7,19 @@ use std::mem;
 use std::sync::Arc;
 
 use crate::domain::admission::{
-    ChangeSet, PendingChange, Proposal, Requester, check_workloads, classify_change,
-    find_blocked_removal, find_cycle, plan_registry_change, summarize_changes,
+    ChangeSet, PendingChange, Proposal, Requester, changed_manifests, check_workloads,
+    classify_change, find_blocked_removal, find_cycle, plan_registry_change, port_claims,
+    summarize_changes,
 };
 use crate::domain::dependencies::cycle;
 use crate::domain::ids::{Source, Uid, WorkloadKey, format_names};
+use crate::domain::ports;
 use crate::domain::protocol::{
     Change, DirectoryListing, FileState, ManifestDirPath, Rejection, Response, Scan, ScanResult,
     WorkloadAction,
 };
 use crate::domain::record::{Desired, WorkloadRecord};
+use crate::domain::resources::ResourceManager;
 use crate::domain::spec::{Registries, Registry};
 use crate::domain::state::Cx;
 use crate::domain::status::{ConditionType, ManifestDirStatus};
@@ -116,7 +119,12 @@ impl DirectorySource {
 
     /// Evaluates the latest scan of the manifests directory if it is pending, and returns the
     /// resulting changes to the desired state, if any.
-    pub(super) fn sync(&mut self, cx: &mut Cx, registries: &Registries) -> Option<ChangeSet> {
+    pub(super) fn sync(
+        &mut self,
+        cx: &mut Cx,
+        registries: &Registries,
+        resources: &ResourceManager,
+    ) -> Option<ChangeSet> {
         if !self.due || self.retry_at.is_some_and(|at| at > cx.now()) {
             return None;
         }
@@ -147,7 +155,7 @@ impl DirectorySource {
             cx.out.conditions.clear(ConditionType::ManifestsRejected);
             return None;
         };
-        let changes = self.plan_changes(cx, registries, listing, &scan.new_uids);
+        let changes = self.plan_changes(cx, registries, resources, listing, &scan.new_uids);
         let summary = format!("manifests directory: {}", summarize_changes(cx, &changes));
         let requester = Requester::Source { source: Source::Directory, summary };
         (!changes.is_empty()).then_some(ChangeSet { changes, requester })
@@ -156,7 +164,12 @@ impl DirectorySource {
     /// Handles `bargee confirm`: accepts the current state of the manifests directory, such as
     /// being empty, although that state made the agent suspend syncing. Returns `None` if no
     /// suspension was reported.
-    pub fn confirm(&mut self, cx: &mut Cx, registries: &Registries) -> Option<Proposal> {
+    pub fn confirm(
+        &mut self,
+        cx: &mut Cx,
+        registries: &Registries,
+        resources: &ResourceManager,
+    ) -> Option<Proposal> {
         let scan = self.scan.clone()?;
         let reason = self.evaluate_suspend_reason(cx, registries, &scan)?;
         if !self.should_report(&reason, object_names(cx, registries).len()) {
@@ -165,7 +178,7 @@ impl DirectorySource {
         let empty = DirectoryListing::default();
         let listing =
             if let ScanResult::Present(listing) = &scan.result { listing } else { &empty };
-        let changes = self.plan_changes(cx, registries, listing, &scan.new_uids);
+        let changes = self.plan_changes(cx, registries, resources, listing, &scan.new_uids);
         let text =
             format!("{} {reason}: confirmed; {}", self.path(), summarize_changes(cx, &changes));
         // Only schedule another evaluation of the manifests directory. The `ManifestSyncSuspended`
@@ -200,6 +213,7 @@ impl DirectorySource {
         &mut self,
         cx: &mut Cx,
         registries: &Registries,
+        resources: &ResourceManager,
         listing: &DirectoryListing,
         new_uids: &[Uid],
     ) -> Vec<PendingChange> {
@@ -218,14 +232,12 @@ impl DirectorySource {
             for change in mem::take(&mut plan.changes) {
                 add_changes(cx, change, &mut changes);
             }
-            // Reject only the manifest files whose changes create a dependency cycle, then plan the
-            // sync again without them.
-            let cycle_keys = find_cycle(cx, &changes).unwrap_or_default();
-            let is_changed =
-                |key: &&WorkloadKey| changes.iter().any(|change| change.applies_manifest_for(key));
-            let cycle_members: Vec<&WorkloadKey> = cycle_keys.iter().filter(is_changed).collect();
-            let message = cycle::describe(&cycle_keys);
-            let rejected = diff::reject_cycle_files(path, &listing, &cycle_members, &message);
+            // Reject only the manifest files that cause a problem, then plan the sync again without
+            // them.
+            let rejected = find_problem(cx, resources, &changes).map(|problem| {
+                diff::reject_files(path, &listing, &problem.keys, problem.field, &problem.message)
+            });
+            let rejected = rejected.unwrap_or_default();
             if rejected.is_empty() {
                 break (plan, changes);
             }
@@ -247,6 +259,34 @@ impl DirectorySource {
         update_condition(cx, ConditionType::ManifestsRejected, message);
         changes
     }
+}
+
+/// A reason to reject the manifest files that define the workloads `keys`.
+struct Problem {
+    keys: Vec<WorkloadKey>,
+    /// The manifest field that causes the problem.
+    field: &'static str,
+    message: String,
+}
+
+/// Returns the first dependency cycle, host port conflict or shortage of CPUs that `changes` would
+/// cause. Processes that listen on the host are ignored, because no later event would make the
+/// agent accept a file that it rejected for a short-lived process.
+fn find_problem(
+    cx: &Cx,
+    resources: &ResourceManager,
+    changes: &[PendingChange],
+) -> Option<Problem> {
+    if let Some(mut keys) = find_cycle(cx, changes) {
+        let message = cycle::describe(&keys);
+        keys.retain(|key| changes.iter().any(|change| change.applies_manifest_for(key)));
+        return Some(Problem { keys, field: "spec.dependsOn", message });
+    }
+    if let Some((key, message)) = ports::find_conflict(cx, &port_claims(cx, changes)) {
+        return Some(Problem { keys: vec![key.clone()], field: "spec.ports", message });
+    }
+    let (key, message) = resources.find_cpu_shortage(cx, &changed_manifests(cx, changes))?;
+    Some(Problem { keys: vec![key.clone()], field: "spec.resources", message })
 }
 
 fn directory_registries(all: &Registries) -> impl Iterator<Item = &Registry> {

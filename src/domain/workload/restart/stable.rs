@@ -49,9 +49,13 @@ impl Workload {
         run.and_then(|run| self.ready_since(run)).map(|since| since + context.timing.stable)
     }
 
-    /// Returns true if the running container has been ready for long enough to be marked stable
-    /// now.
+    /// Returns true if the running container may be marked stable now.
     pub fn is_stable(&self, context: Context) -> bool {
+        self.has_run_long_enough(context) && !self.rollout.is_verification_held
+    }
+
+    /// Returns true if the running container has been ready for long enough to be marked stable.
+    pub fn has_run_long_enough(&self, context: Context) -> bool {
         self.stable_at(context).is_some_and(|at| at <= context.now.instant)
     }
 

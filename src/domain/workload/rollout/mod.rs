@@ -8,8 +8,8 @@ pub(super) mod rollback;
 pub(crate) mod verify;
 
 use crate::domain::record::Desired;
-use crate::domain::spec::Port;
 use crate::domain::spec::hash::is_comparable;
+use crate::domain::spec::{Network, Port};
 use crate::domain::status::RejectedResize;
 use crate::domain::workload::{Slot, Workload};
 
@@ -27,6 +27,9 @@ pub struct RolloutState {
     /// The workload generation whose update has passed its preflight check, such as for free host
     /// ports.
     pub(super) preflight_generation: Option<u64>,
+    /// True while the update must stay reversible, because it took a host port from a workload
+    /// whose own update can still fail.
+    pub(super) is_verification_held: bool,
     /// The last change of the container's resource limits that the engine rejected since the agent
     /// started.
     pub rejected_resize: Option<RejectedResize>,
@@ -82,7 +85,10 @@ impl Workload {
     /// Returns the host ports that an update needs and that the running container does not already
     /// use.
     pub fn ports_to_check(&self) -> Vec<Port> {
-        if !self.needs_update() {
+        // A container on the host network may be listening on any port itself.
+        let current = self.manifest_of(Slot::Current);
+        let is_on_host = current.is_some_and(|manifest| manifest.spec.network == Network::Host);
+        if !self.needs_update() || is_on_host {
             return Vec::new();
         }
         let details = self.details(Slot::Current).filter(|details| details.state.is_live());
@@ -96,6 +102,12 @@ impl Workload {
             port.host_port.is_some_and(|number| !in_use.contains(&(number, port.protocol.as_str())))
         };
         desired.filter(is_new).cloned().collect()
+    }
+
+    /// Sets whether the workload keeps its rollback target although its new container has run for
+    /// long enough.
+    pub fn hold_verification(&mut self, is_held: bool) {
+        self.rollout.is_verification_held = is_held;
     }
 
     /// Returns true if the preflight check for the update to the current generation has passed.

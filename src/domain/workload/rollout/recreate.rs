@@ -13,7 +13,7 @@ use crate::domain::record::{
 };
 use crate::domain::runtime::Observation;
 use crate::domain::spec::hash::{is_comparable, spec_hash};
-use crate::domain::spec::{Resources, WorkloadManifest};
+use crate::domain::spec::{Network, Resources, Spec, WorkloadManifest};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
@@ -235,9 +235,13 @@ impl WorkloadRecord {
 
     /// Prepares the workload's record for a change of manifest to `new`. The records of containers
     /// from the old manifest keep their image name, and the whole old manifest if `keep_manifest`
-    /// is true or the manifest has a tmpfs, so that the containers can be recreated.
+    /// is true or the manifest has a tmpfs, so that the containers can be recreated. A manifest
+    /// that uses host ports is kept too, because it tells which ports the containers have.
     pub fn preserve_revisions(&mut self, new: &WorkloadManifest, keep_manifest: bool) {
-        let keep_manifest = keep_manifest || !self.manifest.spec.security_context.tmpfs.is_empty();
+        let Spec { ports, network, security_context, .. } = &self.manifest.spec;
+        let leaves_host_network = *network == Network::Host && !new.spec.ports.is_empty();
+        let uses_ports = !ports.is_empty() || leaves_host_network;
+        let keep_manifest = keep_manifest || uses_ports || !security_context.tmpfs.is_empty();
         let old_image = &self.manifest.spec.image;
         let image = (new.spec.image != *old_image).then(|| old_image.clone());
         let (old, new) = (spec_hash(&self.manifest), spec_hash(new));

@@ -122,6 +122,16 @@ pub(super) fn waiting_for_old_workload(policy: RestartPolicy) -> World {
     world
 }
 
+pub(super) fn waiting_for_host_port(policy: RestartPolicy) -> World {
+    let publish = |spec: &mut Spec| spec.ports = vec![tcp_port(80)];
+    let mut world = World::new();
+    world.engine.ignores_sigterm.push("old");
+    world.apply(&[&workload("old", publish)]);
+    world.request_action("old", WorkloadAction::Stop);
+    world.apply(&[&base_manifest(policy, publish)]);
+    world
+}
+
 pub(super) fn blocked_by_foreign_container(policy: RestartPolicy) -> World {
     let mut world = running(policy);
     for container in world.engine.all_mut() {

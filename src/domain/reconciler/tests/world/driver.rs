@@ -62,6 +62,7 @@ impl World {
             prune: false,
             start: false,
             overcommit: false,
+            host_listeners: Vec::new(),
         })
     }
 

@@ -72,6 +72,8 @@ pub struct Host {
     pub taken_ports: Vec<u16>,
     /// Host paths that do not exist, so mounting them fails.
     pub missing_paths: Vec<&'static str>,
+    /// The ports that each container publishes while it runs.
+    pub container_ports: BTreeMap<ContainerId, Vec<Port>>,
 }
 
 /// Ways in which the fake engine misbehaves without returning an error.
@@ -303,6 +305,7 @@ impl Engine {
             ));
         }
         let id = self.model.create(new)?;
+        self.host.container_ports.insert(id.clone(), new.manifest.spec.ports.clone());
         if self.quirks.loses_created_containers {
             self.model.containers.remove(&id);
         }
@@ -333,8 +336,9 @@ impl Engine {
     }
 
     fn check_ports(&self, ports: &[Port]) -> Result<(), EngineError> {
-        let mut ports = ports.iter().filter_map(|port| port.host_port);
-        match ports.find(|port| self.host.taken_ports.contains(port)) {
+        let mut numbers = ports.iter().filter_map(|port| port.host_port);
+        let published = || ports.iter().find(|port| self.is_published(port, None))?.host_port;
+        match numbers.find(|port| self.host.taken_ports.contains(port)).or_else(published) {
             Some(port) => Err(EngineError::new(
                 EngineErrorKind::Transient,
                 "check port",
@@ -343,6 +347,19 @@ impl Engine {
             )),
             None => Ok(()),
         }
+    }
+
+    /// Returns true if a running container publishes `port`, other than those of the workload that
+    /// owns the container `except`.
+    fn is_published(&self, port: &Port, except: Option<&ContainerId>) -> bool {
+        let owner = except.and_then(|id| self.find(id.as_str())).map(|own| &own.labels().uid);
+        let others =
+            self.model.all().filter(|other| self.host.container_ports.contains_key(&other.id));
+        let others = others.filter(|other| Some(&other.labels().uid) != owner);
+        let running = others.filter(|other| other.state == ContainerState::Running);
+        port.overlaps_any(
+            running.filter_map(|other| self.host.container_ports.get(&other.id)).flatten(),
+        )
     }
 
     fn is_reserved(&self, name: &str) -> bool {
@@ -363,6 +380,11 @@ impl Engine {
         manifest.map_or(Ok(()), |manifest| self.check_paths(manifest))?;
         self.fail_if_injected(FaultPoint::Start)?;
         let (name, wall_ns) = (id.as_str(), self.wall_ns(now));
+        let mut ports = self.host.container_ports.get(id).into_iter().flatten();
+        if ports.any(|port| self.is_published(port, Some(id))) {
+            self.calls.push("port conflict".to_owned());
+            return Err(EngineError::new(EngineErrorKind::Transient, "start", name, "port in use"));
+        }
         if self.quirks.ignores_starts {
             self.model.check_start(name)?;
         }
