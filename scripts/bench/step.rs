@@ -362,6 +362,7 @@ fn record(n: usize) -> Result<WorkloadRecord> {
         manifest: None,
         image: None,
         image_id: None,
+        repo_digest: None,
         resources: AppliedResources::default(),
     };
     let uid = Uid::new(format!("00000000-0000-4000-8000-{n:012x}"));

@@ -350,6 +350,12 @@ impl Engine {
         dispatch!(self, client => client.image_id(image))
     }
 
+    /// Returns the references by digest under which the image with this ID was pulled. Returns none
+    /// if the image is not present on the device.
+    pub fn repo_digests(&self, id: &str) -> EngineResult<Vec<String>> {
+        dispatch!(self, client => client.repo_digests(id))
+    }
+
     /// Lists all images on the device, including those that bargee did not pull. Never returns a
     /// partial list.
     pub fn images(&self) -> EngineResult<Vec<StoredImage>> {

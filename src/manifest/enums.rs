@@ -3,7 +3,7 @@
 use super::strings::is_object_name;
 use crate::domain::runtime::container::NETWORK_PREFIX;
 use crate::domain::spec::{
-    CrashLoopPolicy, Network, PullPolicy, Rerun, RestartPolicy, engine_support,
+    CrashLoopPolicy, Network, PullPolicy, Rerun, RestartPolicy, UpdateStrategy, engine_support,
 };
 use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Decoder, Field};
@@ -30,6 +30,10 @@ pub const STUCK: &[(&str, CrashLoopPolicy)] =
 /// The allowed values of `spec.rerun`, which says whether a finished workload runs again at each
 /// boot.
 pub const RERUN: &[(&str, Rerun)] = &[("never", Rerun::Never), ("boot", Rerun::Boot)];
+
+/// The allowed values of `spec.update.strategy`.
+pub const UPDATE_STRATEGY: &[(&str, UpdateStrategy)] =
+    &[("pull-first", UpdateStrategy::PullFirst), ("remove-first", UpdateStrategy::RemoveFirst)];
 
 /// Parses `spec.pid` or `spec.ipc`. The result is true if the container shares the host's
 /// namespace.

@@ -44,6 +44,7 @@ pub const SPEC: Schema = Schema {
         "resources",
         "restart",
         "rerun",
+        "update",
         "stop",
         "healthCheck",
         "dependsOn",
@@ -75,6 +76,9 @@ pub const ULIMIT: Schema = Schema { path: "spec.ulimits.NAME", keys: &["soft", "
 /// The keys allowed under `spec.restart` in a workload manifest.
 pub const RESTART: Schema =
     Schema { path: "spec.restart", keys: &["policy", "delay", "maxDelay", "stuck"] };
+
+/// The keys allowed under `spec.update` in a workload manifest.
+pub const UPDATE: Schema = Schema { path: "spec.update", keys: &["strategy"] };
 
 /// The keys allowed under `spec.stop` in a workload manifest.
 pub const STOP: Schema = Schema { path: "spec.stop", keys: &["signal", "grace"] };
@@ -114,6 +118,7 @@ pub const ALL: &[&Schema] = &[
     &ULIMIT,
     &RESOURCES,
     &RESTART,
+    &UPDATE,
     &STOP,
     &HEALTH_CHECK,
     &DEPENDENCY,

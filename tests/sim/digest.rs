@@ -35,6 +35,8 @@ pub fn encode_op(op: &OperationKind) -> String {
         OperationKind::Inspect(target) => format!("inspect {}", target.as_str()),
         OperationKind::CheckPaths(manifest) => format!("check-paths {}", manifest.key.name),
         OperationKind::Preflight(manifest, _) => format!("check-update {}", manifest.key.name),
+        OperationKind::FindRepoDigest(.., swap) => format!("find-digest {}", swap.unneeded),
+        OperationKind::EvictImage(swap) => format!("evict {}", swap.unneeded),
         OperationKind::Create(new) => format!("create {} {}", new.name, new.manifest.spec.image),
         OperationKind::Start(id, ..) => format!("start {id}{limits}"),
         OperationKind::Resize(id, _) => format!("update {id}{limits}"),

@@ -249,6 +249,9 @@ impl World {
             OperationKind::CheckPaths(manifest) => {
                 self.check_paths(manifest).map(|()| OperationResult::HostPathsOk)
             }
+            OperationKind::FindRepoDigest(..) | OperationKind::EvictImage(_) => {
+                unreachable!("no simulated workload has the strategy remove-first")
+            }
             OperationKind::Preflight(manifest, _) => self.check_update(manifest),
             OperationKind::Create(new) => self.create(new),
             OperationKind::Start(id, manifest, limits) => {

@@ -80,11 +80,14 @@ pub fn call_kind_of(op: &OperationKind) -> CallKind {
         OperationKind::Inspect(_)
         | OperationKind::CheckPaths(_)
         | OperationKind::Preflight(..)
+        | OperationKind::FindRepoDigest(..)
         | OperationKind::ReadOutput(..) => CallKind::Inspect,
         OperationKind::Create(_) => CallKind::Create,
         OperationKind::Start(..) => CallKind::Start,
         OperationKind::Signal(..) | OperationKind::Resize(..) => CallKind::Signal,
-        OperationKind::Remove(_) | OperationKind::RemoveVolumes(..) => CallKind::Remove,
+        OperationKind::Remove(_)
+        | OperationKind::RemoveVolumes(..)
+        | OperationKind::EvictImage(_) => CallKind::Remove,
         OperationKind::RemoveNetwork(_) => CallKind::Network,
     }
 }

@@ -100,7 +100,7 @@ impl Inventory for AgentBackend {
 }
 
 /// Returns all containers and workloads that use an image or a volume.
-fn list_resource_users(context: &AgentContext) -> EngineResult<Vec<ResourceUser>> {
+pub fn list_resource_users(context: &AgentContext) -> EngineResult<Vec<ResourceUser>> {
     // List containers before workloads. A container created in between then belongs to one of the
     // listed workloads, so its image and volumes are not missed.
     let engine = context.engine.get()?;
@@ -146,7 +146,8 @@ fn remove_unused(context: &AgentContext, image: &StoredImage) -> EngineResult<bo
     Ok(is_unused)
 }
 
-fn remove(context: &AgentContext, image: &StoredImage) -> EngineResult<()> {
+/// Removes an image, and tells the reconciler that it is gone.
+pub fn remove(context: &AgentContext, image: &StoredImage) -> EngineResult<()> {
     context.engine.get()?.remove_image(image)?;
     log::info!("removed image {} ({})", image.tags.join(", "), image.id);
     // Telling the reconciler that an image was removed fails only during shutdown. The removed

@@ -1,6 +1,6 @@
 //! Connects the HTTP API to the running agent: listeners, tokens and the backend.
 
 pub(crate) mod backend;
-mod inventory;
+pub(crate) mod inventory;
 pub(crate) mod listeners;
 pub(crate) mod tokens;

@@ -2,6 +2,7 @@
 //! store commits.
 
 pub(crate) mod failure_output;
+mod image_swap;
 pub(crate) mod operation;
 pub(crate) mod preflight;
 pub(crate) mod prober;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 
-use super::{failure_output, preflight, volume_cleanup};
+use super::{failure_output, image_swap, preflight, volume_cleanup};
 use crate::agent::AgentContext;
 use crate::agent::credentials::secret_files;
 use crate::domain::ids::{ListId, StoreId};
@@ -31,8 +31,7 @@ pub fn run(context: &AgentContext, job: Job) -> Event {
     let event = match job {
         Job::Operation(Operation { id, kind, .. }) => {
             log_context::set("", format!("operation {}", id.0));
-            let result =
-                catch_panic("run an engine operation", || execute(context.engine.get()?, &kind));
+            let result = catch_panic("run an engine operation", || execute(context, &kind));
             Event::OperationDone(id, result.map(|outcome| redact_secrets(context, outcome)))
         }
         Job::List(id) => {
@@ -118,7 +117,8 @@ fn check_preconditions(
     secret_files::values(spec)
 }
 
-fn execute(engine: &Engine, op: &OperationKind) -> EngineResult<OperationResult> {
+fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<OperationResult> {
+    let engine = context.engine.get()?;
     match op {
         OperationKind::Inspect(container) => Ok(match engine.inspect(container.as_str())? {
             Some(details) => OperationResult::Found(Box::new(details)),
@@ -136,6 +136,14 @@ fn execute(engine: &Engine, op: &OperationKind) -> EngineResult<OperationResult>
             }
             let text = "the image is not present on this device";
             Err(EngineError::new(EngineErrorKind::ImageNotFound, "find image", image, text))
+        }
+        OperationKind::FindRepoDigest(manifest, ports, swap) => {
+            check_preconditions(engine, &manifest.spec, ports)?;
+            let removable = image_swap::find_removable(context, swap)?;
+            Ok(OperationResult::RepoDigest(removable.map(|(_, digest)| digest)))
+        }
+        OperationKind::EvictImage(swap) => {
+            image_swap::evict(context, swap).map(|()| OperationResult::Removed)
         }
         OperationKind::Create(new) => {
             let mut new = new.clone();

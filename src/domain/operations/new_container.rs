@@ -1,5 +1,7 @@
 //! Builds the description of a container to create: its network, labels and environment.
 
+use std::sync::Arc;
+
 use crate::domain::ids::{EngineKind, ImageId};
 use crate::domain::ports;
 use crate::domain::protocol::{AppNetwork, NewContainer};
@@ -19,8 +21,8 @@ pub(crate) fn new_container(
     container: ContainerRecord,
     engine: Option<EngineKind>,
 ) -> NewContainer {
-    let (env, manifest) = (&cx.env, workload.manifest_for_create());
-    let (key, source) = (&manifest.key, workload.record().source.as_str());
+    let (env, mut manifest) = (&cx.env, workload.manifest_for_create());
+    let (key, source) = (workload.key(), workload.record().source.as_str());
     let owner_labels = [
         (label::STORE, env.store.as_str()),
         (label::NODE, &env.node),
@@ -58,6 +60,9 @@ pub(crate) fn new_container(
         Network::Named(name) => Some(AppNetwork { name: name.clone(), labels: None, aliases }),
         Network::Host | Network::None => None,
     };
+    if let Some(digest) = &container.repo_digest {
+        Arc::make_mut(&mut manifest).spec.image.clone_from(digest);
+    }
     NewContainer {
         name: container.name,
         image_id: container.image_id.map(ImageId::new),

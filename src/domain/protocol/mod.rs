@@ -13,7 +13,8 @@ pub use effect::{DrainOutcome, Effect, Level};
 pub use event::{ContainerAction, ContainerEvent, Event, MigrationProgress};
 pub(crate) use operation::StartLimits;
 pub use operation::{
-    AppNetwork, ContainerRef, NewContainer, Operation, OperationKind, OperationResult, Signal,
+    AppNetwork, ContainerRef, ImageSwap, NewContainer, Operation, OperationKind, OperationResult,
+    Signal,
 };
 pub use request::{Apply, HostListener, Request, WorkloadAction};
 pub(crate) use response::Outcome;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::domain::ids::{CommitId, ContainerId, ContainerName, ImageId, OperationId};
+use crate::domain::ids::{CommitId, ContainerId, ContainerName, ImageId, OperationId, WorkloadKey};
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::image_volume::{VolumeCleanup, VolumeOwner};
 use crate::domain::runtime::{ContainerDetails, EngineError};
@@ -30,6 +30,11 @@ pub enum OperationKind {
     /// Check the preconditions of an update while the old container is still running: the host
     /// paths exist, these ports are free, and the image is on the device.
     Preflight(Arc<WorkloadManifest>, Vec<Port>),
+    /// Check the host paths and these ports for an update, then look up the repo digest of the
+    /// image that [`Self::EvictImage`] would remove.
+    FindRepoDigest(Arc<WorkloadManifest>, Vec<Port>, Box<ImageSwap>),
+    /// Remove an image to make room for another one. Succeeds if the image is missing or must stay.
+    EvictImage(Box<ImageSwap>),
     /// Check the host paths and ports, create the network if it is missing, then create the
     /// container.
     Create(Box<NewContainer>),
@@ -61,6 +66,22 @@ impl OperationKind {
             _ => None,
         }
     }
+}
+
+/// An image that a workload no longer needs, and the image that it needs instead.
+///
+/// The unneeded image stays if the needed one is already on the device. It also stays if it has no
+/// repo digest, has several tags, or is used by another workload or container.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ImageSwap {
+    /// The workload whose own use of the unneeded image does not count.
+    pub workload: WorkloadKey,
+    /// The ID or reference of the image to remove.
+    pub unneeded: String,
+    /// A reference to the repository from which the unneeded image would be pulled again.
+    pub repository: String,
+    /// The reference of the image to make room for.
+    pub needed: String,
 }
 
 /// Identifies a container on the engine.
@@ -168,6 +189,8 @@ pub enum OperationResult {
     /// All preconditions of a workload update are met: the host paths exist, the ports are free and
     /// the image is present.
     PreflightOk,
+    /// The old image's reference by digest, or `None` if the image must stay.
+    RepoDigest(Option<String>),
     /// The container was created with this ID.
     Created(ContainerId),
     /// The container was started. Carries the result of an inspect right after the start.
@@ -181,7 +204,7 @@ pub enum OperationResult {
     Resized,
     /// The last lines of the container's output.
     Output(String),
-    /// The container no longer exists.
+    /// The container no longer exists, or the eviction of an image is done.
     Removed,
     /// The selected image volumes no longer exist.
     VolumesRemoved,

@@ -23,6 +23,11 @@ pub enum Decision {
     Pull,
     /// Check the preconditions of an update before the old container is stopped.
     Preflight,
+    /// Check the preconditions of an update with the strategy `remove-first`, and look up the
+    /// digest of the old image.
+    FindRepoDigest,
+    /// Remove the image that takes the space of the next container's image.
+    EvictImage,
     /// Create a container, reserving a name for it first unless one is already reserved.
     Create,
     /// Start the specified container of the workload, such as its current container or the

@@ -9,7 +9,7 @@ use crate::domain::reconcile::decision::{Decision, begins_new_run, plan_inspect}
 use crate::domain::reconcile::stop::{
     is_removal_urgent, plan_previous, plan_retired, plan_stop, plan_stop_any, plan_stopped,
 };
-use crate::domain::reconcile::update::plan_update;
+use crate::domain::reconcile::update::{plan_image_eviction, plan_update};
 use crate::domain::record::Desired;
 use crate::domain::runtime::{ContainerState, Observation};
 use crate::domain::timing::Context;
@@ -251,7 +251,8 @@ fn plan_first_container(workload: &Workload, inputs: &PlanContext) -> Decision {
     if workload.is_pulling() || is_final || workload.backoff_deadline(inputs.context).is_some() {
         return Decision::Nothing;
     }
-    if workload.must_pull_before_create() { Decision::Pull } else { Decision::Create }
+    let next = if workload.must_pull_before_create() { Decision::Pull } else { Decision::Create };
+    plan_image_eviction(workload).unwrap_or(next)
 }
 
 fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
@@ -275,6 +276,7 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
         }
         let waits_for_image = workload.is_pulling() && !workload.needs_update();
         let decision = if waits_for_image { Decision::Nothing } else { Decision::Create };
+        let decision = plan_image_eviction(workload).unwrap_or(decision);
         return if_restart_allowed(workload, inputs, decision);
     }
     let state = match workload.observation(Slot::Current) {

@@ -4,12 +4,15 @@ use crate::domain::reconcile::decision::Decision;
 use crate::domain::reconcile::stop::plan_stop;
 use crate::domain::runtime::ContainerState;
 use crate::domain::timing::Context;
-use crate::domain::workload::{Slot, Workload};
+use crate::domain::workload::{RemoveFirstStage, Slot, Workload};
 
 /// Decides the next step of an update: pull the image, create the new container, stop the old one,
 /// start the new one. The old container is removed once the new one is stable.
 pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
     let now = context.now.instant;
+    if let Some(decision) = plan_remove_first(workload, context) {
+        return decision;
+    }
     if workload.updates_without_old_container(context) {
         return plan_recreate(workload, context);
     }
@@ -71,4 +74,28 @@ fn plan_recreate(workload: &Workload, context: Context) -> Decision {
         return Decision::Preflight;
     }
     plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RetireForUpdate)
+}
+
+/// Decides the next step of an update with the strategy `remove-first`, up to the removal of the
+/// old container. Returns `None` if the update pulls first.
+fn plan_remove_first(workload: &Workload, context: Context) -> Option<Decision> {
+    let stage = workload.remove_first_stage().filter(|_| workload.has_rollback_candidate(context));
+    match stage? {
+        RemoveFirstStage::Unchecked => Some(Decision::FindRepoDigest),
+        RemoveFirstStage::Confirming(_) => Some(Decision::Pull),
+        RemoveFirstStage::Confirmed => {
+            let stop = plan_stop(workload, Slot::Current, context.now.instant);
+            Some(stop.unwrap_or(Decision::RetireForUpdate))
+        }
+        RemoveFirstStage::Declined => None,
+    }
+}
+
+/// Decides how to make room for the next container's image under the strategy `remove-first`.
+/// Returns `None` if no image has to be removed.
+pub(super) fn plan_image_eviction(workload: &Workload) -> Option<Decision> {
+    workload.pending_image_swap()?;
+    // An image cannot be removed before its container.
+    let awaits_removal = workload.cleanup().failed_removals < workload.record().retired.len();
+    Some(if awaits_removal { Decision::Nothing } else { Decision::EvictImage })
 }

@@ -93,10 +93,11 @@ impl Reconciler {
                 self.journal.start_replay_timer(context.now.instant, name);
                 Call::unrecorded(InFlightKind::Inspect(slot), op)
             }
-            Decision::Preflight => {
-                let workload = cx.workloads.get(uid)?;
-                let op = OperationKind::Preflight(manifest, ports::ports_to_check(cx, workload));
-                Call::unrecorded(InFlightKind::Preflight(workload.record().generation), op)
+            Decision::Preflight | Decision::FindRepoDigest => self.prepare_check(uid, decision)?,
+            // Persist the old image's digest first, because a rollback needs it.
+            Decision::EvictImage => {
+                let op = OperationKind::EvictImage(Box::new(workload.pending_image_swap()?));
+                Call::new(InFlightKind::EvictImage, op, WriteAhead::record_if(workload.is_dirty()))
             }
             Decision::Start(slot) => {
                 let op = workload.prepare_start(slot, context)?;
@@ -159,6 +160,19 @@ impl Reconciler {
             }
             _ => return None,
         })
+    }
+
+    /// Prepares the engine call that checks the preconditions of an update.
+    fn prepare_check(&self, uid: &Uid, decision: &Decision) -> Option<Call> {
+        let workload = self.cx.workloads.get(uid)?;
+        let manifest = workload.record().manifest.clone();
+        let ports = ports::ports_to_check(&self.cx, workload);
+        let op = if *decision == Decision::FindRepoDigest {
+            OperationKind::FindRepoDigest(manifest, ports, Box::new(workload.planned_image_swap()?))
+        } else {
+            OperationKind::Preflight(manifest, ports)
+        };
+        Some(Call::unrecorded(InFlightKind::Preflight(workload.record().generation), op))
     }
 
     fn prepare_create(&mut self, uid: &Uid) -> Option<Call> {

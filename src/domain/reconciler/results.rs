@@ -82,6 +82,10 @@ impl Reconciler {
             (InFlightKind::Preflight(generation), OperationResult::PreflightOk) => {
                 workload.on_preflight_passed(generation)
             }
+            (InFlightKind::Preflight(generation), OperationResult::RepoDigest(digest)) => {
+                workload.on_repo_digest_found(generation, digest)
+            }
+            (InFlightKind::EvictImage, OperationResult::Removed) => workload.on_image_evicted(),
             (InFlightKind::Create, OperationResult::Created(id)) => {
                 workload.on_created(id.clone());
                 cx.workloads.index_container(&id, uid);
@@ -173,6 +177,11 @@ impl Reconciler {
             InFlightKind::Remove => {
                 workload.on_removal_failed(error.to_string(), context.now.instant)
             }
+            InFlightKind::EvictImage if !error.kind.is_result_unknown() => {
+                workload.on_image_evicted();
+                self.cx.out.warn(format!("failed to make room for an image: {error}"));
+            }
+            InFlightKind::EvictImage => workload.on_unknown_result(context),
             InFlightKind::RemoveVolumes(_) | InFlightKind::RemoveNetwork
                 if error.kind.is_result_unknown() =>
             {

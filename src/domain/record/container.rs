@@ -39,6 +39,9 @@ pub struct ContainerRecord {
     /// ID of the image to recreate the container from, even if its tag has moved since. With
     /// `None`, the image reference is used.
     pub image_id: Option<String>,
+    /// The reference by digest from which the container is recreated. Set before an update with the
+    /// strategy `remove-first` removes the container's image.
+    pub repo_digest: Option<String>,
     /// The resource limits that have been applied to the container.
     pub resources: AppliedResources,
 }
@@ -57,6 +60,7 @@ impl ContainerRecord {
             manifest: None,
             image: None,
             image_id: None,
+            repo_digest: None,
             resources: AppliedResources::default(),
         }
     }

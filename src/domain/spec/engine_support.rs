@@ -224,6 +224,8 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.restart.maxDelay"),
     emulated("spec.restart.stuck"),
     emulated("spec.rerun"),
+    emulated("spec.update"),
+    emulated("spec.update.strategy"),
     emulated("spec.stop"),
     emulated("spec.stop.signal"),
     emulated("spec.stop.grace"),

@@ -17,6 +17,6 @@ pub use registry::{Login, Password, Registries, Registry, Secret};
 pub use security::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
 pub use workload::{
     CrashLoopPolicy, EnvFile, Image, LogSpec, Mount, MountSource, Network, Port, Protocol,
-    PullPolicy, Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, ValidationError,
-    WorkloadManifest,
+    PullPolicy, Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, UpdateStrategy,
+    ValidationError, WorkloadManifest,
 };

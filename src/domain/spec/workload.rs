@@ -75,6 +75,8 @@ pub struct Spec {
     pub restart: RestartSpec,
     /// Whether a job that succeeded runs again after a reboot.
     pub rerun: Rerun,
+    /// How an update to another image replaces the container.
+    pub update_strategy: UpdateStrategy,
     /// The signal that stops the container, and the grace period before SIGKILL.
     pub stop: StopSpec,
     /// The container's health check. With `None`, the image's own check applies, and its result is
@@ -272,6 +274,16 @@ pub enum Rerun {
     Boot,
 }
 
+/// How an update to another image replaces a workload's container.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum UpdateStrategy {
+    /// Pull the new image while the old container keeps running.
+    #[default]
+    PullFirst,
+    /// Remove the old container and its image before pulling the new image.
+    RemoveFirst,
+}
+
 /// How a workload's container is stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StopSpec {
@@ -355,6 +367,7 @@ impl Spec {
             network: Network::Bridge,
             restart: RestartSpec::default(),
             rerun: Rerun::default(),
+            update_strategy: UpdateStrategy::default(),
             stop: StopSpec::default(),
             health_check: None,
             resources: Resources::default(),

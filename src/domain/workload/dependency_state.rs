@@ -168,7 +168,7 @@ impl Workload {
             true => self.preflight_passed(),
             false => self.details(Slot::Next).is_some(),
         };
-        should_run && needs_next && !is_ready
+        should_run && needs_next && !is_ready && !self.removes_first()
     }
 
     /// Returns true if the workload's container is being replaced, and no failure, image pull or

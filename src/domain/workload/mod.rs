@@ -43,6 +43,7 @@ pub use compare::Comparison;
 pub use events::EventOutcome;
 pub use operation::{Dispatch, InFlight, InFlightKind};
 pub use pull::PullPhase;
+pub use rollout::remove_first::RemoveFirstStage;
 pub use rollout::rollback::UpdateFailure;
 pub use schedule::{Deferral, DrainRank};
 pub use start::{BlockedOn, FollowUp};
@@ -235,7 +236,7 @@ impl Workload {
         self.update_observed_generation();
         self.blocked_on = None;
         self.operation.reset_retries();
-        self.rollout.preflight_generation = None;
+        self.rollout.reset_checks();
         self.restart.recent_exits.clear();
     }
 }

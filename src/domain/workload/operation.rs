@@ -87,6 +87,8 @@ pub enum InFlightKind {
     Remove,
     /// Deletes image volumes of the workload, because it is being removed.
     RemoveVolumes(VolumeCleanup),
+    /// Removes the image that takes the space of the next container's image.
+    EvictImage,
     /// Removes the application's network, because its last workload is being removed.
     RemoveNetwork,
     /// Deletes the workload's record in the store commit with this ID. Unlike the other operations,

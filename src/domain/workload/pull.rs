@@ -25,7 +25,7 @@ pub struct PullState {
     /// Number of image pulls that stalled since the last successful one.
     pub stalls: u32,
     /// The image that was last pulled for a revision older than the desired one.
-    pulled_old_image: Option<Image>,
+    pub(super) pulled_old_image: Option<Image>,
 }
 
 #[derive(Debug)]
@@ -69,9 +69,11 @@ impl Workload {
     /// Returns the image to pull: that of the pending update if there is one, and otherwise that of
     /// the next container.
     pub fn image_to_pull(&self) -> Image {
-        let update = self.needs_update();
-        let manifest = if update { &self.record.manifest } else { self.next_manifest() };
-        manifest.spec.image_ref()
+        if self.needs_update() {
+            let desired = || self.record.manifest.spec.image_ref();
+            return self.image_to_confirm().cloned().unwrap_or_else(desired);
+        }
+        self.pinned_image().unwrap_or_else(|| self.next_manifest().spec.image_ref())
     }
 
     /// Returns true if the image must be pulled before a container is created: once per `bargee
@@ -115,6 +117,10 @@ impl Workload {
     ) {
         if !self.is_pulling() {
             return;
+        }
+        if self.image_to_confirm() == Some(image) {
+            self.on_confirmation_done(image, result.is_ok());
+            return self.leave_pull();
         }
         let pull = &mut self.pull;
         pull.failed = result.is_err();
@@ -162,12 +168,15 @@ impl Workload {
     /// pulling the image cannot help.
     pub(super) fn on_image_not_found(&mut self, context: Context) -> Option<FollowUp> {
         let spec = &self.next_manifest().spec;
-        let is_pulled = if *self.next_hash() == self.desired_hash {
+        let pinned = self.pinned_image();
+        let is_pulled = if pinned.is_some() {
+            self.pull.pulled_old_image == pinned
+        } else if *self.next_hash() == self.desired_hash {
             self.pull.pulled_generation == self.record.generation
         } else {
             self.pull.pulled_old_image == Some(spec.image_ref())
         };
-        let text = if spec.pull == PullPolicy::Never {
+        let text = if spec.pull == PullPolicy::Never && pinned.is_none() {
             "the image is not present and the pull policy is never; load the image first"
         } else if is_pulled {
             "the image was pulled, but the engine cannot find it"

@@ -24,6 +24,12 @@ impl Containerd {
         Ok(stored)
     }
 
+    /// Returns the references by digest of the image with this ID.
+    pub(crate) fn repo_digests(&self, id: &str) -> EngineResult<Vec<String>> {
+        let image = list(&self.client)?.into_iter().find(|image| image.id == id);
+        Ok(image.map(|image| image.repo_digests).unwrap_or_default())
+    }
+
     /// Removes an image and all its tags from containerd. Succeeds if the image does not exist.
     pub(crate) fn remove_image(&self, image: &StoredImage) -> EngineResult<()> {
         let rpc = Rpc::write("remove image", &image.id, "/runtime.v1.ImageService/RemoveImage");

@@ -57,6 +57,14 @@ impl Docker {
         Ok(images.unwrap_or_default().into_iter().map(to_stored_image).collect())
     }
 
+    /// Returns the references by digest of the image with this ID.
+    pub(crate) fn repo_digests(&self, id: &str) -> EngineResult<Vec<String>> {
+        let request = ApiRequest::get("list images", "", "/images/json");
+        let images: Option<Vec<Image>> = self.transport.get_json(&request)?;
+        let image = images.into_iter().flatten().find(|image| image.id == id);
+        Ok(image.and_then(|image| image.repo_digests).unwrap_or_default())
+    }
+
     /// Removes an image and all its tags. Succeeds if the image does not exist, and fails with
     /// `Conflict` if it is in use.
     pub(crate) fn remove_image(&self, image: &StoredImage) -> EngineResult<()> {

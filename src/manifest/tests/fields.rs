@@ -155,7 +155,7 @@ fn unknown_key_error_lists_allowed_keys() {
              platform, entrypoint, command, workingDir, user, groupAdd, env, ports, volumes, \
              tmpfs, devices, network, hostname, extraHosts, dns, privileged, readOnly, capAdd, \
              capDrop, securityOpt, sysctls, ulimits, pid, ipc, shmSize, init, resources, \
-             restart, rerun, stop, healthCheck, dependsOn, schedule, log",
+             restart, rerun, update, stop, healthCheck, dependsOn, schedule, log",
         ),
     ]);
 }
@@ -406,6 +406,18 @@ fn stored_manifest_loads_even_if_a_new_one_would_be_rejected() {
         let errors = parse(&[("f.yaml".to_owned(), text)], None).unwrap_err();
         assert_eq!(errors[0].field, field);
     }
+}
+
+#[test]
+fn update_strategy_is_stored_and_needs_a_pull_policy_that_pulls() {
+    let update = "  update: {strategy: remove-first}\n";
+    let manifest = accepted(&workload(update));
+    assert_ne!(manifest.spec, accepted(&workload("")).spec);
+    assert_eq!(parse_stored(&manifest.json), Ok(manifest));
+    assert_each_rejected(&[(
+        &format!("{update}  pull: never\n"),
+        "7: spec.update: the strategy remove-first has to pull images, but pull is never",
+    )]);
 }
 
 #[test]

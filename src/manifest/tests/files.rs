@@ -114,7 +114,7 @@ fn malformed_files_are_rejected() {
             "f.yaml:7: spec.\"<<\": is unknown; allowed keys: image, pull, platform, entrypoint, \
              command, workingDir, user, groupAdd, env, ports, volumes, tmpfs, devices, network, \
              hostname, extraHosts, dns, privileged, readOnly, capAdd, capDrop, securityOpt, \
-             sysctls, ulimits, pid, ipc, shmSize, init, resources, restart, rerun, stop, \
+             sysctls, ulimits, pid, ipc, shmSize, init, resources, restart, rerun, update, stop, \
              healthCheck, dependsOn, schedule, log",
         ],
     );

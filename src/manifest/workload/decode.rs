@@ -7,7 +7,7 @@ use super::{depends, env, health, kernel, ports, render, security, volumes};
 use crate::domain::ids::{DnsLabel, WorkloadKey};
 use crate::domain::spec::{
     LogSpec, Network, PullPolicy, Registry, Rerun, Resources, RestartPolicy, RestartSpec, Spec,
-    StopSpec, WorkloadManifest, engine_support, image_ref,
+    StopSpec, UpdateStrategy, WorkloadManifest, engine_support, image_ref,
 };
 use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};
@@ -132,10 +132,11 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<Spec> {
         members.get("restart").map_or(Some(RestartSpec::default()), |field| restart(&field));
     let policy = restart.map(|restart| restart.policy);
     let network = members.or("network", Network::Bridge, enums::network);
+    let pull = members.or("pull", PullPolicy::Missing, choice(enums::PULL));
     let spec = Spec {
         env,
         env_files,
-        pull: members.or("pull", PullPolicy::Missing, choice(enums::PULL)),
+        pull,
         platform: members.optional("platform", strings::platform),
         entrypoint: members.optional("entrypoint", strings::entrypoint),
         command: members.optional("command", strings::arguments),
@@ -145,6 +146,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<Spec> {
         resources: members.or_default("resources", resources),
         log: members.or_default("log", log),
         rerun: members.or_default("rerun", |field| rerun(field, policy)),
+        update_strategy: members.or_default("update", |field| update(field, pull)),
         stop: members.or_default("stop", stop),
         health_check: members.optional("healthCheck", |field| health::health_check(field, policy)),
         schedule: members.or("schedule", DEFAULT_SCHEDULE, number(0..=SCHEDULE_MAX)),
@@ -189,6 +191,15 @@ fn rerun(field: &Field, policy: Option<RestartPolicy>) -> Option<Rerun> {
         return field.reject(message);
     }
     Some(rerun)
+}
+
+fn update(field: &Field, pull: PullPolicy) -> Option<UpdateStrategy> {
+    let members = field.members(&schema::UPDATE)?;
+    let strategy = members.or_default("strategy", choice(enums::UPDATE_STRATEGY));
+    if strategy == UpdateStrategy::RemoveFirst && pull == PullPolicy::Never {
+        return field.reject("the strategy remove-first has to pull images, but pull is never");
+    }
+    members.if_valid(strategy)
 }
 
 fn stop(field: &Field) -> Option<StopSpec> {

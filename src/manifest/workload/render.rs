@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{depends, devices, health, kernel, ports, volumes};
 use crate::domain::ids::WorkloadKey;
-use crate::domain::spec::{HealthCheck, Resources, SecurityContext, Spec};
+use crate::domain::spec::{HealthCheck, Resources, SecurityContext, Spec, UpdateStrategy};
 use crate::manifest::enums;
 use crate::util::size::format_size;
 
@@ -67,6 +67,10 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("maxDelay", restart.max_delay.to_string())
         .with("stuck", enums::name_of(enums::STUCK, &restart.crash_loop_policy));
     let stop = Object::default().with("signal", &stop.signal).with("grace", stop.grace.to_string());
+    // The default strategy is left out, so that an older agent can still read the stored manifest.
+    let strategy = Some(&spec.update_strategy).filter(|one| **one != UpdateStrategy::default());
+    let update = Object::default()
+        .with("strategy", strategy.map(|one| enums::name_of(enums::UPDATE_STRATEGY, one)));
     let log = Object::default()
         .with("driver", &log.driver)
         .with("maxSize", format_size(log.max_size_bytes))
@@ -87,6 +91,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("resources", resources_json(&spec.resources))
         .with("restart", restart)
         .with("rerun", enums::name_of(enums::RERUN, &spec.rerun))
+        .with("update", update)
         .with("stop", stop)
         .with("healthCheck", spec.health_check.as_ref().map(health_check_json))
         .with("dependsOn", depends::render(spec, &key.application))

@@ -176,6 +176,8 @@ struct ContainerRow<'a> {
     image: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     image_id: Option<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    repo_digest: Option<String>,
     #[serde(rename = "given", default, skip_serializing_if = "is_default")]
     resources: AppliedResourcesRow,
 }
@@ -407,6 +409,7 @@ impl<'a> ContainerRow<'a> {
             secret_digests: container.manifest.as_deref().map(secret_digests).unwrap_or_default(),
             image: container.image.clone(),
             image_id: container.image_id.clone(),
+            repo_digest: container.repo_digest.clone(),
             resources: AppliedResourcesRow::from_domain(&container.resources),
         })
     }
@@ -428,6 +431,7 @@ impl<'a> ContainerRow<'a> {
             }),
             image: self.image,
             image_id: self.image_id,
+            repo_digest: self.repo_digest,
             resources: self.resources.into_domain(),
         }
     }

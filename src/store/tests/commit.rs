@@ -52,6 +52,7 @@ fn random_record() -> impl Strategy<Value = WorkloadRecord> {
         let record = full_record(large[0] % 1_000);
         let mut instance = container_record(large[1]);
         instance.stable = parts[10];
+        instance.repo_digest = texts.2.clone();
         let retries = [Retry::Never, Retry::Now, Retry::At(boot_scoped_instant())];
         let retry = retries[large[0] as usize % 3].clone();
         let output = match parts[9] {

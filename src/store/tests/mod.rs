@@ -308,6 +308,7 @@ fn container_record(number: u64) -> ContainerRecord {
         manifest: None,
         image: Some("app:1".into()),
         image_id: Some("sha256:4567".into()),
+        repo_digest: None,
         resources: AppliedResources::default(),
     }
 }

@@ -205,3 +205,27 @@ fn pulled_image_is_synced_before_old_container_is_stopped() {
     assert!(registry.requests() > request_count);
     assert_eq!(strace.count("syncfs,sync"), 1, "{}", strace.log());
 }
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn remove_first_keeps_one_image_and_rolls_back_by_digest() {
+    let mut agent = Agent::on(shared());
+    let (old, new) = (Registry::start(), Registry::start());
+    agent.deploy_with(&["--wait"], &[web(&old, "missing")]).expect(0, &["deploy"]);
+    let old_id = agent.workload("web").image_id;
+    let has_image = |agent: &Agent, of: &Registry| agent.ok(&["image", "ls"]).contains(&of.host());
+
+    new.stall();
+    let update = web(&new, "missing").with("update.strategy", "remove-first");
+    agent.deploy(&[update.clone().with("command", serde_json::json!(["/no/such/command"]))]);
+    until("the pull of the new image to begin", || (new.requests() > 0).then_some(()));
+    assert!(!has_image(&agent, &old) && agent.containers().is_empty());
+    agent.kill9_and_start();
+    new.resume();
+    let restored = agent.until("web", "rolled back", |web| web.reason == wire::Reason::RolledBack);
+    assert_eq!(restored.image_id, old_id);
+    assert!(!has_image(&agent, &new));
+
+    agent.deploy_with(&["--wait"], &[update]).expect(0, &["deploy"]);
+    assert!(!has_image(&agent, &old) && has_image(&agent, &new));
+}

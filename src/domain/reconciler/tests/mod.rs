@@ -55,6 +55,7 @@ mod quiesce;
 mod random_walk;
 mod rebuild;
 mod registries;
+mod remove_first;
 mod requests;
 mod resize;
 mod restart;

@@ -4,6 +4,7 @@
 pub mod failure_output;
 pub(crate) mod rebuild;
 pub mod recreate;
+pub(super) mod remove_first;
 pub(super) mod rollback;
 pub(crate) mod verify;
 
@@ -11,7 +12,7 @@ use crate::domain::record::Desired;
 use crate::domain::spec::hash::is_comparable;
 use crate::domain::spec::{Network, Port};
 use crate::domain::status::RejectedResize;
-use crate::domain::workload::{Slot, Workload};
+use crate::domain::workload::{RemoveFirstStage, Slot, Workload};
 
 /// In-memory state of the current update or rebuild.
 #[derive(Debug, Default)]
@@ -27,12 +28,25 @@ pub struct RolloutState {
     /// The workload generation whose update has passed its preflight check, such as for free host
     /// ports.
     pub(super) preflight_generation: Option<u64>,
+    /// How far the checks of an update with the strategy `remove-first` have come.
+    remove_first: RemoveFirstStage,
+    /// True once the agent has tried to remove the image that takes the space of the next one.
+    is_image_evicted: bool,
     /// True while the update must stay reversible, because it took a host port from a workload
     /// whose own update can still fail.
     pub(super) is_verification_held: bool,
     /// The last change of the container's resource limits that the engine rejected since the agent
     /// started.
     pub rejected_resize: Option<RejectedResize>,
+}
+
+impl RolloutState {
+    /// Forgets the checks that were made for an attempt to update the workload.
+    pub(super) fn reset_checks(&mut self) {
+        self.preflight_generation = None;
+        self.remove_first = RemoveFirstStage::Unchecked;
+        self.is_image_evicted = false;
+    }
 }
 
 #[derive(Debug)]

@@ -37,7 +37,7 @@ impl Workload {
 
     /// Returns the saved spec of the workload's removed container, if the next container to be
     /// created recreates it.
-    fn next_revision(&self) -> Option<&ContainerRecord> {
+    pub(super) fn next_revision(&self) -> Option<&ContainerRecord> {
         self.revision_to_recreate().filter(|_| self.recreates_same_revision())
     }
 
@@ -72,6 +72,7 @@ impl Workload {
             stable: revision.stable,
             manifest: revision.manifest.clone(),
             image: revision.image.clone(),
+            repo_digest: revision.repo_digest.clone(),
             image_id: revision.known_image_id().map(str::to_owned),
             ..fresh
         }
@@ -145,8 +146,8 @@ impl Workload {
     /// Returns true if an update does not keep the current container, but the container's manifest
     /// is known, so it can be recreated after removal.
     pub(super) fn can_be_recreated(&self, context: Context) -> bool {
-        let current =
-            self.record.current.as_ref().filter(|_| self.updates_without_old_container(context));
+        let is_removed = self.updates_without_old_container(context) || self.removes_first();
+        let current = self.record.current.as_ref().filter(|_| is_removed);
         current.is_some_and(|current| self.revision_of(current).is_some())
     }
 
@@ -184,7 +185,7 @@ impl Workload {
         self.record.requests.restart.complete();
         // The old revision's backoff does not apply to the new revision.
         self.record.backoff = Backoff::default();
-        self.rollout.preflight_generation = None;
+        self.rollout.reset_checks();
         self.persist.dirty = true;
     }
 
@@ -196,6 +197,7 @@ impl Workload {
             current.stable |= revision.stable;
             current.manifest = revision.manifest;
             current.image = revision.image;
+            current.repo_digest = revision.repo_digest;
         }
     }
 }
@@ -244,6 +246,8 @@ impl WorkloadRecord {
         let keep_manifest = keep_manifest || uses_ports || !security_context.tmpfs.is_empty();
         let old_image = &self.manifest.spec.image;
         let image = (new.spec.image != *old_image).then(|| old_image.clone());
+        // A later manifest may retry the update with the strategy `remove-first`.
+        let keep_manifest = keep_manifest || image.is_some();
         let (old, new) = (spec_hash(&self.manifest), spec_hash(new));
         let generation = self.generation;
         let previous = self.previous.as_mut().map(|previous| &mut previous.container);

@@ -200,7 +200,7 @@ impl Workload {
         // Pull the image again when the update is retried, because the registry may have a
         // different image by then.
         self.pull.pulled_generation = 0;
-        self.rollout.preflight_generation = None;
+        self.rollout.reset_checks();
         let failed = self.next_failed_update(failure, failed, context);
         self.record.errors.failed_update = None;
         // Schedule no retry if the existing container already matches the manifest, as after a

@@ -310,12 +310,12 @@ fn old_manifest_is_kept_while_engine_capabilities_are_unknown() {
     assert_eq!(running_image(&world), "image:1");
 }
 
-/// On engines that can restart an exited container, the workload's record does not store old
-/// manifests.
+/// On engines that can restart an exited container, the workload's record does not store the old
+/// manifest of a simple update.
 #[test]
 fn old_manifest_is_not_kept_when_engine_restarts_in_place() {
     let mut world = stable_world(3_000, 1);
-    world.apply(&[&web_manifest(2)]);
+    world.apply(&[&workload("web", |spec| spec.user = Some("1000".to_owned()))]);
     world.advance(10_000);
     assert!(world.stored_record("web").containers().all(|instance| instance.manifest.is_none()));
 }

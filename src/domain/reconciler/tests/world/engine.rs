@@ -197,6 +197,17 @@ impl Engine {
                 self.check_paths(manifest).map(|()| OperationResult::HostPathsOk)
             }
             OperationKind::Preflight(manifest, ports) => self.check_update(manifest, ports),
+            OperationKind::FindRepoDigest(.., swap) => {
+                let is_needed = self.missing_images.contains(&swap.needed);
+                Ok(OperationResult::RepoDigest(is_needed.then(|| format!("{}@d", swap.repository))))
+            }
+            OperationKind::EvictImage(swap) => {
+                if self.missing_images.contains(&swap.needed) {
+                    self.calls.push(format!("evict {}", swap.unneeded));
+                    self.missing_images.push(swap.unneeded.clone());
+                }
+                Ok(OperationResult::Removed)
+            }
             OperationKind::Create(new) => self.create(new),
             OperationKind::Start(id, manifest, limits) => {
                 let resize_result = limits.as_ref().map(|limits| self.resize(id, limits));

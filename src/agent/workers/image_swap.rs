@@ -1,0 +1,37 @@
+//! Removes an image to make room for another one, for the update strategy `remove-first`.
+
+use crate::agent::AgentContext;
+use crate::agent::server::inventory::{list_resource_users, remove};
+use crate::domain::protocol::ImageSwap;
+use crate::domain::runtime::inventory::users_of_image;
+use crate::domain::runtime::{EngineResult, StoredImage};
+use crate::domain::spec::image_ref::{host_of, path_of};
+
+/// Returns the unneeded image of `swap` and its reference by digest, or `None` if it must stay.
+pub fn find_removable(
+    context: &AgentContext,
+    swap: &ImageSwap,
+) -> EngineResult<Option<(StoredImage, String)>> {
+    let engine = context.engine.get()?;
+    if engine.has_image(&swap.needed)? {
+        return Ok(None);
+    }
+    let Some(id) = engine.image_id(&swap.unneeded)? else { return Ok(None) };
+    let users = users_of_image(&id, &list_resource_users(context)?);
+    if users.iter().any(|user| *user != swap.workload.to_string()) {
+        return Ok(None);
+    }
+    let repository = |image: &str| (host_of(image).to_owned(), path_of(image));
+    let mut digests = engine.repo_digests(&id)?.into_iter();
+    let digest = digests.find(|digest| repository(digest) == repository(&swap.repository));
+    // An image without a tag is listed under its digests, of which it can have several.
+    let has_one_tag =
+        |image: &StoredImage| image.tags.iter().filter(|name| !name.contains('@')).count() <= 1;
+    let image = engine.images()?.into_iter().find(|image| image.id == id).filter(has_one_tag);
+    Ok(image.zip(digest))
+}
+
+/// Removes the unneeded image of `swap`, unless it must stay.
+pub fn evict(context: &AgentContext, swap: &ImageSwap) -> EngineResult<()> {
+    find_removable(context, swap)?.map_or(Ok(()), |(image, _)| remove(context, &image))
+}

@@ -1,0 +1,70 @@
+//! Tests the update strategy `remove-first`. The fake engine's digest of `image:1` is `image:1@d`.
+
+use super::*;
+use crate::domain::spec::UpdateStrategy;
+
+const MINUTE: u64 = 60_000;
+
+/// Returns a world for each kind of engine, in which `web` runs `image:1` and `image:2` is missing.
+fn worlds() -> [World; 2] {
+    [World::new(), World::with_recreate_on_restart()].map(|mut world| {
+        world.apply(&[&workload("web", |_| {})]);
+        world.advance(MINUTE);
+        world.engine.missing_images.push("image:2".to_owned());
+        world.engine.calls.clear();
+        world
+    })
+}
+
+fn update(world: &mut World) {
+    world.apply(&[&workload("web", |spec| {
+        spec.image = "image:2".to_owned();
+        spec.update_strategy = UpdateStrategy::RemoveFirst;
+    })]);
+}
+
+/// Takes the logged engine calls that concern images, or that stop, remove or start a container.
+fn take_steps(world: &mut World) -> Vec<String> {
+    let is_step = |call: &String| {
+        ["pull", "evict", "SIG", "remove", "start"].iter().any(|verb| call.starts_with(verb))
+    };
+    world.engine.calls.drain(..).filter(is_step).collect()
+}
+
+#[test]
+fn rollback_after_an_agent_crash_pulls_the_old_image_by_digest_and_the_retry_succeeds() {
+    let expected =
+        ["pull image:1@d", "SIGTERM", "remove", "evict image:1@d", "pull image:2", "start"];
+    for mut world in worlds() {
+        update(&mut world);
+        assert_eq!(take_steps(&mut world), expected);
+        world.crash_and_restart();
+        world.exit("web", 1);
+        assert_eq!(take_steps(&mut world), ["remove", "evict image:2", "pull image:1@d", "start"]);
+        assert_reason!(world.status_of("web"), StatusReason::RolledBack { .. });
+        world.advance(5 * MINUTE);
+        assert_eq!(take_steps(&mut world), expected);
+        world.advance(MINUTE);
+        assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::Complete);
+    }
+}
+
+#[test]
+fn old_container_keeps_running_if_its_image_cannot_be_pulled_again() {
+    for mut world in worlds() {
+        world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient; 2]);
+        update(&mut world);
+        assert_eq!(take_steps(&mut world), ["pull image:1@d", "pull image:2"]);
+        assert_reason!(world.status_of("web"), StatusReason::RolledBack { .. });
+    }
+}
+
+#[test]
+fn strategy_can_be_added_after_the_update_has_failed() {
+    for mut world in worlds() {
+        world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient]);
+        world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
+        update(&mut world);
+        assert_eq!((world.call_count("evict image:1@d"), world.running_count()), (1, 1));
+    }
+}

@@ -1,0 +1,121 @@
+//! Implements the update strategy `remove-first`, for disks that have room for only one of the two
+//! images.
+//!
+//! The agent first pulls the old image by its digest, which downloads nothing but proves that a
+//! rollback could get the image back. It then stores the digest, and removes the old container and
+//! its image before it pulls the new one. A rollback removes the new image and pulls the old one.
+//!
+//! Only the digest is persisted. The other steps are repeated after a crash.
+
+use crate::domain::protocol::ImageSwap;
+use crate::domain::spec::{Image, UpdateStrategy};
+use crate::domain::workload::Workload;
+
+/// How far the checks have come that precede the removal of a workload's old image.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum RemoveFirstStage {
+    /// The old image's digest has not been looked up.
+    #[default]
+    Unchecked,
+    /// The old image is being pulled by this reference, to confirm that the registry still has it.
+    Confirming(Image),
+    /// The old image can be pulled again, so it may be removed.
+    Confirmed,
+    /// Removing the old image is unsafe or would not help, so the update pulls first.
+    Declined,
+}
+
+impl Workload {
+    /// Returns the stage of the pending update, or `None` if the strategy `remove-first` does not
+    /// apply to it.
+    pub fn remove_first_stage(&self) -> Option<&RemoveFirstStage> {
+        let applies = self.record.manifest.spec.update_strategy == UpdateStrategy::RemoveFirst
+            && self.old_image().is_some()
+            && self.record.next.is_none()
+            && !self.is_verifying_rollout();
+        applies.then_some(&self.rollout.remove_first)
+    }
+
+    /// Returns true if the pending update removes the old container before it pulls the new image.
+    pub fn removes_first(&self) -> bool {
+        self.remove_first_stage() == Some(&RemoveFirstStage::Confirmed)
+    }
+
+    /// Returns the current revision's image, if the desired manifest names another one.
+    fn old_image(&self) -> Option<Image> {
+        let old = &self.record.current.as_ref()?.manifest.as_ref()?.spec;
+        (old.image != self.record.manifest.spec.image).then(|| old.image_ref())
+    }
+
+    /// Returns the image that the pending update would remove, and the one that it needs.
+    pub fn planned_image_swap(&self) -> Option<ImageSwap> {
+        let old = self.old_image()?;
+        // Prefer the image ID, because the tag may have moved since the container was created.
+        let image = self.record.current.as_ref()?.known_image_id().unwrap_or(&old.name);
+        Some(self.image_swap(image, &old.name, &self.record.manifest.spec.image))
+    }
+
+    fn image_swap(&self, unneeded: &str, repository: &str, needed: &str) -> ImageSwap {
+        let [unneeded, repository, needed] = [unneeded, repository, needed].map(str::to_owned);
+        ImageSwap { workload: self.key().clone(), unneeded, repository, needed }
+    }
+
+    /// Handles the lookup of the old image's digest for the update to `generation`. `digest` is
+    /// `None` if the image must stay.
+    pub fn on_repo_digest_found(&mut self, generation: u64, digest: Option<String>) {
+        if generation != self.record.generation {
+            return;
+        }
+        self.rollout.remove_first = match (digest, self.old_image()) {
+            (Some(digest), Some(old)) => {
+                RemoveFirstStage::Confirming(Image { name: digest.into(), ..old })
+            }
+            _ => RemoveFirstStage::Declined,
+        };
+    }
+
+    /// Returns the old image's reference by digest while the agent confirms that it can be pulled.
+    pub(in crate::domain::workload) fn image_to_confirm(&self) -> Option<&Image> {
+        match &self.rollout.remove_first {
+            RemoveFirstStage::Confirming(image) => Some(image),
+            _ => None,
+        }
+    }
+
+    /// Handles the result of pulling the old image by its digest.
+    pub(in crate::domain::workload) fn on_confirmation_done(&mut self, image: &Image, is_ok: bool) {
+        self.rollout.remove_first = RemoveFirstStage::Declined;
+        if let Some(current) = self.record.current.as_mut().filter(|_| is_ok) {
+            current.repo_digest = Some(image.name.to_string());
+            self.rollout.remove_first = RemoveFirstStage::Confirmed;
+            self.persist.dirty = true;
+        }
+    }
+
+    /// Returns the reference by digest from which the next container is created, if that container
+    /// restores a revision whose image was removed.
+    pub fn pinned_image(&self) -> Option<Image> {
+        let name = self.next_revision()?.repo_digest.as_deref()?.into();
+        Some(Image { name, ..self.next_manifest().spec.image_ref() })
+    }
+
+    /// Returns the image to remove before the next container's image is pulled: the old image in an
+    /// update, and the new one in a rollback.
+    pub fn pending_image_swap(&self) -> Option<ImageSwap> {
+        let spec = &self.record.manifest.spec;
+        if spec.update_strategy != UpdateStrategy::RemoveFirst || self.rollout.is_image_evicted {
+            return None;
+        }
+        if self.record.current.is_some() {
+            return Some(self.image_swap(&spec.image, &spec.image, &self.pinned_image()?.name));
+        }
+        let old = self.record.previous.as_ref()?.container.repo_digest.as_deref()?;
+        Some(self.image_swap(old, old, &spec.image))
+    }
+
+    /// Records that the image which took the space of the next one was removed, or has to stay.
+    pub fn on_image_evicted(&mut self) {
+        self.rollout.is_image_evicted = true;
+        self.pull.pulled_old_image = None;
+    }
+}
