@@ -77,7 +77,8 @@ impl Containerd {
             let is_not_found = is_insecure && error.message.contains("x509: ");
             if is_not_found { rpc.error(Transient, "not found") } else { error }
         })?;
-        decode::<()>(&rpc, response.unwrap_or_default())?;
+        let unconfirmed = || rpc.error(Transient, "the pull ended without a final status");
+        decode::<()>(&rpc, response.ok_or_else(unconfirmed)?)?;
         let Some(after) = self.client.image_status(image)? else {
             let message = "containerd finished the pull, but the image is missing";
             return Err(rpc.error(Transient, message));

@@ -5,22 +5,23 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
+use ureq::Agent;
 
 use super::lines::Lines;
 use super::transport::{ApiRequest, TimeoutClass};
 use super::wire::{IdResponse, Info, PullLine};
 use super::{Docker, Flavor, podman, url};
-use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
-use crate::domain::runtime::EngineResult;
+use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Timeout, Transient};
+use crate::domain::runtime::{EngineResult, PullErrorReason};
 use crate::domain::spec::Secret;
 use crate::domain::status::PullProgress;
-use crate::engine::PullRequest;
+use crate::engine::{PullRequest, pull_errors};
 use crate::limits::{ENGINE_PULL_MS, ENGINE_READ_MS, PULL_LAYERS, SILENT_PULL_TIMEOUT_MS};
 use crate::os::cancel::Cancel;
 use crate::os::http::unix::{self, Failure};
 
 impl Docker {
-    /// Pulls an image and verifies that it is present afterward. Returns true if anything was
+    /// Pulls an image and verifies that the engine confirmed the pull. Returns true if anything was
     /// downloaded. See [`Engine::pull`](crate::engine::Engine::pull) for the errors.
     pub(crate) fn pull(
         &self,
@@ -74,9 +75,13 @@ impl Docker {
         }
         // Image pull errors other than status 400 are transient, because the tag may be pushed, the
         // registry may recover, or the credentials may be fixed.
-        let mut lines =
-            Lines::new(self.transport.stream(&agent, &request, &[(400, InvalidSpec)])?);
+        let response = self.transport.stream(&agent, &request, &[(400, InvalidSpec)]);
+        if self.is_podman() && response.as_ref().is_err_and(|error| error.kind == Timeout) {
+            self.check_rate_limit(&agent, &request)?;
+        }
+        let mut lines = Lines::new(response?);
         let mut layers = Layers::default();
+        let mut confirmation = Confirmation::None;
         let mut timeouts = 0;
         loop {
             let line = match lines.next() {
@@ -88,6 +93,9 @@ impl Docker {
                         && unix::classify_io(&error) == Failure::Timeout;
                     if !is_quiet || !may_be_quiet(timeouts, &layers) {
                         return Err(request.body_error(&error));
+                    }
+                    if timeouts == 1 && !layers.downloaded_any {
+                        self.check_rate_limit(&agent, &request)?;
                     }
                     if layers.downloading.is_empty() {
                         on_progress(layers.totals());
@@ -103,10 +111,34 @@ impl Docker {
             if layers.update(&line) {
                 on_progress(layers.totals());
             }
+            confirmation.update(self.transport.flavor, line);
         }
         let missing = "the engine finished the pull, but the image is missing";
-        self.image_id(request.object)?.ok_or_else(|| request.error(Transient, missing))?;
+        let id = self.image_id(request.object)?.ok_or_else(|| request.error(Transient, missing))?;
+        // The image's presence proves nothing, because an older image may have the same tag.
+        if !confirmation.confirms(&id) {
+            return Err(request.error(Transient, "the pull ended without a final status"));
+        }
         Ok(layers.downloaded_any)
+    }
+
+    /// Fails if the registry is rate limiting a Podman pull that has not begun to download. Podman
+    /// retries such a pull silently for two minutes, but reports the registry's answer to a query
+    /// after 30 s.
+    fn check_rate_limit(&self, agent: &Agent, pull: &ApiRequest<'_>) -> EngineResult<()> {
+        for target in podman::registry_queries(pull.object, &pull.target) {
+            let mut query = ApiRequest::get(pull.call, pull.object, target);
+            query.registry_auth.clone_from(&pull.registry_auth);
+            let query = query.with_timeout_class(TimeoutClass::Write);
+            let Err(error) = self.transport.stream(agent, &query, &[]) else { break };
+            let error = pull_errors::classify(error);
+            match error.kind.pull_error_reason() {
+                Some(PullErrorReason::RateLimited) => return Err(error),
+                Some(PullErrorReason::Tls) => {}
+                _ => break,
+            }
+        }
+        Ok(())
     }
 
     /// Returns the engine's data directory, if images are stored there and it has the expected
@@ -155,6 +187,35 @@ fn split_reference(image: &str) -> (&str, &str) {
     match image.rsplit_once(':') {
         Some((name, tag)) if !tag.contains('/') => (name, tag),
         _ => (image, "latest"),
+    }
+}
+
+/// The evidence in a pull stream that the pull has completed.
+#[derive(Debug)]
+enum Confirmation {
+    None,
+    /// Docker sent its final `Status:` line.
+    FinalStatus,
+    /// The last ID in Podman's stream. A complete stream ends with the ID of the pulled image.
+    LastId(String),
+}
+
+impl Confirmation {
+    fn update(&mut self, flavor: Flavor, line: PullLine) {
+        if line.status.starts_with("Status: ") {
+            *self = Self::FinalStatus;
+        } else if flavor == Flavor::Podman && !line.id.is_empty() {
+            *self = Self::LastId(line.id);
+        }
+    }
+
+    /// Returns true if the pull completed, given the ID that the image's name resolves to now.
+    fn confirms(&self, image_id: &str) -> bool {
+        match self {
+            Self::None => false,
+            Self::FinalStatus => true,
+            Self::LastId(id) => image_id.trim_start_matches("sha256:").starts_with(id.as_str()),
+        }
     }
 }
 

@@ -19,6 +19,7 @@ use super::{url, wire};
 use crate::domain::ids::{EngineId, EngineKind};
 use crate::domain::runtime::{ContainerState, EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::HealthCheck;
+use crate::domain::spec::image_ref::{host_of, path_of};
 use crate::engine::LogRequest;
 use crate::engine::cancel_set::CancelSet;
 use crate::engine::logs::files::{self, ExitCheck, Follower};
@@ -230,13 +231,29 @@ pub(super) fn is_local_registry(image: &str) -> bool {
 /// Only Podman's native endpoint has this option. It reports which layers it copies, but no byte
 /// counts.
 pub(super) fn insecure_pull_target(image: &str, platform: Option<&str>) -> String {
-    let mut target =
-        format!("/libpod/images/pull?tlsVerify=false&reference={}", url::escape(image));
+    let mut target = format!("{INSECURE_PULL}&reference={}", url::escape(image));
     let parts = platform.into_iter().flat_map(|platform| platform.split('/'));
     for (key, part) in ["OS", "Arch", "Variant"].into_iter().zip(parts) {
         target.push_str(&format!("&{key}={}", url::escape(part)));
     }
     target
+}
+
+const INSECURE_PULL: &str = "/libpod/images/pull?tlsVerify=false";
+
+/// Returns request paths that make Podman query the registry of `image` without downloading a
+/// layer, with the TLS settings of the pull request `pull_target`. The first reads the manifest.
+/// Podman 4.3 ignores `tlsVerify` there, so for an insecure registry a second one lists the tags.
+pub(super) fn registry_queries(image: &str, pull_target: &str) -> Vec<String> {
+    let host = host_of(image);
+    let path = image.strip_prefix(&format!("{host}/")).unwrap_or(image);
+    let manifest = format!("/libpod/manifests/{}/json", url::escape(&format!("{host}/{path}")));
+    if !pull_target.starts_with(INSECURE_PULL) {
+        return vec![manifest];
+    }
+    let repository = url::escape(&format!("{host}/{}", path_of(image)));
+    let tags = format!("/libpod/images/search?term={repository}&listTags=true&tlsVerify=false");
+    vec![format!("{manifest}?tlsVerify=false"), tags]
 }
 
 /// Returns true if a line from Podman's native pull endpoint says that a layer is being downloaded.

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::*;
 use crate::domain::ids::ContainerId;
 use crate::domain::record::ResourceUpdate;
-use crate::domain::runtime::{ContainerState, EngineErrorKind};
+use crate::domain::runtime::{ContainerState, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::Resources;
+use crate::os::http::stub::{begin_chunks, chunk, until_closed};
 
 /// Starts a scripted Podman server, and returns it with a client configured for `flavor`. `serve`
 /// handles every request other than `/_ping`.
@@ -62,6 +63,41 @@ fn retries_inspect_that_races_with_process_exit() {
             true => send_response(stream, 404, "{}"),
         });
     assert_eq!(docker.inspect("c1"), Ok(None));
+}
+
+#[test]
+fn pull_succeeds_only_if_the_stream_ends_with_the_id_of_the_tagged_image() {
+    for (last_id, expected) in [("0123", Ok(true)), ("4567", Err(EngineErrorKind::Transient))] {
+        let (_server, docker) = podman(Flavor::Podman, move |request, stream| {
+            let line = format!("{{\"status\":\"Download complete\",\"id\":\"{last_id}\"}}\n");
+            let is_pull = request.line.starts_with("POST");
+            send_response(stream, 200, if is_pull { &line } else { r#"{"Id":"sha256:0123ab"}"# })
+        });
+        let result = docker.pull("shop/web:2".into(), &Cancel::default(), &mut |_| {});
+        assert_eq!(result.map_err(|error| error.kind), expected);
+    }
+}
+
+#[test]
+fn silent_pull_fails_if_the_registry_is_rate_limiting() {
+    // Podman's native endpoint sends the response headers at once, and the Docker endpoint only
+    // with the first progress.
+    for sends_headers in [false, true] {
+        let (server, _) = podman(Flavor::Podman, move |request, stream| {
+            if request.line.contains("/libpod/manifests/docker.io%2Fshop%2Fweb%3A2/json") {
+                return send_response(stream, 404, r#"{"message":"toomanyrequests: slow down"}"#);
+            }
+            if sends_headers {
+                begin_chunks(stream);
+                chunk(stream, b"{\"stream\":\"Trying to pull\"}\n");
+            }
+            until_closed(stream)
+        });
+        let timeouts = Timeouts { read: SHORT, ..LONG_TIMEOUTS };
+        let docker = Docker::new(Flavor::Podman, &server.socket(), timeouts);
+        let error = docker.pull("shop/web:2".into(), &Cancel::default(), &mut |_| {}).unwrap_err();
+        assert_eq!(error.kind, EngineErrorKind::Pull(PullErrorReason::RateLimited), "{error}");
+    }
 }
 
 const PUBLISHED_PORT: &str = r#"{"80/tcp":[{"HostIp":"127.0.0.1","HostPort":"8080"}]}"#;

@@ -144,15 +144,16 @@ fn logs_of_missing_container_fail_immediately() {
 
 const DOWNLOADING: &str =
     "{\"status\":\"Downloading\",\"id\":\"a\",\"progressDetail\":{\"current\":1,\"total\":4}}\r\n";
+const FINAL_STATUS: &str = "{\"status\":\"Status: Downloaded newer image for shop/web:2\"}\r\n";
 
 /// Pulls from a scripted engine that streams `lines` and afterward has the image if `image_exists`.
 /// Returns the result and the number of progress reports.
 fn pull(
-    lines: &'static str,
+    lines: &[&str],
     is_complete: bool,
     image_exists: bool,
 ) -> (Result<bool, EngineErrorKind>, usize) {
-    let stream_lines = stream_of(vec![lines.to_owned()], is_complete);
+    let stream_lines = stream_of(vec![lines.concat()], is_complete);
     let (_server, docker) =
         engine(LONG_TIMEOUTS, move |request, stream| match &request.line[..9] {
             "GET /v1.4" => {
@@ -170,18 +171,27 @@ fn pull(
 
 #[test]
 fn pull_succeeds_only_without_errors_and_with_image_present() {
-    assert_eq!(pull(DOWNLOADING, true, true), (Ok(true), 1));
-    assert_eq!(pull("garbage\n", true, true), (Ok(false), 0));
-    assert_eq!(pull(DOWNLOADING, true, false), (Err(EngineErrorKind::Transient), 1));
-    assert_eq!(pull(DOWNLOADING, false, true), (Err(EngineErrorKind::InvalidResponse), 1));
+    assert_eq!(pull(&[DOWNLOADING, FINAL_STATUS], true, true), (Ok(true), 1));
+    assert_eq!(pull(&["garbage\n", FINAL_STATUS], true, true), (Ok(false), 0));
+    assert_eq!(
+        pull(&[DOWNLOADING, FINAL_STATUS], true, false),
+        (Err(EngineErrorKind::Transient), 1)
+    );
+    assert_eq!(pull(&[DOWNLOADING], false, true), (Err(EngineErrorKind::InvalidResponse), 1));
     let failed = "{\"errorDetail\":{\"message\":\"denied\"},\"error\":\"denied\"}";
-    assert_eq!(pull(failed, true, true), (Err(EngineErrorKind::Transient), 0));
+    assert_eq!(pull(&[failed], true, true), (Err(EngineErrorKind::Transient), 0));
+}
+
+#[test]
+fn pull_without_final_status_fails_although_an_older_image_has_the_tag() {
+    assert_eq!(pull(&[DOWNLOADING], true, true), (Err(EngineErrorKind::Transient), 1));
+    assert_eq!(pull(&[], true, true), (Err(EngineErrorKind::Transient), 0));
 }
 
 #[test]
 fn pull_requests_a_single_tag_and_platform() {
     let (server, docker) = engine(LONG_TIMEOUTS, |request, stream| match &request.line[..4] {
-        "POST" => stream_of(Vec::new(), true)(request, stream),
+        "POST" => stream_of(vec![FINAL_STATUS.to_owned()], true)(request, stream),
         _ => send_response(stream, 200, "{\"Id\":\"sha256:1\"}"),
     });
     docker.pull("registry:5000/shop/web".into(), &Cancel::default(), &mut |_| {}).unwrap();
