@@ -24,6 +24,8 @@ pub const ENGINE_PULL_MS: u64 = 2 * PULL_STALL_MAX_MS;
 /// unpacks the downloaded layers, and while Podman downloads from a source without progress
 /// information. It also covers containerd unpacking a loaded image for its first container.
 pub const SILENT_PULL_TIMEOUT_MS: u64 = 15 * 60_000;
+/// The largest share of the backoff delay by which the retry of a failed pull may come early.
+pub const PULL_JITTER_PERCENT: u64 = 20;
 /// Minimum interval between progress updates of an image pull.
 pub const PULL_PROGRESS_MS: u64 = 500;
 /// Maximum size of a non-streaming engine response. A list of 1,000 containers is about 1.5 MB.

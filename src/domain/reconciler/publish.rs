@@ -23,6 +23,11 @@ impl Reconciler {
         }
         let from = before.map(|before| before.state);
         let health = before.and_then(|before| before.health);
+        // A failed pull leaves the workload's state as it is, but is an event nevertheless.
+        let has_pull_failed = status.pull.failed
+            && before.is_some_and(|before| {
+                before.failures.last_error_at_ms != status.failures.last_error_at_ms
+            });
         let reason = self.transition_reason.refine(before.map(|before| &**before), &status);
         let status = Arc::new(status);
         workload.on_published(status.clone());
@@ -31,7 +36,7 @@ impl Reconciler {
         // Publish the status before the transition, so that a client that reacts to the transition
         // never reads the old status.
         self.cx.out.emit(Effect::Publish(uid.clone(), Some(status.clone())));
-        if has_changed {
+        if has_changed || has_pull_failed {
             self.publish_transition(&status, from, status.state, reason);
         }
     }

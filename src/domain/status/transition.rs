@@ -48,6 +48,7 @@ impl TransitionReason {
             Some(before) if before.generation != after.generation => Self::SpecChanged,
             Some(before) if before.desired != after.desired => Self::Request,
             Some(_) if self == Self::Request => self,
+            Some(before) if before.state == after.state && before.health == after.health => self,
             Some(before) if before.state == after.state => Self::Health,
             Some(before) if before.state == State::RunningOk && after.container.pid == 0 => {
                 Self::Exit
@@ -63,7 +64,7 @@ impl TransitionReason {
     }
 }
 
-/// A change of a workload's state or health, as returned by `GET /v1/events`.
+/// A change of a workload's state or health, or a failed pull, as returned by `GET /v1/events`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transition {
     /// When the transition happened, in Unix milliseconds.

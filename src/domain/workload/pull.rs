@@ -1,9 +1,10 @@
 //! Tracks the image pull that a workload is waiting for, and which of its revisions were pulled.
 
-use crate::domain::record::Desired;
+use crate::domain::record::{Desired, Retry};
 use crate::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::{Image, PullPolicy};
 use crate::domain::timing::Context;
+use crate::domain::workload::restart::backoff;
 use crate::domain::workload::{FollowUp, Workload};
 
 /// The progress and the last result of pulling the workload's image.
@@ -161,6 +162,17 @@ impl Workload {
         self.leave_pull();
         if is_wanted && !self.fall_back_to_local_image(&error) {
             self.fail_before_create(&error, context);
+            self.add_jitter_to_retry(context);
+        }
+    }
+
+    /// Adds jitter to the retry that a failed pull has just scheduled: of the start, or else of the
+    /// update.
+    fn add_jitter_to_retry(&mut self, context: Context) {
+        let record = &mut self.record;
+        let update = record.errors.failed_update.as_mut().map(|failed| &mut failed.retry);
+        if let (Some(at), _) | (None, Some(Retry::At(at))) = (&mut record.backoff.until, update) {
+            at.instant = backoff::with_jitter(at.instant, context.now.instant, &record.uid);
         }
     }
 

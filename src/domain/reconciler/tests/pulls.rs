@@ -201,7 +201,7 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     assert_eq!(world.status_of("a").failures.attempts, 1);
     finish_oldest_pull(&mut world);
     world.engine.missing_images.push("r1:5000/a".to_owned());
-    world.advance(10_000);
+    world.advance(world.status_of("a").next_attempt.unwrap().0 - world.now);
     assert_eq!(pulls(&world)[2..], ["r1:5000/a"]);
     let (status, now) = (world.status_of("a"), BootInstant(world.now));
     let stage = PullStage::Downloading { attempt: 2, last_failure: Some(PullErrorReason::Stalled) };
@@ -231,10 +231,8 @@ fn stall_timeout_grows_after_each_stalled_pull() {
                 .last_error
                 .ends_with(&format!("(stalled for {seconds} s)"))
         );
-        let attempts = world.call_count("pull");
-        while world.call_count("pull") == attempts {
-            world.advance(10_000);
-        }
+        let retry_at = world.status_of("a").next_attempt.unwrap();
+        world.advance(retry_at.0 - world.now);
     };
     [60, 120, 240, 240].into_iter().for_each(&mut assert_stalls_after);
     world.release_responses();
@@ -276,4 +274,26 @@ fn unclassified_pull_failure_is_reported_until_a_container_is_created() {
     world.advance(10_000);
     let status = world.status_of("a");
     assert_eq!((status.failures.attempts, status.pull.failed), (2, false));
+}
+
+#[test]
+fn failed_pull_is_an_event_and_is_retried_with_jitter() {
+    for (is_update, full_delay_ms) in [(false, 10_000), (true, 300_000)] {
+        let mut world = World::new();
+        let mut delays = Vec::new();
+        for name in ["a", "b", "c"] {
+            if is_update {
+                world.apply(&[&with_image(name, "image:1")]);
+            }
+            world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient]);
+            apply_with_missing_image(&mut world, name, &format!("r1:5000/{name}"));
+            let (status, event) = (world.status_of(name), world.transitions.last().unwrap());
+            assert_eq!((&event.uid, event.from), (&status.uid, Some(status.state)));
+            assert_eq!(event.reason, crate::domain::status::TransitionReason::Engine);
+            delays.push(status.next_attempt.unwrap().0 - world.now);
+        }
+        let range = full_delay_ms * 8 / 10..=full_delay_ms;
+        assert!(delays.iter().all(|delay| range.contains(delay)), "{delays:?}");
+        assert!(delays[0] != delays[1] && delays[1] != delays[2], "{delays:?}");
+    }
 }

@@ -1,7 +1,12 @@
 //! Exponential backoff delays for container restarts, failed removals and failed updates.
 
+use std::hash::BuildHasher;
+
+use rustc_hash::FxBuildHasher;
+
+use crate::domain::ids::Uid;
 use crate::domain::spec::RestartSpec;
-use crate::domain::time::Millis;
+use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
 /// Returns the delay before a restart: `restart.delay` doubled `exponent` times, capped at
@@ -28,6 +33,14 @@ pub fn update_delay(attempts: u32) -> Millis {
     let waits = limits::UPDATE_RETRY_DELAYS_MS;
     let n = usize::try_from(attempts.saturating_sub(1)).unwrap_or(usize::MAX);
     Millis(waits[n.min(waits.len() - 1)])
+}
+
+/// Moves a retry earlier by a pseudo-random part of its delay, so that devices whose pulls failed
+/// together do not return to the registry together. The workload's UID is random and differs
+/// between devices, so it serves as the seed.
+pub fn with_jitter(retry_at: BootInstant, now: BootInstant, uid: &Uid) -> BootInstant {
+    let range_ms = retry_at.since(now).0 / 100 * limits::PULL_JITTER_PERCENT;
+    retry_at - Millis(FxBuildHasher.hash_one((uid.as_str(), now.0)) % (range_ms + 1))
 }
 
 #[cfg(test)]

@@ -211,11 +211,12 @@ fn stalled_update_pull_is_retried_without_downtime() {
     for (attempts, minutes) in [5, 10, 20, 40, 60, 60].into_iter().enumerate() {
         world.advance(limits::PULL_STALL_MS << attempts.min(2));
         let status = world.status_of("web");
-        assert_eq!(status.next_attempt, Some(BootInstant(world.now + minutes * MINUTE)));
+        let (delay, full_delay) = (status.next_attempt.unwrap().0 - world.now, minutes * MINUTE);
+        assert!((full_delay * 8 / 10..=full_delay).contains(&delay), "{delay}");
         let (generation, cause) = status.rollout.failed_update.as_ref().unwrap();
         assert!(*generation == 2 && cause.contains("stalled"), "{cause:?}");
         assert_eq!(world.call_count("pull"), attempts + 1);
-        world.advance(minutes * MINUTE - 1);
+        world.advance(delay - 1);
         assert_eq!((running_image(&world), world.call_count("pull")), ("image:1", attempts + 1));
         world.engine.missing_images.push("image:2".to_owned());
         world.advance(1);
