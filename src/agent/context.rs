@@ -9,6 +9,7 @@ use crossbeam_channel::{Sender, bounded};
 use super::credentials::registry_auth::RegistryCredentials;
 use super::credentials::secret_files::Secrets;
 use super::engine::detect::EngineHandle;
+use super::images::journaled_pull::PullJournals;
 use super::monitor::message::Message;
 use super::status_cache::StatusCache;
 use super::workers::store_writer::RowCheck;
@@ -29,6 +30,7 @@ pub struct AgentContext {
     pub store: StoreId,
     pub secrets: Arc<Secrets>,
     pub credentials: Arc<RegistryCredentials>,
+    pub pull_journals: Arc<PullJournals>,
     /// Asks the store writer to check the database for damaged rows.
     pub row_checks: Sender<RowCheck>,
     pub timing: Timing,

@@ -27,6 +27,7 @@ pub use shutdown::signals::ExitReason;
 mod context;
 mod credentials;
 mod engine;
+mod images;
 mod monitor;
 mod reload;
 mod server;

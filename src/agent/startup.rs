@@ -14,6 +14,7 @@ use super::engine::detect::{EngineDetector, EngineHandle};
 use super::engine::events;
 use super::engine::migration::PendingMigration;
 use super::engine::previous::{self, PreviousEngine};
+use super::images::journaled_pull::PullJournals;
 use super::monitor::{self, EffectSenders};
 use super::server::backend::AgentBackend;
 use super::server::tokens::Tokens;
@@ -83,6 +84,7 @@ pub fn start(
         store: opened.store_id.clone(),
         secrets: Arc::new(Secrets::new(&config.data_dir.value)),
         credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),
+        pull_journals: Arc::new(PullJournals::new(&config.data_dir.value, boot::boot_id()?)),
         row_checks,
         timing,
     };

@@ -371,6 +371,33 @@ impl Engine {
         dispatch!(self, client => client.remove_image(image))
     }
 
+    /// Removes the image with this reference. Succeeds if the image does not exist. An image that
+    /// has other tags stays.
+    ///
+    /// # Errors
+    /// `Conflict` if a container uses the image, or `Transient`.
+    pub(crate) fn remove_unused_image(&self, image: &str) -> EngineResult<()> {
+        dispatch!(self, client => client.remove_unused_image(image))
+    }
+
+    /// Points the tag `image` at the image with this ID again. Does nothing on containerd, where a
+    /// workload's containers are recreated by image ID.
+    pub(crate) fn restore_tag(&self, id: &str, image: &str) -> EngineResult<()> {
+        match self {
+            Self::Docker(docker) => docker.tag_image(id, image),
+            Self::Containerd(_) => Ok(()),
+        }
+    }
+
+    /// Removes the layers that interrupted pulls left behind. No pull may be running. Returns false
+    /// on Docker and Podman, which remove a layer only together with an image.
+    pub(crate) fn remove_orphaned_layers(&self) -> EngineResult<bool> {
+        match self {
+            Self::Docker(_) => Ok(false),
+            Self::Containerd(containerd) => containerd.delete_pull_leases().map(|()| true),
+        }
+    }
+
     /// Loads the images from a `docker save` archive. The archive is streamed to the engine, and
     /// reading stops if the engine rejects it. Returns the image names, or IDs for untagged images,
     /// as far as the engine reports them.

@@ -51,6 +51,8 @@ pub const PULL_LAYERS: usize = 1_024;
 /// Maximum number of images that the agent remembers having pulled. Each takes 17 bytes in the
 /// store.
 pub const MAX_MANAGED_IMAGES: usize = 1_000;
+/// Maximum number of unfinished pulls that the agent remembers for repair after a power cut.
+pub const MAX_PULL_JOURNAL_ENTRIES: usize = 64;
 /// Maximum size of one metadata entry in an image archive, which is read into memory whole.
 pub const MAX_ARCHIVE_METADATA_BYTES: u64 = 1 << 20;
 /// Maximum number of files and directories visited to compute the sizes of all volumes. That takes

@@ -8,7 +8,7 @@ use std::{env, io};
 use crossbeam_channel::{Receiver, bounded};
 
 use super::detect::{EngineDetector, EngineHandle};
-use crate::agent::credentials::registry_auth;
+use crate::agent::images::journaled_pull::Puller;
 use crate::agent::stats::usage::is_process_alive;
 use crate::agent::workers::operation::catch_panic;
 use crate::agent::{AgentContext, AgentError, now, startup};
@@ -107,7 +107,9 @@ impl PendingMigration {
         may_pull: bool,
     ) -> EngineResult<()> {
         let engine = self.target.get()?;
-        if engine.has_image(&image.name)? {
+        let puller = Puller::new(context, engine);
+        puller.recover();
+        if engine.has_image(&image.name)? && puller.check_is_synced(&image.name).is_ok() {
             return Ok(());
         }
         if !may_pull {
@@ -117,12 +119,9 @@ impl PendingMigration {
             );
             return Err(EngineError::new(EngineErrorKind::ImageNotFound, "find image", "", text));
         }
-        let auth = context.credentials.prepare_pull(engine, &image.name)?;
-        engine.pull(registry_auth::pull_request(image, &auth), &Cancel::default(), &mut |_| {})?;
-        if let Some(id) = engine.image_id(&image.name)? {
-            context.send(Event::Migration(MigrationProgress::ImagePulled(ImageId::new(id))));
-        }
-        engine.sync_images()
+        let id = ImageId::new(puller.pull(image, &Cancel::default(), &mut |_| {})?.id);
+        context.send(Event::Migration(MigrationProgress::ImagePulled(id)));
+        Ok(())
     }
 }
 

@@ -9,6 +9,7 @@ use parking_lot::MutexGuard;
 
 use super::backend::AgentBackend;
 use crate::agent::AgentContext;
+use crate::agent::images::journaled_pull::Puller;
 use crate::api::backend::{BackendResult, Inventory, PruneResult, WithUsers};
 use crate::domain::ids::ImageId;
 use crate::domain::protocol::{Event, Rejection};
@@ -75,7 +76,10 @@ impl Inventory for AgentBackend {
         check_not_quiesced(&self.context, "loaded")?;
         let engine = self.context.engine.get()?;
         let names = engine.load_images(archive)?;
+        let puller = Puller::new(&self.context, engine);
+        let checks: Vec<_> = names.iter().map(|name| puller.check_loaded(name)).collect();
         engine.sync_images()?;
+        checks.into_iter().collect::<EngineResult<()>>()?;
         log::info!("loaded images from an archive: {}", names.join(", "));
         let is_named = |image: &StoredImage| {
             names.contains(&image.id) || image.tags.iter().any(|tag| names.contains(tag))

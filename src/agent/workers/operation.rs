@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use super::{failure_output, image_swap, preflight, volume_cleanup};
 use crate::agent::AgentContext;
 use crate::agent::credentials::secret_files;
+use crate::agent::images::journaled_pull::Puller;
 use crate::domain::ids::{ListId, StoreId};
 use crate::domain::protocol::{Event, Operation, OperationKind, OperationResult, StartLimits};
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineErrorKind, EngineResult};
@@ -31,7 +32,11 @@ pub fn run(context: &AgentContext, job: Job) -> Event {
     let event = match job {
         Job::Operation(Operation { id, kind, .. }) => {
             log_context::set("", format!("operation {}", id.0));
-            let result = catch_panic("run an engine operation", || execute(context, &kind));
+            let result = catch_panic("run an engine operation", || {
+                let engine = context.engine.get()?;
+                check_image_is_synced(context, engine, &kind)?;
+                execute(context, &kind)
+            });
             Event::OperationDone(id, result.map(|outcome| redact_secrets(context, outcome)))
         }
         Job::List(id) => {
@@ -63,7 +68,14 @@ fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
     if context.engine.identity_requested.swap(false, Ordering::AcqRel) {
         context.send(Event::Identity(catch_panic("identify the engine", || engine.identity())?));
     }
-    let items = catch_panic("list containers", || engine.list())?;
+    let items = catch_panic("list containers", || {
+        // The first list precedes every operation, so damaged images are gone before a container is
+        // created.
+        if context.status_cache.status().quiesced.is_none() {
+            Puller::new(context, engine).recover();
+        }
+        engine.list()
+    })?;
     if let Some(peers) = peer_agents(&items, &context.store) {
         context.send(Event::PeerAgents(peers));
     }
@@ -96,6 +108,21 @@ pub fn catch_panic<T>(
         log::error!("bug: panic while trying to {description}: {text}");
         Err(EngineError::new(EngineErrorKind::Panicked, description, "", format!("bug: {text}")))
     })
+}
+
+/// Fails with `ImageNotFound` if `op` would use an image whose pull has not been synced to disk.
+/// The workload then waits for a pull.
+fn check_image_is_synced(
+    context: &AgentContext,
+    engine: &Engine,
+    op: &OperationKind,
+) -> EngineResult<()> {
+    let manifest = match op {
+        OperationKind::Preflight(manifest, ..) => manifest,
+        OperationKind::Create(new) if new.image_id.is_none() => &new.manifest,
+        _ => return Ok(()),
+    };
+    Puller::new(context, engine).check_is_synced(&manifest.spec.image)
 }
 
 /// Checks that a container can be created from `spec` and that `ports` are free. Returns the

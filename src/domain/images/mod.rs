@@ -11,6 +11,7 @@ use crate::domain::state::Cx;
 use crate::domain::status::LastPull;
 use pulls::Pulls;
 
+pub(crate) mod pull_journal;
 mod pulls;
 mod registries;
 

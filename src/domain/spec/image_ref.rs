@@ -24,6 +24,14 @@ pub fn path_of(image: &str) -> String {
 /// The host name of Docker Hub in image references.
 pub const DOCKER_HUB: &str = "docker.io";
 
+/// Returns an image reference in its full form, with registry host and tag or digest, so that two
+/// spellings of one reference compare equal.
+pub fn normalize(image: &str) -> String {
+    let last_component = image.rsplit('/').next().unwrap_or(image);
+    let version = last_component.find([':', '@']).map_or(":latest", |at| &last_component[at..]);
+    format!("{}/{}{version}", host_of(image), path_of(image))
+}
+
 /// Maximum length of an image reference without its tag and digest.
 const MAX_NAME_BYTES: usize = 255;
 

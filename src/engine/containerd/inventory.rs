@@ -7,7 +7,9 @@ use serde::Deserialize;
 use super::client::{Client, Rpc};
 use super::wire::{containerd, cri};
 use super::{Containerd, convert};
-use crate::domain::runtime::{EngineErrorKind, EngineResult, ResourceUser, StoredImage};
+use crate::domain::runtime::{
+    EngineError, EngineErrorKind, EngineResult, ResourceUser, StoredImage,
+};
 
 impl Containerd {
     /// Lists all images in containerd. Never returns a partial list.
@@ -35,6 +37,20 @@ impl Containerd {
         let rpc = Rpc::write("remove image", &image.id, "/runtime.v1.ImageService/RemoveImage");
         let image = Some(cri::ImageSpec { image: image.id.clone() });
         self.client.request(&rpc, &cri::ImageRequest { image, verbose: false })
+    }
+
+    /// Removes the image with this reference. Fails with `Conflict` if the image is in use or has
+    /// other tags, because the CRI checks neither.
+    pub(crate) fn remove_unused_image(&self, name: &str) -> EngineResult<()> {
+        let Some(id) = self.client.image_status(name)?.map(|image| image.id) else { return Ok(()) };
+        let has_other_tags = |image: &cri::Image| image.id == id && image.repo_tags.len() > 1;
+        if list(&self.client)?.iter().any(has_other_tags)
+            || self.resource_users()?.iter().any(|user| user.image == id)
+        {
+            let text = "the image is in use or has other tags";
+            return Err(EngineError::new(EngineErrorKind::Conflict, "remove image", name, text));
+        }
+        self.remove_image(&StoredImage { id, ..StoredImage::default() })
     }
 
     /// Lists everything that uses an image or volume in containerd. This includes all containers

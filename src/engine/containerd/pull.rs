@@ -6,7 +6,7 @@ use super::Containerd;
 use super::client::{Rpc, decode};
 use super::grpc::connection::TransportError;
 use super::pull_progress::ProgressTracker;
-use super::wire::cri;
+use super::wire::{containerd, cri};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
 use crate::domain::runtime::EngineResult;
 use crate::domain::spec::Secret;
@@ -88,6 +88,20 @@ impl Containerd {
         }
         on_progress(PullProgress { done_bytes: after.size, total_bytes: after.size });
         Ok(true)
+    }
+
+    /// Deletes the leases of interrupted pulls, and waits until containerd has garbage collected
+    /// their layers. Such a lease would otherwise keep the layers for a day. The leases of pulls
+    /// are those that expire.
+    pub(crate) fn delete_pull_leases(&self) -> EngineResult<()> {
+        let rpc = Rpc::read("list leases", "", "/containerd.services.leases.v1.Leases/List");
+        let containerd::ListLeasesResponse { leases } = self.client.request(&rpc, &())?;
+        for lease in leases.iter().filter(|l| l.labels.contains_key("containerd.io/gc.expire")) {
+            let method = "/containerd.services.leases.v1.Leases/Delete";
+            let request = containerd::Lease { id: lease.id.clone(), sync: true };
+            self.client.request::<()>(&Rpc::write("delete lease", &lease.id, method), &request)?;
+        }
+        Ok(())
     }
 
     /// Returns containerd's data directory, if it is reported and has the expected layout.

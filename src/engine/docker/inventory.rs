@@ -70,11 +70,13 @@ impl Docker {
     pub(crate) fn remove_image(&self, image: &StoredImage) -> EngineResult<()> {
         // Remove each tag first. Removing an image with several tags by ID requires `force`, which
         // would also remove an image that a stopped container uses.
-        for name in image.tags.iter().chain([&image.id]) {
-            let path = format!("/images/{}", url::escape(name));
-            self.transport.delete("remove image", name, path)?;
-        }
-        Ok(())
+        image.tags.iter().chain([&image.id]).try_for_each(|name| self.remove_unused_image(name))
+    }
+
+    /// Removes one name of an image, and the image itself if that was its last name. Fails with
+    /// `Conflict` if the image is in use.
+    pub(crate) fn remove_unused_image(&self, name: &str) -> EngineResult<()> {
+        self.transport.delete("remove image", name, format!("/images/{}", url::escape(name)))
     }
 
     /// Uploads an image archive to the engine and returns the names of the loaded images. See

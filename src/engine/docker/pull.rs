@@ -12,13 +12,17 @@ use super::transport::{ApiRequest, TimeoutClass};
 use super::wire::{IdResponse, Info, PullLine};
 use super::{Docker, Flavor, podman, url};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Timeout, Transient};
-use crate::domain::runtime::{EngineResult, PullErrorReason};
+use crate::domain::runtime::{EngineResult, PullErrorReason, StoredImage};
 use crate::domain::spec::Secret;
+use crate::domain::spec::image_ref::normalize;
 use crate::domain::status::PullProgress;
 use crate::engine::{PullRequest, pull_errors};
 use crate::limits::{ENGINE_PULL_MS, ENGINE_READ_MS, PULL_LAYERS, SILENT_PULL_TIMEOUT_MS};
 use crate::os::cancel::Cancel;
 use crate::os::http::unix::{self, Failure};
+
+/// The length of an image ID as `bargee image ls` and `docker images` show it.
+const SHORT_ID_DIGITS: usize = 12;
 
 impl Docker {
     /// Pulls an image and verifies that the engine confirmed the pull. Returns true if anything was
@@ -158,8 +162,31 @@ impl Docker {
     pub(crate) fn image_id(&self, image: &str) -> EngineResult<Option<String>> {
         let request =
             ApiRequest::get("inspect image", image, format!("/images/{}/json", url::escape(image)));
-        let image: Option<IdResponse> = self.transport.call(&request)?.json_if_found(&request)?;
-        Ok(image.map(|image| image.id))
+        match self.transport.call(&request)?.json_if_found::<IdResponse>(&request) {
+            // Inspecting an image with a damaged layer fails, but the image is still listed.
+            Err(error) if error.kind == Transient => self.listed_id(image).map(Some).ok_or(error),
+            found => Ok(found?.map(|image| image.id)),
+        }
+    }
+
+    /// Points the tag `image` at the image with this ID.
+    pub(crate) fn tag_image(&self, id: &str, image: &str) -> EngineResult<()> {
+        let (name, tag) = split_reference(image);
+        let [id, name, tag] = [id, name, tag].map(url::escape);
+        let target = format!("/images/{id}/tag?repo={name}&tag={tag}");
+        let request = ApiRequest::post("tag image", image, target);
+        self.transport.call(&request)?.check(&request, &[201], &[]).map(drop)
+    }
+
+    /// Looks up an image by reference or ID in the list of all images, and returns its ID.
+    fn listed_id(&self, image: &str) -> Option<String> {
+        let (reference, digits) = (normalize(image), image.trim_start_matches("sha256:"));
+        let is_match = |stored: &StoredImage| {
+            let id = stored.id.trim_start_matches("sha256:");
+            stored.tags.iter().any(|tag| normalize(tag) == reference)
+                || digits.len() >= SHORT_ID_DIGITS && id.starts_with(digits)
+        };
+        self.images().ok()?.into_iter().find(is_match).map(|stored| stored.id)
     }
 }
 

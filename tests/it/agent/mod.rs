@@ -8,6 +8,7 @@ mod engine_quirks;
 mod engine_unreachable;
 mod event_stream;
 mod events;
+mod interrupted_pulls;
 mod invalid_manifests;
 mod liveness;
 mod malformed_requests;

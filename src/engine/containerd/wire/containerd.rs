@@ -271,6 +271,22 @@ pub struct Lease {
     pub sync: bool,
 }
 
+/// The response that lists containerd's leases (`services.leases.v1`).
+#[derive(Clone, PartialEq, Message)]
+pub struct ListLeasesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub leases: Vec<ListedLease>,
+}
+
+/// One of containerd's leases.
+#[derive(Clone, PartialEq, Message)]
+pub struct ListedLease {
+    #[prost(string, tag = "1")]
+    pub id: String,
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub labels: BTreeMap<String, String>,
+}
+
 /// The request to create an image name, or to point an existing name at another image
 /// (`services.images.v1`).
 #[derive(Clone, PartialEq, Message)]

@@ -1,0 +1,322 @@
+//! Pulls images under a write-ahead journal, and repairs the pulls that a power cut interrupted.
+//! [`PullJournal`] explains the repair.
+//!
+//! The journal is a file in the data directory, one per kind of engine. The file exists only while
+//! it has entries.
+
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::Duration;
+use std::{fs, io};
+
+use parking_lot::Mutex;
+
+use crate::agent::AgentContext;
+use crate::agent::credentials::registry_auth;
+use crate::domain::images::pull_journal::{PullEntry, PullJournal, PullState};
+use crate::domain::runtime::EngineErrorKind::{Conflict, ImageNotFound, Transient};
+use crate::domain::runtime::{EngineError, EngineResult};
+use crate::domain::spec::Image;
+use crate::domain::status::PullProgress;
+use crate::engine::Engine;
+use crate::limits;
+use crate::os::cancel::Cancel;
+use crate::os::{atomic_file, clock};
+
+/// The pull journals of all engines.
+#[derive(Debug)]
+pub struct PullJournals {
+    data_dir: PathBuf,
+    boot: String,
+    /// The journal of each kind of engine, loaded on first use.
+    files: [OnceLock<JournalFile>; 3],
+}
+
+#[derive(Debug)]
+struct JournalFile {
+    path: PathBuf,
+    journal: Mutex<PullJournal>,
+    /// The pulls of an earlier agent process that have yet to be synced to disk. Locked for the
+    /// whole of a recovery or repair, because a concurrent pull could keep a damaged layer in use.
+    inherited: Mutex<Vec<PullEntry>>,
+}
+
+/// Pulls images onto one engine.
+pub struct Puller<'a> {
+    context: &'a AgentContext,
+    engine: &'a Engine,
+    file: &'a JournalFile,
+}
+
+/// A report from a running pull.
+#[derive(Clone, Copy, Debug)]
+pub enum Report {
+    /// The pull made progress, or is waiting for a repair.
+    Progress(PullProgress),
+    /// The image is downloaded and is being synced to disk.
+    Syncing,
+}
+
+/// The image that a successful pull resolved to.
+#[derive(Debug)]
+pub struct Pulled {
+    pub id: String,
+    /// True if the reference resolved to another image, or to none, before the pull.
+    pub is_new: bool,
+}
+
+impl PullJournals {
+    pub fn new(data_dir: &Path, boot: String) -> Self {
+        Self { data_dir: data_dir.to_owned(), boot, files: Default::default() }
+    }
+}
+
+impl JournalFile {
+    fn load(path: PathBuf, boot: &str) -> Self {
+        let read = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        let mut journal: PullJournal = read.unwrap_or_else(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                log::warn!("failed to read the pull journal {}: {error}", path.display());
+            }
+            PullJournal::default()
+        });
+        journal.enter_boot(boot);
+        Self { path, inherited: Mutex::new(journal.unsynced()), journal: Mutex::new(journal) }
+    }
+
+    /// Changes the journal and syncs it to disk. A failed write is only logged, because a full or
+    /// failing data directory must not keep a workload down.
+    fn update(&self, change: impl FnOnce(&mut PullJournal)) {
+        let mut journal = self.journal.lock();
+        change(&mut journal);
+        let written = if journal.is_empty() {
+            let directory = self.path.parent().unwrap_or(Path::new("."));
+            fs::remove_file(&self.path).and_then(|()| atomic_file::sync_directory(directory))
+        } else {
+            atomic_file::replace(&self.path, 0o600, &mut |out| {
+                Ok(serde_json::to_writer(out, &*journal)?)
+            })
+        };
+        if let Some(error) = written.err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
+            log::warn!("failed to write the pull journal {}: {error}", self.path.display());
+        }
+    }
+}
+
+impl<'a> Puller<'a> {
+    pub fn new(context: &'a AgentContext, engine: &'a Engine) -> Self {
+        let PullJournals { data_dir, boot, files } = &*context.pull_journals;
+        let kind = engine.kind();
+        let path = || data_dir.join(format!("pulls-{}.json", kind.as_str()));
+        let file = files[kind as usize].get_or_init(|| JournalFile::load(path(), boot));
+        Self { context, engine, file }
+    }
+
+    /// Removes the images that a power cut may have damaged, and syncs those whose pull an earlier
+    /// agent process left unfinished. Makes no engine call if there are none, and needs no network.
+    /// A failure is logged, and the next call tries again.
+    pub fn recover(&self) {
+        let Some(mut inherited) = self.file.inherited.try_lock() else { return };
+        if let Err(error) = self.recover_locked(&mut inherited) {
+            log::warn!("failed to clean up after an interrupted pull: {error}");
+        }
+    }
+
+    /// Fails with `ImageNotFound` if `image` resolves to the result of a pull that is not known to
+    /// be intact on disk.
+    pub fn check_is_synced(&self, image: &str) -> EngineResult<()> {
+        let unfinished = self.file.journal.lock().unfinished(image);
+        if unfinished.is_empty() {
+            return Ok(());
+        }
+        let id = self.engine.image_id(image)?;
+        if unfinished.iter().all(|entry| entry.previous_id == id) {
+            return Ok(());
+        }
+        Err(EngineError::new(ImageNotFound, "find image", image, "its pull has not finished"))
+    }
+
+    /// Checks an image that was just loaded from an archive. If the engine may have reused damaged
+    /// layers for it, removes the image with those layers and fails.
+    pub fn check_loaded(&self, image: &str) -> EngineResult<()> {
+        if !self.file.journal.lock().has_orphaned_layers(image) {
+            return Ok(());
+        }
+        let entry =
+            PullEntry::new(&Image { name: image.into(), platform: None }, None, PullState::Damaged);
+        if !self.discard(&entry)? {
+            return Ok(());
+        }
+        self.file.update(|journal| journal.mark_repaired(image));
+        let text = "the image was removed along with layers that a power cut may have damaged; \
+                    load the archive again";
+        Err(EngineError::new(Transient, "load", image, text))
+    }
+
+    /// Pulls an image and syncs it to disk. Fails like [`Engine::pull`].
+    pub fn pull(
+        &self,
+        image: &Image,
+        cancel: &Cancel,
+        report: &mut dyn FnMut(Report),
+    ) -> EngineResult<Pulled> {
+        self.repair(image, cancel, report)?;
+        let entry =
+            self.begin(image, PullState::Unsynced(self.context.pull_journals.boot.clone()))?;
+        let (downloaded, has_written) = self.download(image, cancel, report);
+        let pulled = downloaded.and_then(|()| {
+            let missing = || EngineError::new(Transient, "pull", &*image.name, "the image is gone");
+            let id = self.engine.image_id(&image.name)?.ok_or_else(missing)?;
+            Ok(Pulled { is_new: entry.previous_id.as_ref() != Some(&id), id })
+        });
+        let mut synced = Ok(());
+        // A failed pull is synced too, because the next attempt reuses its layers.
+        if has_written || pulled.as_ref().is_ok_and(|pulled| pulled.is_new) {
+            if self.context.status_cache.is_stopping() {
+                // A sync could delay the shutdown, so leave it to the next agent process.
+                return pulled;
+            }
+            if pulled.is_ok() {
+                report(Report::Syncing);
+            }
+            let started_at = clock::boot_ms();
+            synced = self.engine.sync_images();
+            let elapsed_ms = clock::boot_ms().saturating_sub(started_at);
+            log::debug!("pulled {}; syncing it to disk took {elapsed_ms} ms", image.name);
+        }
+        self.file.update(|journal| journal.remove(&entry));
+        pulled.and_then(|pulled| synced.map(|()| pulled))
+    }
+
+    /// Journals a pull that is about to start.
+    fn begin(&self, image: &Image, state: PullState) -> EngineResult<PullEntry> {
+        let entry = PullEntry::new(image, self.engine.image_id(&image.name)?, state);
+        self.file.update(|journal| journal.add(entry.clone()));
+        Ok(entry)
+    }
+
+    /// Has the engine pull an image. Also returns true if the engine may have written layers.
+    fn download(
+        &self,
+        image: &Image,
+        cancel: &Cancel,
+        report: &mut dyn FnMut(Report),
+    ) -> (EngineResult<()>, bool) {
+        let mut has_progressed = false;
+        let auth = self.context.credentials.prepare_pull(self.engine, &image.name);
+        let result = auth.and_then(|auth| {
+            self.engine.pull(registry_auth::pull_request(image, &auth), cancel, &mut |progress| {
+                has_progressed = true;
+                report(Report::Progress(progress));
+            })
+        });
+        let has_written = result.as_ref().map_or(has_progressed, |downloaded| *downloaded);
+        (result.map(drop), has_written)
+    }
+
+    fn recover_locked(&self, inherited: &mut Vec<PullEntry>) -> EngineResult<()> {
+        if !inherited.is_empty() {
+            self.engine.sync_images()?;
+            self.file.update(|journal| inherited.drain(..).for_each(|e| journal.remove(&e)));
+        }
+        let damaged = self.file.journal.lock().damaged();
+        for entry in damaged {
+            log::info!("the device went down during the pull of {}; discarding it", entry.image);
+            let was_removed = self.discard(&entry)?;
+            if self.engine.remove_orphaned_layers()? || was_removed {
+                self.file.update(|journal| journal.remove(&entry));
+            } else {
+                self.file.update(|journal| journal.mark_orphaned(&entry));
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes all damaged images and layers that a pull of `image` could reuse.
+    fn repair(
+        &self,
+        image: &Image,
+        cancel: &Cancel,
+        report: &mut dyn FnMut(Report),
+    ) -> EngineResult<()> {
+        let interval = Duration::from_millis(limits::PULL_PROGRESS_MS);
+        let mut inherited = loop {
+            match self.file.inherited.try_lock_for(interval) {
+                Some(guard) => break guard,
+                None if cancel.is_cancelled() => {
+                    let text = "the pull was canceled";
+                    return Err(EngineError::new(Transient, "pull", &*image.name, text));
+                }
+                // Waiting for the repair by another pull must not count as a stall.
+                None => report(Report::Progress(PullProgress::default())),
+            }
+        };
+        self.recover_locked(&mut inherited)?;
+        let Some(others) = self.file.journal.lock().plan_repair(&image.name) else { return Ok(()) };
+        // The requested image goes first, so that no repair is deferred just because the device is
+        // offline.
+        self.pull_and_discard(image, cancel, report)?;
+        for other in others {
+            if let Err(error) = self.pull_and_discard(&other, cancel, report) {
+                log::warn!("failed to remove the layers of an interrupted pull: {error}");
+                self.file.update(|journal| journal.defer_repair(&other.name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Pulls an image only to remove it again, which removes the orphaned layers that it reuses.
+    fn pull_and_discard(
+        &self,
+        image: &Image,
+        cancel: &Cancel,
+        report: &mut dyn FnMut(Report),
+    ) -> EngineResult<()> {
+        let entry = self.begin(image, PullState::Damaged)?;
+        let (result, has_written) = self.download(image, cancel, report);
+        let was_removed = self.discard(&entry)?;
+        let is_repaired = was_removed || result.is_ok();
+        self.file.update(|journal| {
+            if is_repaired {
+                journal.remove(&entry);
+                journal.mark_repaired(&image.name);
+            } else if has_written {
+                journal.mark_orphaned(&entry);
+            } else {
+                journal.remove(&entry);
+            }
+        });
+        if was_removed {
+            log::info!("removed {} with the layers that may have been damaged", image.name);
+        }
+        if is_repaired { Ok(()) } else { result }
+    }
+
+    /// Removes the image that the pull of `entry` created, and returns true if there was one. An
+    /// image that a container uses or a workload may return to is older than the pull, and stays.
+    fn discard(&self, entry: &PullEntry) -> EngineResult<bool> {
+        let id = match self.engine.image_id(&entry.image) {
+            // An engine may fail to inspect a damaged image, and still be able to remove it.
+            Err(error) if error.kind == Transient => None,
+            Err(error) => return Err(error),
+            Ok(id) if id.is_none() || id == entry.previous_id => return Ok(false),
+            Ok(id) => id,
+        };
+        let workloads = self.context.status_cache.workloads();
+        let mut kept = workloads.iter().flat_map(|status| &status.rollout.kept_images);
+        if kept.any(|kept| Some(kept) == id.as_ref()) {
+            return Ok(false);
+        }
+        match self.engine.remove_unused_image(&entry.image) {
+            Err(error) if error.kind == Conflict => return Ok(false),
+            result => result?,
+        }
+        // Give the tag back to the older image, so that containers can be created while offline.
+        if let Some(previous) = &entry.previous_id
+            && let Err(error) = self.engine.restore_tag(previous, &entry.image)
+        {
+            log::warn!("failed to restore the tag of an older image: {error}");
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,174 @@
+//! Tracks the pulls whose data may not be on disk, and decides how to repair what a power cut did
+//! to them.
+//!
+//! Engines do not sync the layers that they unpack. After a power cut, a layer can have empty files
+//! although the engine lists it as complete, and later pulls reuse it. If the cut came before the
+//! last layer, no image refers to the damaged layers, and Docker and Podman offer no call that
+//! removes them. The repair therefore completes the image and removes it, along with its layers.
+
+use serde::{Deserialize, Serialize};
+
+use crate::domain::spec::Image;
+use crate::domain::spec::image_ref::normalize;
+use crate::limits;
+
+/// The unfinished pulls on one engine, oldest first. The serde names are a stored format.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+pub struct PullJournal(Vec<PullEntry>);
+
+/// A pull that has not been synced to disk.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct PullEntry {
+    /// The reference of the pulled image.
+    pub image: String,
+    platform: Option<String>,
+    /// The ID of the intact image that the reference resolved to before the pull.
+    pub previous_id: Option<String>,
+    state: PullState,
+}
+
+/// The condition of the data that a pull has written.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub enum PullState {
+    /// The data is intact for as long as the boot with this ID lasts.
+    Unsynced(String),
+    /// The pulled image, if it exists, may be damaged and must be removed.
+    Damaged,
+    /// Damaged layers without an image may remain. Any pull could reuse them, so the next pull
+    /// repairs them first.
+    OrphanedLayers,
+    /// Damaged layers may remain, but their image could not be pulled for the repair. Only a pull
+    /// of that image tries again, so that other pulls do not pay for it indefinitely.
+    RepairDeferred,
+}
+
+impl PullEntry {
+    pub fn new(image: &Image, previous_id: Option<String>, state: PullState) -> Self {
+        let platform = image.platform.as_deref().map(str::to_owned);
+        Self { image: image.name.to_string(), platform, previous_id, state }
+    }
+
+    fn is_for(&self, image: &str) -> bool {
+        normalize(&self.image) == normalize(image)
+    }
+
+    fn has_only_layers(&self) -> bool {
+        matches!(self.state, PullState::OrphanedLayers | PullState::RepairDeferred)
+    }
+}
+
+impl PullJournal {
+    /// Marks the pulls of earlier boots as damaged. A pull that only an agent restart interrupted
+    /// has lost nothing, because the kernel still has its data.
+    pub fn enter_boot(&mut self, boot: &str) {
+        for entry in &mut self.0 {
+            if matches!(&entry.state, PullState::Unsynced(other) if other != boot) {
+                entry.state = PullState::Damaged;
+            }
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Adds an entry. If the journal is full, the oldest entry is dropped.
+    pub fn add(&mut self, entry: PullEntry) {
+        self.0.drain(..(self.0.len() + 1).saturating_sub(limits::MAX_PULL_JOURNAL_ENTRIES));
+        self.0.push(entry);
+    }
+
+    /// Removes an entry. An equal entry of a concurrent pull stays.
+    pub fn remove(&mut self, entry: &PullEntry) {
+        if let Some(at) = self.0.iter().position(|other| other == entry) {
+            self.0.remove(at);
+        }
+    }
+
+    /// Returns the entries whose data only needs to be synced to disk.
+    pub fn unsynced(&self) -> Vec<PullEntry> {
+        let is_unsynced = |entry: &&PullEntry| matches!(entry.state, PullState::Unsynced(_));
+        self.0.iter().filter(is_unsynced).cloned().collect()
+    }
+
+    /// Returns the entries whose images must be removed.
+    pub fn damaged(&self) -> Vec<PullEntry> {
+        self.0.iter().filter(|entry| entry.state == PullState::Damaged).cloned().collect()
+    }
+
+    /// Returns the unfinished pulls that may have changed what `image` resolves to. No container
+    /// may be created from an image other than their `previous_id`.
+    pub fn unfinished(&self, image: &str) -> Vec<PullEntry> {
+        let entries = self.0.iter().filter(|entry| !entry.has_only_layers());
+        entries.filter(|entry| entry.is_for(image)).cloned().collect()
+    }
+
+    /// Records that an interrupted pull left no image, so that its layers may be orphaned.
+    pub fn mark_orphaned(&mut self, entry: &PullEntry) {
+        self.remove(entry);
+        self.mark_repaired(&entry.image);
+        self.add(PullEntry { state: PullState::OrphanedLayers, ..entry.clone() });
+    }
+
+    /// Returns true if a damaged layer of `image` may remain.
+    pub fn has_orphaned_layers(&self, image: &str) -> bool {
+        self.0.iter().any(|entry| entry.has_only_layers() && entry.is_for(image))
+    }
+
+    /// Returns `None` if `image` can be pulled as usual. Otherwise `image` must first be pulled and
+    /// removed, and so must the returned images, whose orphaned layers it may share.
+    pub fn plan_repair(&self, image: &str) -> Option<Vec<Image>> {
+        let orphaned = self.0.iter().filter(|entry| entry.state == PullState::OrphanedLayers);
+        let others = orphaned.filter(|entry| !entry.is_for(image)).map(|entry| Image {
+            name: entry.image.as_str().into(),
+            platform: entry.platform.as_deref().map(Into::into),
+        });
+        let others: Vec<Image> = others.collect();
+        (self.has_orphaned_layers(image) || !others.is_empty()).then_some(others)
+    }
+
+    /// Records that the orphaned layers of `image` were removed.
+    pub fn mark_repaired(&mut self, image: &str) {
+        self.0.retain(|entry| !(entry.has_only_layers() && entry.is_for(image)));
+    }
+
+    /// Records that `image` could not be pulled in order to remove its orphaned layers.
+    pub fn defer_repair(&mut self, image: &str) {
+        let entries = self.0.iter_mut().filter(|entry| entry.has_only_layers());
+        for entry in entries.filter(|entry| entry.is_for(image)) {
+            entry.state = PullState::RepairDeferred;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn image(name: &str) -> Image {
+        Image { name: name.into(), platform: None }
+    }
+
+    #[test]
+    fn orphaned_layers_are_repaired_by_any_pull_until_the_repair_is_deferred() {
+        let stored = r#"[{"image":"web","platform":null,"previousId":"sha256:1",
+            "state":{"unsynced":"boot-1"}}]"#;
+        let mut journal: PullJournal = serde_json::from_str(stored).unwrap();
+        journal.enter_boot("boot-1");
+        assert_eq!((journal.unsynced().len(), journal.damaged().len()), (1, 0));
+        journal.enter_boot("boot-2");
+        assert_eq!(journal.unfinished("docker.io/library/web:latest"), journal.damaged());
+
+        journal.mark_orphaned(&journal.damaged()[0]);
+        assert_eq!(journal.unfinished("web"), []);
+        assert_eq!(journal.plan_repair("web:latest"), Some(Vec::new()));
+        assert_eq!(journal.plan_repair("db:1"), Some(vec![image("web")]));
+        journal.defer_repair("web");
+        assert_eq!(journal.plan_repair("db:1"), None);
+        assert_eq!(journal.plan_repair("web"), Some(Vec::new()));
+        journal.mark_repaired("web");
+        assert!(journal.is_empty());
+    }
+}

@@ -1,0 +1,53 @@
+//! Tests the repair of pulls that a power cut interrupted.
+
+use std::fs;
+use std::time::Duration;
+
+use crate::support::agent::write_file;
+use crate::support::device::{Device, service};
+use crate::support::scripted_engine::{IMAGE, InjectedFault, Route};
+use crate::support::until;
+
+fn boot_id() -> String {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap().trim().to_owned()
+}
+
+/// Kills the agent while `fault` holds up its pull, and starts it again as if the pull had run in
+/// the boot `pull_boot`. Returns the pulls and image removals that it takes to run the workload.
+fn calls_after_interruption(fault: InjectedFault, pull_boot: &str) -> Vec<Route> {
+    let mut device = Device::started();
+    device.engine.publish("shop/web:2");
+    device.engine.inject_next(Route::Pull, 1, fault);
+    device.deploy(&service("web").replace(IMAGE, "shop/web:2").replace("never", "missing"));
+    until("the pull", || (device.engine.in_flight(Route::Pull) == 1).then_some(()));
+    device.kill9();
+    let file = device.data("pulls-docker.json");
+    let journal = fs::read_to_string(&file).unwrap();
+    write_file(&file, journal.replace(&boot_id(), pull_boot).as_bytes());
+    device.engine.clear_requests();
+    device.start();
+    device.until_running(&["web"]);
+    assert!(!file.exists());
+    let routes = device.engine.requests().into_iter().map(|(route, _)| route);
+    routes.filter(|route| matches!(route, Route::Pull | Route::RemoveImage)).collect()
+}
+
+/// The engine stores and tags the image, but the agent never gets to sync it.
+const AFTER_LAST_LAYER: InjectedFault = InjectedFault::DelayedResponse(Duration::from_secs(600));
+
+#[test]
+fn image_is_removed_and_pulled_again_after_a_power_cut() {
+    let calls = calls_after_interruption(AFTER_LAST_LAYER, "another-boot");
+    assert_eq!(calls, [Route::RemoveImage, Route::Pull]);
+}
+
+#[test]
+fn layers_without_an_image_are_removed_by_completing_the_image() {
+    let calls = calls_after_interruption(InjectedFault::StalledPull, "another-boot");
+    assert_eq!(calls, [Route::Pull, Route::RemoveImage, Route::Pull]);
+}
+
+#[test]
+fn agent_restart_costs_no_download() {
+    assert_eq!(calls_after_interruption(AFTER_LAST_LAYER, &boot_id()), []);
+}
