@@ -820,7 +820,9 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/images:prune:
     post:
-      description: Removes the unused images that bargee pulled.
+      description: >-
+        Removes the unused images that bargee pulled, except those that a client pulled or loaded in
+        the last hour.
       parameters:
         - name: dryRun
           in: query
@@ -1804,7 +1806,8 @@ components:
           type: string
           enum: [StoreWriteFailed, ForeignContainers, StoreNotice, EventStreamDegraded,
             ManifestSyncSuspended, ManifestsRejected, EngineReplaced, EngineMigrationPending,
-            OldEngineCleanupPending, InsufficientCpu, Draining]
+            OldEngineCleanupPending, InsufficientCpu, DiskPressure, ImageGcFailed,
+            Draining]
           description: The kind of condition.
         since: {type: integer, description: "When the condition began."}
         message: {type: string, description: "Describes the condition and what to do about it."}

@@ -60,6 +60,7 @@ impl AgentLauncher {
             .env("BARGEE_DATA_DIR", path.join("data"))
             .env("BARGEE_API_SOCKET", &socket)
             .env("BARGEE_ENGINE", self.engine.name.as_str())
+            .env("BARGEE_IMAGE_GC_HIGH_THRESHOLD_PERCENT", "100")
             .env("BARGEE_ENGINE_URL", format!("unix://{}", self.engine.socket.display()))
             .env("BARGEE_NODE", "bench")
             .stdin(Stdio::null())

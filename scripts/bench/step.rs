@@ -199,6 +199,7 @@ impl Harness {
             quiesce: None,
             migration: Default::default(),
             registries: Default::default(),
+            image_gc: Default::default(),
             pulled: Default::default(),
         };
         let now = Now { instant: BootInstant(1_000_000), wall_ms: 1_000_000 };

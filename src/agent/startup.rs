@@ -32,6 +32,7 @@ use crate::domain::ids::{BootId, EngineKind, StoreId};
 use crate::domain::protocol::{DrainOutcome, Effect};
 use crate::domain::reconciler::{InitialState, Reconciler};
 use crate::domain::resources::{Capacity, cpuset};
+use crate::domain::runtime::ImageGcThresholds;
 use crate::domain::timing::Timing;
 use crate::os::liveness::LivenessSocket;
 use crate::os::lock_file::LockFile;
@@ -229,6 +230,10 @@ fn create_reconciler(
         quiesce: opened.quiesce.take(),
         registries: opened.registries.clone(),
         pulled: take(&mut opened.managed_images),
+        image_gc: ImageGcThresholds {
+            high_percent: config.image_gc_high_percent.value,
+            low_percent: config.image_gc_low_percent.value,
+        },
         migration: opened.migration.clone(),
         capacity: capacity(config),
         timing,

@@ -16,6 +16,7 @@ pub(super) const ROOT: Schema = Schema {
         "memory",
         "log",
         "shutdown",
+        "imageGc",
         "statsd",
         "sentryDsn",
         "debug",
@@ -30,6 +31,9 @@ pub(super) const LOG: Schema =
 
 pub(super) const SHUTDOWN: Schema = Schema { path: "shutdown", keys: &["policy", "perContainer"] };
 
+pub(super) const IMAGE_GC: Schema =
+    Schema { path: "imageGc", keys: &["highThresholdPercent", "lowThresholdPercent"] };
+
 /// A configuration key, with the environment variable and the flag that can also set it.
 pub(super) struct Key {
     pub name: &'static str,
@@ -43,7 +47,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 23] = [
+pub(super) const KEYS: [&Key; 25] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -64,6 +68,8 @@ pub(super) const KEYS: [&Key; 23] = [
     &key("memory", "BARGEE_MEMORY", ""),
     &key("shutdown.policy", "BARGEE_SHUTDOWN_POLICY", ""),
     &key("shutdown.perContainer", "BARGEE_SHUTDOWN_PER_CONTAINER", ""),
+    &key("imageGc.highThresholdPercent", "BARGEE_IMAGE_GC_HIGH_THRESHOLD_PERCENT", ""),
+    &key("imageGc.lowThresholdPercent", "BARGEE_IMAGE_GC_LOW_THRESHOLD_PERCENT", ""),
     &key("statsd", "BARGEE_STATSD", ""),
     &key("sentryDsn", "BARGEE_SENTRY_DSN", ""),
     &key("debug", "BARGEE_DEBUG", ""),

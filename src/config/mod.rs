@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use log::LevelFilter;
 
-use crate::limits::{AGENT_LOG_BYTES, BODY_BYTES, WORKERS};
+use crate::limits::{
+    AGENT_LOG_BYTES, BODY_BYTES, IMAGE_GC_HIGH_PERCENT, IMAGE_GC_LOW_PERCENT, WORKERS,
+};
 
 use crate::util::size::format_size;
 use crate::util::text::quoted;
@@ -26,7 +28,7 @@ mod telemetry;
 mod values;
 
 pub use api::AccessConfig;
-use keys::{API, KEYS, Key, LOG, ROOT, SHUTDOWN};
+use keys::{API, IMAGE_GC, KEYS, Key, LOG, ROOT, SHUTDOWN};
 pub use telemetry::TelemetryConfig;
 use values::{STDERR, or_none};
 
@@ -116,6 +118,10 @@ pub struct Config {
     /// The grace period for each container when workloads are stopped at shutdown, or `None` to use
     /// each manifest's `stop.grace`.
     pub shutdown_per_container: Setting<Option<Duration>>,
+    /// The disk usage in percent at which unused images are removed. 100 turns that off.
+    pub image_gc_high_percent: Setting<u8>,
+    /// The disk usage in percent down to which unused images are removed.
+    pub image_gc_low_percent: Setting<u8>,
 }
 
 /// A configuration value and where it came from.
@@ -244,6 +250,8 @@ impl Config {
             self.shutdown_policy.entry("shutdown.policy", |policy| policy.as_str().to_owned()),
             self.shutdown_per_container
                 .entry("shutdown.perContainer", |grace| values::format_per_container(*grace)),
+            self.image_gc_high_percent.entry("imageGc.highThresholdPercent", u8::to_string),
+            self.image_gc_low_percent.entry("imageGc.lowThresholdPercent", u8::to_string),
             telemetry.statsd.entry("statsd", |server| or_none(server.as_slice())),
             telemetry.sentry_dsn.entry("sentryDsn", |dsn| or_none(dsn.as_slice())),
             telemetry.debug.entry("debug", bool::to_string),
@@ -324,7 +332,8 @@ impl ConfigBuilder {
     fn add_mapping(&mut self, field: &Field<'_>, schema: &Schema, path: &Path) {
         let Some(members) = field.members(schema) else { return };
         for (name, value) in members.all().filter(|(name, _)| schema.keys.contains(name)) {
-            let inner = [&API, &LOG, &SHUTDOWN].into_iter().find(|inner| inner.path == name);
+            let inner =
+                [&API, &LOG, &SHUTDOWN, &IMAGE_GC].into_iter().find(|inner| inner.path == name);
             if let Some(inner) = inner.filter(|_| schema.path.is_empty()) {
                 self.add_mapping(&value, inner, path);
                 continue;
@@ -371,6 +380,7 @@ impl ConfigBuilder {
             self.resolve("engineUrl", engine.value.default_sockets(), values::engine_urls);
         let data_dir = self.resolve("dataDir", "/var/lib/bargee".into(), values::absolute_path);
         let policy = ShutdownPolicy::LeaveRunning;
+        let (image_gc_high_percent, image_gc_low_percent) = self.image_gc_thresholds();
         let mut config = Config {
             node,
             engine,
@@ -389,6 +399,8 @@ impl ConfigBuilder {
                 None,
                 values::per_container,
             ),
+            image_gc_high_percent,
+            image_gc_low_percent,
             access: self.access(&data_dir.value),
             telemetry: self.telemetry(),
             data_dir,
@@ -397,6 +409,21 @@ impl ConfigBuilder {
             config.node.value = self.default_node_name(host_name);
         }
         if self.errors.is_empty() { Ok((config, self.warnings)) } else { Err(self.errors) }
+    }
+
+    /// Returns the high and the low threshold of image garbage collection.
+    fn image_gc_thresholds(&mut self) -> (Setting<u8>, Setting<u8>) {
+        let (high_key, low_key) = ("imageGc.highThresholdPercent", "imageGc.lowThresholdPercent");
+        let high = self.resolve(high_key, IMAGE_GC_HIGH_PERCENT, values::percent);
+        let low = self.resolve(low_key, IMAGE_GC_LOW_PERCENT, values::percent);
+        if low.value >= high.value {
+            let origin = if low.origin == Origin::Default { &high.origin } else { &low.origin };
+            self.errors.push(format!(
+                "{origin}: {low_key} ({}) must be less than {high_key} ({})",
+                low.value, high.value
+            ));
+        }
+        (high, low)
     }
 
     /// Returns the value of the configuration key `key` from the source with the highest

@@ -64,6 +64,8 @@ fn empty_config_uses_defaults() {
             "memory=80%",
             "shutdown.policy=leave-running",
             "shutdown.perContainer=stop.grace",
+            "imageGc.highThresholdPercent=85",
+            "imageGc.lowThresholdPercent=75",
             "statsd=none",
             "sentryDsn=none",
             "debug=false",
@@ -82,6 +84,7 @@ fn every_key_is_read_from_the_file() {
                 memory: 512Mi\nlog:\n  level: debug\n\
                 \x20 file: /l\n  maxSize: 64Ki\n  reconcileEvery: 100\n\
                 shutdown:\n  policy: drain\n  perContainer: 20s\n\
+                imageGc:\n  highThresholdPercent: 70\n  lowThresholdPercent: 60\n\
                 statsd: s:1\nsentryDsn: http://key@h:9/p/7\ndebug: true\n";
     let (config, _) = load_from(file, &[], &Flags::default()).unwrap();
     assert_eq!(
@@ -107,6 +110,8 @@ fn every_key_is_read_from_the_file() {
             "memory=512Mi",
             "shutdown.policy=drain",
             "shutdown.perContainer=20s",
+            "imageGc.highThresholdPercent=70",
+            "imageGc.lowThresholdPercent=60",
             "statsd=s:1",
             "sentryDsn=http://***@h:9/p/7",
             "debug=true",
@@ -114,7 +119,7 @@ fn every_key_is_read_from_the_file() {
     );
     let line = |origin: &str| origin.rsplit_once(':').unwrap().1.to_owned();
     let lines: Vec<_> = config.entries().iter().map(|(_, _, origin)| line(origin)).collect();
-    assert_eq!(lines.join(" "), "1 2 3 4 5 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 17 18 19");
+    assert_eq!(lines.join(" "), "1 2 3 4 5 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 18 19 20 21 22");
 }
 
 #[test]
@@ -140,6 +145,8 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "log.maxSize" => "32Ki",
         "log.reconcileEvery" => "1",
         "memory" => "1Gi",
+        "imageGc.highThresholdPercent" => "90",
+        "imageGc.lowThresholdPercent" => "80",
         "shutdown.policy" => "drain",
         "shutdown.perContainer" => "500ms",
         "api.group" | "api.listen" | "api.hosts" | "api.public" | "statsd" | "sentryDsn" => "none",
@@ -199,8 +206,8 @@ fn file_errors_include_line_number() {
     assert_rejected(
         "nod: x\n",
         &["c.yaml:1: nod: is unknown; did you mean node? Allowed keys: node, engine, \
-             engineUrl, dataDir, manifestsDir, api, workers, memory, log, shutdown, statsd, \
-             sentryDsn, debug"],
+             engineUrl, dataDir, manifestsDir, api, workers, memory, log, shutdown, imageGc, \
+             statsd, sentryDsn, debug"],
     );
     assert_rejected(
         "api:\n  sockt: x\n  listen: y\n",
@@ -294,6 +301,10 @@ fn rejects_invalid_values() {
             "shutdown: {perContainer: 181s}",
             "shutdown.perContainer: must be a duration such as 20s (at most 180s) or stop.grace, \
              found \"181s\"",
+        ),
+        (
+            "imageGc: {highThresholdPercent: 70}",
+            "imageGc.lowThresholdPercent (75) must be less than imageGc.highThresholdPercent (70)",
         ),
         (
             "shutdown: {perContainer: 0s}",

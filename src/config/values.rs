@@ -89,6 +89,11 @@ pub fn workers(text: &str) -> Result<usize, String> {
     number_in(1..=WORKERS_MAX, text)
 }
 
+/// Parses a threshold of image garbage collection.
+pub fn percent(text: &str) -> Result<u8, String> {
+    number_in(0..=100, text)
+}
+
 /// Parses the `log.level` setting.
 pub fn log_level(text: &str) -> Result<LevelFilter, String> {
     let found = Level::iter().find(|level| level.as_str().to_ascii_lowercase() == text);

@@ -6,7 +6,7 @@
 
 use std::fs::File;
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use containerd::Containerd;
 use docker::{Docker, Flavor};
@@ -425,6 +425,13 @@ impl Engine {
     /// that it uses. Also lists images that the engine itself needs. Never returns a partial list.
     pub fn resource_users(&self) -> EngineResult<Vec<ResourceUser>> {
         dispatch!(self, client => client.resource_users())
+    }
+
+    /// Returns the engine's data directory as of the last [`Engine::identity`] call. Makes no
+    /// engine call.
+    pub(crate) fn data_root(&self) -> Option<PathBuf> {
+        let root = dispatch!(self, client => client.data_root.lock().clone());
+        root.is_absolute().then_some(root)
     }
 
     /// Flushes pulled images to disk and blocks until that is done. Engines report a pull as

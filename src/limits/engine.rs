@@ -49,8 +49,16 @@ pub const EXEC_START_MS: u64 = 15_000;
 /// Maximum number of layers of one image whose download progress is tracked.
 pub const PULL_LAYERS: usize = 1_024;
 /// Maximum number of images that the agent remembers having pulled. Each takes 17 bytes in the
-/// store.
+/// store, unless it is staged.
 pub const MAX_MANAGED_IMAGES: usize = 1_000;
+/// How long an image that a user pulled or loaded is protected from pruning and garbage collection.
+pub const STAGED_IMAGE_MS: u64 = 60 * 60_000;
+/// Default disk usage in percent at which image garbage collection starts, as in the kubelet.
+pub const IMAGE_GC_HIGH_PERCENT: u8 = 85;
+/// Default disk usage in percent at which image garbage collection stops.
+pub const IMAGE_GC_LOW_PERCENT: u8 = 75;
+/// Delay before image garbage collection is retried after an engine call failed.
+pub const IMAGE_GC_RETRY_MS: u64 = 5 * 60_000;
 /// Maximum number of unfinished pulls that the agent remembers for repair after a power cut.
 pub const MAX_PULL_JOURNAL_ENTRIES: usize = 64;
 /// Maximum size of one metadata entry in an image archive, which is read into memory whole.

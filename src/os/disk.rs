@@ -13,6 +13,14 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(stats.blocks_available().saturating_mul(stats.fragment_size()))
 }
 
+/// Returns how full the file system that contains `path` is, in percent. As in the kubelet, space
+/// that is reserved for root counts as used. Returns `None` if the file system cannot be measured.
+pub fn used_percent(path: &Path) -> Option<u8> {
+    let stats = statvfs(path).ok()?;
+    let free = (u128::from(stats.blocks_available()) * 100).checked_div(stats.blocks().into())?;
+    100_u8.checked_sub(u8::try_from(free).ok()?)
+}
+
 /// Returns the disk space used by all files under `path`, in bytes. Files deleted during the scan
 /// are ignored.
 ///
@@ -99,5 +107,6 @@ mod tests {
     #[test]
     fn virtual_file_system_has_no_free_space() {
         assert_eq!(free_bytes(Path::new("/proc")).unwrap(), 0);
+        assert_eq!(used_percent(Path::new("/proc")), None);
     }
 }

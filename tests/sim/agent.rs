@@ -108,6 +108,7 @@ impl World {
             known_engine_kind: durable.engine_kind,
             quiesce: durable.quiesce.clone(),
             registries: durable.registries.clone(),
+            image_gc: Default::default(),
             pulled: ManagedImages::clone(&durable.managed_images),
             migration: durable.migration.clone(),
             boot: self.boot_id(),

@@ -1,4 +1,5 @@
 //! Performs the I/O that keeps the engine's images intact and its disk from filling up. The
 //! decisions are in `domain::images`.
 
+pub(crate) mod gc;
 pub(crate) mod journaled_pull;

@@ -15,6 +15,7 @@ use std::thread::JoinHandle;
 
 use crossbeam_channel::{Receiver, Sender};
 
+use super::images::gc;
 use super::workers::operation::Job;
 use super::workers::prober::ProberHandle;
 use super::workers::puller::PullJob;
@@ -195,6 +196,7 @@ impl Monitor {
                 Effect::Release(operation) => self.work.release(operation),
                 Effect::Pull(pull, image) => self.work.pulls.push_back((pull, image)),
                 Effect::CancelPull(pull) => self.work.cancel_pull(pull),
+                Effect::RemoveUnusedImage(candidates) => gc::start_step(&self.context, candidates),
                 Effect::List(id) => self.work.jobs.add_list(id),
                 Effect::Probe(uid, target) => self.senders.probes.set_target(uid, target),
                 Effect::Identify => engine.identity_requested.store(true, Ordering::Release),

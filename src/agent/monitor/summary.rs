@@ -67,7 +67,8 @@ pub fn trigger(event: &Event) -> &'static str {
     match event {
         Event::Deadline => "timer",
         Event::Stopping | Event::Drain(_) => "shutdown",
-        Event::Request(..) | Event::ImageRemoved(_) => "request",
+        Event::Request(..) | Event::ImageLoaded(_) => "request",
+        Event::ImageRemoved(_) | Event::ImageDiskUsage(_) | Event::ImageGcStepDone(_) => "images",
         Event::Committed(..) => "commit",
         Event::StreamUp(_) | Event::StreamDown(_) | Event::StreamLost => "engine-connection",
         Event::Container(_) => "container-event",
@@ -76,6 +77,7 @@ pub fn trigger(event: &Event) -> &'static str {
         Event::PullProgress(..)
         | Event::PullSyncing(_)
         | Event::ImagePulled(..)
+        | Event::ImageUpToDate(..)
         | Event::PullDone(..) => "pull",
         Event::SourceSnapshot(..) | Event::DirectoryMoved(_) => "manifests",
         Event::Identity(_) | Event::Migration(_) => "engine",

@@ -1,5 +1,6 @@
 //! Lists images and volumes with the containers and workloads that use them, removes them, and
-//! loads image archives. These operations run only at a user's request, on the API's threads.
+//! loads image archives. These operations run at a user's request, on the API's threads. Image
+//! garbage collection shares the helpers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -8,8 +9,9 @@ use std::path::Path;
 use parking_lot::MutexGuard;
 
 use super::backend::AgentBackend;
-use crate::agent::AgentContext;
+use crate::agent::images::gc;
 use crate::agent::images::journaled_pull::Puller;
+use crate::agent::{AgentContext, now};
 use crate::api::backend::{BackendResult, Inventory, PruneResult, WithUsers};
 use crate::domain::ids::ImageId;
 use crate::domain::protocol::{Event, Rejection};
@@ -60,9 +62,9 @@ impl Inventory for AgentBackend {
         let _lock = if dry_run { None } else { Some(lock_for_removal(self)?) };
         let context = &self.context;
         let images = context.engine.get()?.images()?;
-        let pulled = context.status_cache.status().managed_images.clone();
+        let candidates = context.status_cache.status().managed_images.candidates(now().instant);
         let mut pruned = PruneResult::default();
-        for image in prunable(images, &pulled, &list_resource_users(context)?) {
+        for image in prunable(images, &candidates, &list_resource_users(context)?) {
             match if dry_run { Ok(true) } else { remove_unused(context, &image) } {
                 Ok(true) => pruned.removed.push(image),
                 Ok(false) => {}
@@ -84,7 +86,11 @@ impl Inventory for AgentBackend {
         let is_named = |image: &StoredImage| {
             names.contains(&image.id) || image.tags.iter().any(|tag| names.contains(tag))
         };
-        Ok(engine.images()?.into_iter().filter(is_named).collect())
+        let loaded: Vec<StoredImage> = engine.images()?.into_iter().filter(is_named).collect();
+        for image in &loaded {
+            self.context.send(Event::ImageLoaded(ImageId::new(&*image.id)));
+        }
+        Ok(loaded)
     }
 
     fn remove_volume(&self, name: &str) -> BackendResult<()> {
@@ -150,13 +156,15 @@ fn remove_unused(context: &AgentContext, image: &StoredImage) -> EngineResult<bo
     Ok(is_unused)
 }
 
-/// Removes an image, and tells the reconciler that it is gone.
+/// Removes an image, and tells the reconciler about the removal and the new disk usage.
 pub fn remove(context: &AgentContext, image: &StoredImage) -> EngineResult<()> {
-    context.engine.get()?.remove_image(image)?;
+    let engine = context.engine.get()?;
+    engine.remove_image(image)?;
     log::info!("removed image {} ({})", image.tags.join(", "), image.id);
     // Telling the reconciler that an image was removed fails only during shutdown. The removed
     // image then stays on the list of images that bargee pulled, which is harmless.
     context.send(Event::ImageRemoved(ImageId::new(&*image.id)));
+    gc::report_disk_usage(context, engine);
     Ok(())
 }
 

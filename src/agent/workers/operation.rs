@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use super::{failure_output, image_swap, preflight, volume_cleanup};
 use crate::agent::AgentContext;
 use crate::agent::credentials::secret_files;
+use crate::agent::images::gc;
 use crate::agent::images::journaled_pull::Puller;
 use crate::domain::ids::{ListId, StoreId};
 use crate::domain::protocol::{Event, Operation, OperationKind, OperationResult, StartLimits};
@@ -76,6 +77,7 @@ fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
         }
         engine.list()
     })?;
+    gc::report_disk_usage(context, engine);
     if let Some(peers) = peer_agents(&items, &context.store) {
         context.send(Event::PeerAgents(peers));
     }

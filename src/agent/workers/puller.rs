@@ -46,8 +46,7 @@ fn pull_image(context: &AgentContext, job: &PullJob) -> EngineResult<()> {
     };
     let puller = Puller::new(context, context.engine.get()?);
     let pulled = puller.pull(&job.image, &job.cancel, &mut report)?;
-    if pulled.is_new {
-        context.send(Event::ImagePulled(job.pull, ImageId::new(pulled.id)));
-    }
+    let event = if pulled.is_new { Event::ImagePulled } else { Event::ImageUpToDate };
+    context.send(event(job.pull, ImageId::new(pulled.id)));
     Ok(())
 }

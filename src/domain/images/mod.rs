@@ -1,16 +1,23 @@
 //! Manages container images: schedules pulls for workloads and for users, holds the registry
-//! settings, and tracks which images bargee pulled so that they can be pruned.
+//! settings, tracks which images bargee pulled, and removes unused ones when the disk fills up.
 
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
-use crate::domain::record::ManagedImages;
+use crate::domain::ids::BootId;
+use crate::domain::persistence::CommitKind;
+use crate::domain::record::{BootScopedInstant, ManagedImages};
+use crate::domain::runtime::ImageGcThresholds;
 use crate::domain::spec::Registries;
 use crate::domain::state::Cx;
 use crate::domain::status::LastPull;
+use crate::domain::time::Millis;
+use crate::limits;
+use gc::ImageGc;
 use pulls::Pulls;
 
+mod gc;
 pub(crate) mod pull_journal;
 mod pulls;
 mod registries;
@@ -19,6 +26,7 @@ mod registries;
 #[derive(Debug, Default)]
 pub(crate) struct ImageManager {
     pulls: Pulls,
+    gc: ImageGc,
     managed: Arc<ManagedImages>,
     registries: Arc<Registries>,
     /// The latest pull result by registry host, for configured registries only.
@@ -28,8 +36,15 @@ pub(crate) struct ImageManager {
 impl ImageManager {
     /// Creates the image manager from the stored registries and the stored set of images that
     /// bargee pulled.
-    pub fn new(registries: Arc<Registries>, managed: ManagedImages) -> Self {
-        Self { registries, managed: Arc::new(managed), ..Self::default() }
+    pub fn new(
+        registries: Arc<Registries>,
+        mut managed: ManagedImages,
+        thresholds: ImageGcThresholds,
+        boot: &BootId,
+    ) -> Self {
+        managed.enter_boot(boot);
+        let gc = ImageGc::new(thresholds);
+        Self { registries, gc, managed: Arc::new(managed), ..Self::default() }
     }
 
     /// Returns the images that bargee pulled and may prune.
@@ -46,6 +61,20 @@ impl ImageManager {
 
     pub fn on_image_removed(&mut self, cx: &mut Cx, id: &str) {
         self.change_managed(cx, |pulled| pulled.remove(id));
+    }
+
+    /// Protects an image that a user loaded from an archive. bargee may have pulled it before.
+    pub fn on_image_loaded(&mut self, cx: &mut Cx, id: &str) {
+        self.stage(cx, id);
+        if cx.store.has_unsaved_images() {
+            cx.commit(CommitKind::Bookkeeping, Vec::new());
+        }
+    }
+
+    /// Protects an image from pruning for a while, because a user fetched it for later use.
+    fn stage(&mut self, cx: &mut Cx, id: &str) {
+        let until = BootScopedInstant::after(Millis(limits::STAGED_IMAGE_MS), cx.env.context());
+        self.change_managed(cx, |managed| managed.stage(id, until));
     }
 
     /// Edits the set of pulled images, and saves it with the next commit if `change` returns true.

@@ -50,6 +50,22 @@ struct Pull {
     last_progress_at: BootInstant,
     /// How long the pull may go without progress before it counts as stalled.
     stall_timeout: Millis,
+    space: SpaceRetry,
+}
+
+/// The progress of the one retry that a pull gets after it has failed for lack of disk space.
+#[derive(Debug)]
+enum SpaceRetry {
+    Available,
+    /// The pull failed with this error, and stays queued until image garbage collection ends.
+    AwaitsGc(EngineError),
+    Used,
+}
+
+impl Pull {
+    fn awaits_gc(&self) -> bool {
+        matches!(self.space, SpaceRetry::AwaitsGc(_))
+    }
 }
 
 impl Pulls {
@@ -69,6 +85,7 @@ impl Pulls {
             progress: PullProgress::default(),
             last_progress_at: BootInstant(0),
             stall_timeout,
+            space: SpaceRetry::Available,
         });
         pull.stall_timeout = pull.stall_timeout.max(stall_timeout);
         pull.waiters.insert(waiter.clone());
@@ -116,7 +133,12 @@ impl Pulls {
             same.count() < limits::MAX_PULLS_PER_REGISTRY
         };
         let mut queued = self.all.iter().filter(|(_, pull)| pull.phase == PullPhase::Queued);
-        queued.find(|(_, pull)| registry_has_slot(pull)).map(|(id, _)| *id)
+        queued.find(|(_, pull)| !pull.awaits_gc() && registry_has_slot(pull)).map(|(id, _)| *id)
+    }
+
+    /// Returns true if a pull is waiting for image garbage collection.
+    pub fn needs_space(&self) -> bool {
+        self.all.values().any(Pull::awaits_gc)
     }
 
     fn stall_deadlines(&self) -> impl Iterator<Item = (PullId, BootInstant)> {
@@ -268,9 +290,76 @@ impl ImageManager {
     pub fn on_image_pulled(&mut self, cx: &mut Cx, id: PullId, image: &str) {
         self.pulls.all.entry(id).and_modify(|pull| pull.is_new_image = true);
         self.change_managed(cx, |managed| managed.add(image));
+        self.stage_if_requested(cx, id, image);
+    }
+
+    /// Protects the image that a pull resolved to from pruning, if a user requested the pull.
+    pub fn stage_if_requested(&mut self, cx: &mut Cx, id: PullId, image: &str) {
+        let first_waiter = self.pulls.all.get(&id).and_then(|pull| pull.waiters.first());
+        if matches!(first_waiter, Some(Waiter::Task(_))) {
+            self.stage(cx, image);
+        }
+    }
+
+    /// Holds back a pull that failed for lack of space while garbage collection frees some. Returns
+    /// false if the pull must fail instead.
+    fn wait_for_gc(
+        &mut self,
+        cx: &mut Cx,
+        tasks: &mut Tasks,
+        id: PullId,
+        error: &EngineError,
+    ) -> bool {
+        let may_retry = |pull: &Pull| matches!(pull.space, SpaceRetry::Available);
+        let waits = error.kind == EngineErrorKind::Pull(PullErrorReason::DiskFull)
+            && self.pulls.all.get(&id).is_some_and(may_retry)
+            && self.start_gc(cx);
+        if let Some(pull) = self.pulls.all.get_mut(&id).filter(|_| waits) {
+            (pull.space, pull.progress) =
+                (SpaceRetry::AwaitsGc(error.clone()), PullProgress::default());
+            self.set_phase(cx, tasks, id, PullPhase::Queued);
+        }
+        waits
+    }
+
+    /// Retries the pulls that waited for garbage collection if it freed space, and fails them
+    /// otherwise.
+    pub(super) fn resume_pulls_after_gc(
+        &mut self,
+        cx: &mut Cx,
+        tasks: &mut Tasks,
+        has_freed_space: bool,
+    ) {
+        let mut failed = Vec::new();
+        for (id, pull) in self.pulls.all.iter().filter(|_| !has_freed_space) {
+            if let SpaceRetry::AwaitsGc(error) = &pull.space {
+                failed.push((*id, error.clone()));
+            }
+        }
+        for (id, error) in failed {
+            self.finish_pull(cx, tasks, id, &Err(error));
+        }
+        for pull in self.pulls.all.values_mut().filter(|pull| pull.awaits_gc()) {
+            pull.space = SpaceRetry::Used;
+        }
+        self.start_queued_pulls(cx, tasks);
     }
 
     pub fn on_pull_done(
+        &mut self,
+        cx: &mut Cx,
+        tasks: &mut Tasks,
+        id: PullId,
+        result: &Result<(), EngineError>,
+    ) {
+        if result.as_ref().is_err_and(|error| self.wait_for_gc(cx, tasks, id, error)) {
+            return self.start_queued_pulls(cx, tasks);
+        }
+        self.finish_pull(cx, tasks, id, result);
+    }
+
+    /// Reports the final result of a pull to everything that waits for it.
+    fn finish_pull(
         &mut self,
         cx: &mut Cx,
         tasks: &mut Tasks,

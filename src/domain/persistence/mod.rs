@@ -82,6 +82,11 @@ impl Persistence {
         self.failing
     }
 
+    /// Returns how many commits this agent process has begun.
+    pub fn commit_count(&self) -> u64 {
+        self.last_commit
+    }
+
     /// Registers a transaction as in flight and returns it for sending to the store.
     pub fn begin(&mut self, kind: CommitKind, mut writes: Vec<Write>) -> Commit {
         self.last_commit += 1;

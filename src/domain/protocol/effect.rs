@@ -28,6 +28,9 @@ pub enum Effect {
     Pull(PullId, Image),
     /// Cancel a pull by closing its connection to the engine. The pull's result is ignored.
     CancelPull(PullId),
+    /// Remove the first unused image among those with these ID prefixes. The agent reports the
+    /// removal and the new disk usage, and then `Event::ImageGcStepDone`.
+    RemoveUnusedImage(Vec<String>),
     /// Ask the engine for a list of this node's containers.
     List(ListId),
     /// Start running health probes against the given running container. `None` stops probing the

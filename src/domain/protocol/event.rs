@@ -60,8 +60,16 @@ pub enum Event {
     PullSyncing(PullId),
     /// A pull fetched an image that was not on the device under that name before.
     ImagePulled(PullId, ImageId),
-    /// The image with this ID was removed at a user's request.
+    /// A pull found that the device already had this image.
+    ImageUpToDate(PullId, ImageId),
+    /// A user loaded the image with this ID from an archive.
+    ImageLoaded(ImageId),
+    /// The image with this ID was removed.
     ImageRemoved(ImageId),
+    /// The file system that holds the engine's images is this many percent full.
+    ImageDiskUsage(u8),
+    /// The agent finished an [`Effect::RemoveUnusedImage`](super::Effect::RemoveUnusedImage).
+    ImageGcStepDone(ImageGcStep),
     /// An image pull succeeded or failed.
     PullDone(PullId, Result<(), EngineError>),
     /// A migration to another container engine reported progress.
@@ -87,6 +95,19 @@ impl Event {
             _ => TransitionReason::Engine,
         }
     }
+}
+
+/// The result of an attempt to remove one unused image.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ImageGcStep {
+    /// An image was removed.
+    Removed,
+    /// None of the candidates is unused.
+    NothingUnused,
+    /// The engine failed to remove this image.
+    RemovalFailed(ImageId, EngineError),
+    /// The engine failed to list the images or the containers that use them.
+    ListFailed(EngineError),
 }
 
 /// A progress report from a migration to another container engine.

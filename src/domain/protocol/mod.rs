@@ -10,7 +10,7 @@ pub mod scan;
 
 pub use commit::{Commit, CommitError, Write};
 pub use effect::{DrainOutcome, Effect, Level};
-pub use event::{ContainerAction, ContainerEvent, Event, MigrationProgress};
+pub use event::{ContainerAction, ContainerEvent, Event, ImageGcStep, MigrationProgress};
 pub(crate) use operation::StartLimits;
 pub use operation::{
     AppNetwork, ContainerRef, ImageSwap, NewContainer, Operation, OperationKind, OperationResult,

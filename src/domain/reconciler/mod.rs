@@ -31,7 +31,7 @@ use crate::domain::record::{
     Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
 };
 use crate::domain::resources::{Capacity, ResourceManager};
-use crate::domain::runtime::Capabilities;
+use crate::domain::runtime::{Capabilities, ImageGcThresholds};
 use crate::domain::sources::Sources;
 use crate::domain::sources::directory::DirectorySource;
 use crate::domain::spec::Registries;
@@ -94,6 +94,8 @@ pub struct InitialState {
     pub registries: Arc<Registries>,
     /// The images that bargee pulled and may prune.
     pub pulled: ManagedImages,
+    /// The disk usage at which unused images are removed.
+    pub image_gc: ImageGcThresholds,
     /// The stored state of a migration to another container engine.
     pub migration: EngineMigration,
     /// The CPUs and memory that the node offers to workloads.
@@ -145,6 +147,8 @@ impl Reconciler {
         };
         let identity =
             EngineIdentity::new(initial.known_engine, initial.known_engine_kind, initial.engine);
+        let images =
+            ImageManager::new(initial.registries, initial.pulled, initial.image_gc, &env.boot);
         let mut store = Persistence::default();
         store.set_complete(initial.store_complete);
         let mut reconciler = Self {
@@ -153,7 +157,7 @@ impl Reconciler {
             dependencies: DependencyGraph::default(),
             engine: EngineMonitor::new(now.instant, identity, initial.migration),
             gc: GarbageCollector::default(),
-            images: ImageManager::new(initial.registries, initial.pulled),
+            images,
             journal: Journal::new(initial.token, initial.next_seq),
             mode: NodeMode::default(),
             operations: Operations::new(initial.seed),
@@ -222,6 +226,10 @@ impl Reconciler {
             Event::PullProgress(pull, progress) => images.on_progress(cx, tasks, pull, progress),
             Event::PullSyncing(pull) => images.set_phase(cx, tasks, pull, PullPhase::Syncing),
             Event::ImagePulled(pull, id) => images.on_image_pulled(cx, pull, id.as_str()),
+            Event::ImageUpToDate(pull, id) => images.stage_if_requested(cx, pull, id.as_str()),
+            Event::ImageLoaded(id) => images.on_image_loaded(cx, id.as_str()),
+            Event::ImageDiskUsage(percent) => images.on_disk_usage(cx, percent),
+            Event::ImageGcStepDone(step) => images.on_gc_step_done(cx, tasks, step),
             Event::ImageRemoved(id) => images.on_image_removed(cx, id.as_str()),
             Event::PullDone(pull, result) => images.on_pull_done(cx, tasks, pull, &result),
             Event::SourceSnapshot(source, scan) => self.sources.on_snapshot(source, *scan),

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use crate::domain::ids::DnsLabel;
+use crate::limits::{IMAGE_GC_HIGH_PERCENT, IMAGE_GC_LOW_PERCENT};
 
 /// An image on the device.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -17,6 +18,22 @@ pub struct StoredImage {
     pub size_bytes: u64,
     /// When the image was built, in Unix milliseconds, or 0 if unknown.
     pub created_ms: u64,
+}
+
+/// The disk usage, in percent of the engine's image file system, that image garbage collection
+/// maintains.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ImageGcThresholds {
+    /// Garbage collection starts at this usage. 100 turns garbage collection off.
+    pub high_percent: u8,
+    /// Garbage collection stops at this usage.
+    pub low_percent: u8,
+}
+
+impl Default for ImageGcThresholds {
+    fn default() -> Self {
+        Self { high_percent: IMAGE_GC_HIGH_PERCENT, low_percent: IMAGE_GC_LOW_PERCENT }
+    }
 }
 
 /// A named volume or an image volume that the agent created.

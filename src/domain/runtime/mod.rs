@@ -16,7 +16,7 @@ pub use container::{ContainerDetails, ContainerState, ContainerSummary, Observat
 pub use detect::{Candidate, Detection, DetectionContext, Ownership};
 pub use error::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
 pub use health::{Health, HealthResult};
-pub use inventory::{ResourceUser, StoredImage, StoredVolume};
+pub use inventory::{ImageGcThresholds, ResourceUser, StoredImage, StoredVolume};
 pub use probe::{Probe, ProbeOutcome, ProbeResult, ProbeTarget};
 pub use redact::Environment;
 pub use streams::{Attach, Input, LogItem, Output, Size};

@@ -29,6 +29,10 @@ pub enum ConditionType {
     OldEngineCleanupPending,
     /// There are too few CPUs to give the workloads with `cpuBind` their exclusive CPUs.
     InsufficientCpu,
+    /// The file system that holds the engine's images has reached `imageGc.highThresholdPercent`.
+    DiskPressure,
+    /// Image garbage collection could not end the disk pressure.
+    ImageGcFailed,
     /// The agent is stopping all workloads before it exits.
     Draining,
 }

@@ -33,7 +33,7 @@ mod state_dirs;
 mod wire;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 
 use parking_lot::Mutex;
@@ -67,6 +67,8 @@ pub struct Containerd {
     /// Completed once the volumes of containers that an older agent created have been adopted.
     volume_adoption: Once,
     events: Mutex<EventSlot>,
+    /// The data directory that the engine last reported, or an empty path.
+    pub(super) data_root: Mutex<PathBuf>,
 }
 
 /// A cache from container ID to the UID of the owning workload, with `None` for containers that are
@@ -88,6 +90,7 @@ impl Containerd {
             owners: Arc::default(),
             volume_adoption: Once::new(),
             events: Mutex::default(),
+            data_root: Mutex::default(),
         }
     }
 
@@ -108,7 +111,11 @@ impl Containerd {
     }
 
     pub(super) fn identity(&self) -> EngineResult<Option<EngineId>> {
-        Ok(self.client.uuid()?.filter(|uuid| !uuid.is_empty()).map(EngineId::new))
+        let uuid = self.client.uuid()?;
+        if let Some(root) = self.image_root() {
+            *self.data_root.lock() = root.into();
+        }
+        Ok(uuid.filter(|uuid| !uuid.is_empty()).map(EngineId::new))
     }
 
     pub(super) fn list(&self) -> EngineResult<Vec<ContainerSummary>> {

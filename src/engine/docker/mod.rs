@@ -23,7 +23,7 @@ mod url;
 mod version;
 mod wire;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
@@ -70,6 +70,8 @@ pub struct Docker {
     anonymous_volumes: AnonymousVolumes,
     events: Mutex<EventSlot>,
     cancel_set: CancelSet,
+    /// The data directory that the engine last reported, or an empty path.
+    pub(super) data_root: Mutex<PathBuf>,
 }
 
 impl Docker {
@@ -81,6 +83,7 @@ impl Docker {
             anonymous_volumes: AnonymousVolumes::default(),
             events: Mutex::default(),
             cancel_set: CancelSet::default(),
+            data_root: Mutex::default(),
         }
     }
 
@@ -110,6 +113,9 @@ impl Docker {
         match self.transport.call(&request) {
             Ok(reply) if reply.status == 200 => {
                 let info: Option<wire::Info> = reply.json(&request).ok();
+                if let Some(info) = &info {
+                    *self.data_root.lock() = PathBuf::from(&info.docker_root_dir);
+                }
                 Ok(info.and_then(|info| match self.transport.flavor {
                     Flavor::Docker => info.identity(),
                     Flavor::Podman => podman::identity(&info.docker_root_dir),

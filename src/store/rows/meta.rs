@@ -3,7 +3,7 @@
 use super::registry;
 use crate::domain::ids::{BootId, EngineKind};
 use crate::domain::protocol::Write;
-use crate::domain::record::{EngineMigration, ManagedImages, Quiesce};
+use crate::domain::record::{BootScopedInstant, EngineMigration, ManagedImages, Quiesce};
 use crate::domain::time::BootInstant;
 
 /// A key in the store's `meta` table.
@@ -72,7 +72,7 @@ pub fn encode(write: &Write) -> Option<(Meta, String)> {
         Write::SetEngineId(id) => (Meta::EngineId, id.to_string()),
         Write::SetEngineKind(kind) => (Meta::EngineKind, kind.as_str().to_owned()),
         Write::Registries(registries) => (Meta::Registries, registry::encode(registries)),
-        Write::PulledImages(images) => (Meta::ManagedImages, images.id_prefixes().join(" ")),
+        Write::PulledImages(images) => (Meta::ManagedImages, encode_images(images)),
         Write::SetEngineMigration(migration) => {
             (Meta::EngineMigration, encode_migration(migration))
         }
@@ -88,10 +88,27 @@ pub fn decode_quiesce(text: &str) -> Option<Quiesce> {
     Some(Quiesce { boot: BootId::new(boot), since, until })
 }
 
-/// Parses a space-separated list of image ID prefixes, skipping malformed ones.
+/// Encodes the images that bargee pulled as a space-separated list of ID prefixes, followed by one
+/// `<prefix>/<until>/<boot ID>` for each staged image.
+fn encode_images(images: &ManagedImages) -> String {
+    let staged = images.staged().iter();
+    let staged = staged.map(|(id, until)| format!("{id}/{}/{}", until.instant.0, until.boot));
+    images.id_prefixes().iter().cloned().chain(staged).collect::<Vec<_>>().join(" ")
+}
+
+/// Parses a list of images as written by [`encode_images`], skipping malformed items.
 pub fn decode_images(text: &str) -> ManagedImages {
     let is_hex = |word: &&str| word.bytes().all(|byte| byte.is_ascii_hexdigit());
-    ManagedImages::from_ids(text.split_whitespace().filter(is_hex))
+    let mut images = ManagedImages::from_ids(text.split_whitespace().filter(is_hex));
+    for word in text.split_whitespace() {
+        if let [id, until, boot] = word.split('/').collect::<Vec<_>>()[..]
+            && let Ok(until) = until.parse()
+        {
+            let until = BootScopedInstant { boot: BootId::new(boot), instant: BootInstant(until) };
+            images.stage(id, until);
+        }
+    }
+    images
 }
 
 /// Encodes the state of an engine migration as text: one `left <engine> <containers>` line for the
@@ -145,6 +162,13 @@ mod tests {
     fn malformed_image_ids_are_skipped() {
         assert_eq!(decode_images("what? aaaa").id_prefixes(), ["aaaa"]);
         assert_eq!(decode_images(""), ManagedImages::default());
+    }
+
+    #[test]
+    fn staged_images_round_trip() {
+        let images = decode_images("aa bb bb/7/boot-1");
+        assert_eq!(images.candidates(BootInstant(6)), ["aa"]);
+        assert_eq!(encode_images(&images), "aa bb bb/7/boot-1");
     }
 
     #[test]

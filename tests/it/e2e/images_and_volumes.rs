@@ -38,7 +38,7 @@ fn prune_removes_only_unneeded_images_that_bargee_pulled() {
         agent.ok(&["image", "pull", &image("4")]),
         format!("{} is up to date\n", image("4"))
     );
-    assert_eq!(prunable_tags(&agent), [image("3")]);
+    assert_eq!(prunable_tags(&agent), [""; 0], "a staged image is protected");
 
     agent.deploy(&[web("web", &image("1")), web("idle", &image("3"))]);
     agent.until_running(&["web", "idle"]);

@@ -200,6 +200,7 @@ impl Device {
             }
         };
         super::clear_settings(&mut command)
+            .envs([super::NO_IMAGE_GC])
             .env("BARGEE_NODE", "device")
             .env("BARGEE_ENGINE_URL", self.engine.url())
             .env("BARGEE_DATA_DIR", self.path("data"))

@@ -71,6 +71,10 @@ pub fn free_port() -> u16 {
     }
 }
 
+/// The setting that turns image garbage collection off, so that no test depends on how full the
+/// host's disk is.
+pub const NO_IMAGE_GC: (&str, &str) = ("BARGEE_IMAGE_GC_HIGH_THRESHOLD_PERCENT", "100");
+
 /// Keeps `command` from inheriting `BARGEE_*` variables, which the agent would read as settings.
 pub fn clear_settings(command: &mut Command) -> &mut Command {
     command.env_clear().envs(std::env::vars().filter(|(name, _)| !name.starts_with("BARGEE_")))

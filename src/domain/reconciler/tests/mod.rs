@@ -41,6 +41,7 @@ mod field_reports;
 mod health;
 mod host_ports;
 mod idle;
+mod image_gc;
 mod image_volumes;
 mod images;
 mod interactions;

@@ -66,10 +66,9 @@ fn prune_keeps_images_needed_to_recreate_containers() {
     agent.deploy_with(&["--wait-for=running"], &[web("2")]).expect(0, &["deploy"]);
     assert_eq!(prunable_tags(), [""; 0]);
     agent.ok(&["rm", "web"]);
+    assert_eq!(prunable_tags(), [registry.image("1"), registry.image("2")]);
     agent.ok(&["image", "pull", &registry.image("2")]);
-    let mut all = prunable_tags();
-    all.sort();
-    assert_eq!(all, [registry.image("1"), registry.image("2")]);
+    assert_eq!(prunable_tags(), [registry.image("1")], "a staged image is protected");
     agent.ok(&["image", "prune"]);
     assert_eq!(prunable_tags(), [""; 0]);
 }

@@ -156,6 +156,7 @@ pub fn initial_state(boot: &str, store: &Store) -> InitialState {
         manifests: ManifestDirPath { path: "/m".into(), is_default: true },
         quiesce: store.durable.quiesce.clone(),
         registries: store.durable.registries.clone(),
+        image_gc: Default::default(),
         pulled: ManagedImages::clone(&store.durable.managed_images),
         migration: store.durable.migration.clone(),
     }
@@ -416,6 +417,9 @@ impl World {
             Effect::Log(_, text) => self.logs.push(text),
             Effect::Drained(_) => self.finished_drains += 1,
             Effect::Probe(uid, target) => drop(self.probe_targets.insert(uid, target)),
+            Effect::RemoveUnusedImage(candidates) => {
+                self.engine.calls.push(format!("remove-image {}", candidates.join(" ")))
+            }
             Effect::ReopenStream => self.engine.calls.push("reopen".to_owned()),
             Effect::Transition(change) => {
                 // A workload's status must be published before its state transition event, so that

@@ -1,0 +1,43 @@
+//! Performs the I/O of image garbage collection: measures the engine's disk, and removes one unused
+//! image at a time on a short-lived thread.
+
+use crate::agent::AgentContext;
+use crate::agent::server::inventory::{list_resource_users, remove};
+use crate::agent::workers::operation::catch_panic;
+use crate::domain::ids::ImageId;
+use crate::domain::protocol::{Event, ImageGcStep};
+use crate::domain::record::managed_images::prunable;
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
+use crate::engine::Engine;
+use crate::os::disk;
+
+/// Tells the reconciler how full the engine's disk is, if the agent can see that disk. Makes no
+/// engine call.
+pub fn report_disk_usage(context: &AgentContext, engine: &Engine) {
+    if let Some(percent) = engine.data_root().and_then(|root| disk::used_percent(&root)) {
+        context.send(Event::ImageDiskUsage(percent));
+    }
+}
+
+/// Starts removing the first unused image among `candidates`, without blocking.
+pub fn start_step(context: &AgentContext, candidates: Vec<String>) {
+    const CALL: &str = "remove an unused image";
+    let started = context.spawn("image-gc", move |context| {
+        let step = catch_panic(CALL, || remove_first_unused(&context, &candidates));
+        context.send(Event::ImageGcStepDone(step.unwrap_or_else(ImageGcStep::ListFailed)));
+    });
+    if let Err(error) = started {
+        let error = EngineError::new(EngineErrorKind::Transient, CALL, "", error.to_string());
+        context.try_send(Event::ImageGcStepDone(ImageGcStep::ListFailed(error)));
+    }
+}
+
+fn remove_first_unused(context: &AgentContext, candidates: &[String]) -> EngineResult<ImageGcStep> {
+    let engine = context.engine.get()?;
+    let unused = prunable(engine.images()?, candidates, &list_resource_users(context)?);
+    let Some(image) = unused.first() else { return Ok(ImageGcStep::NothingUnused) };
+    if let Err(error) = remove(context, image) {
+        return Ok(ImageGcStep::RemovalFailed(ImageId::new(&*image.id), error));
+    }
+    Ok(ImageGcStep::Removed)
+}
