@@ -19,6 +19,7 @@ use crate::domain::spec::ValidationError;
 use crate::domain::timing::Timing;
 use crate::manifest::Documents;
 use crate::os::thread;
+use crate::store::RemovalReserve;
 
 /// The handles that most of the agent's threads need. Cloning is cheap.
 #[derive(Clone)]
@@ -31,6 +32,7 @@ pub struct AgentContext {
     pub secrets: Arc<Secrets>,
     pub credentials: Arc<RegistryCredentials>,
     pub pull_journals: Arc<PullJournals>,
+    pub removal_reserve: Arc<RemovalReserve>,
     /// Asks the store writer to check the database for damaged rows.
     pub row_checks: Sender<RowCheck>,
     pub timing: Timing,

@@ -37,7 +37,7 @@ use crate::domain::timing::Timing;
 use crate::os::liveness::LivenessSocket;
 use crate::os::lock_file::LockFile;
 use crate::os::{self, boot, cgroup, clock, random};
-use crate::store::{self, OpenedStore};
+use crate::store::{self, OpenedStore, RemovalReserve};
 use crate::{api, limits, manifest};
 
 /// The container engine that the agent uses, and the work pending on other engines.
@@ -86,6 +86,7 @@ pub fn start(
         secrets: Arc::new(Secrets::new(&config.data_dir.value)),
         credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),
         pull_journals: Arc::new(PullJournals::new(&config.data_dir.value, boot::boot_id()?)),
+        removal_reserve: Arc::new(RemovalReserve::new(&config.data_dir.value)),
         row_checks,
         timing,
     };

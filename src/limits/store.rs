@@ -28,6 +28,11 @@ pub const STORE_RESERVE_BYTES: u64 = 1 << 20;
 /// Minimum interval between attempts to recreate the file that reserves disk space for the store.
 /// The agent deletes that file when the disk is full.
 pub const STORE_RESERVE_POLL_INTERVAL_MS: u64 = 60_000;
+/// Size of the file that reserves disk space for removing workloads, images and volumes.
+pub const REMOVAL_RESERVE_BYTES: u64 = 4 << 20;
+/// How much of the space reserved for removals is released at a time. A container that is filling
+/// the disk takes released space too, so a later step of the removal may need more.
+pub const REMOVAL_RESERVE_STEP_BYTES: u64 = 512 << 10;
 /// Number of sequence numbers for the operation journal that are reserved in advance each time the
 /// desired state is written to `workloads.json`.
 pub const SEQ_BLOCK: u64 = 1_000;

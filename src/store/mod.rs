@@ -33,6 +33,7 @@ mod uncertain;
 mod verify_commit;
 
 pub use open::open;
+pub(crate) use reserve::RemovalReserve;
 
 use database::{WriteError, Writer, put_meta};
 use error::StoreError;

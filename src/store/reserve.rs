@@ -1,10 +1,20 @@
-//! Reserves disk space in a file that is deleted when the disk fills up, so that in-flight
-//! operations can still be journaled.
+//! Reserves disk space in files that are released when the disk fills up: one so that in-flight
+//! operations can still be journaled, and one so that the user can still remove things.
 
+use std::fs::{File, OpenOptions};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use crate::limits::{STORE_RESERVE_BYTES, STORE_RESERVE_POLL_INTERVAL_MS};
+use nix::errno::Errno;
+use nix::fcntl::{FallocateFlags, fallocate};
+use parking_lot::Mutex;
+
+use crate::limits::{
+    REMOVAL_RESERVE_BYTES, REMOVAL_RESERVE_STEP_BYTES, STORE_RESERVE_BYTES,
+    STORE_RESERVE_POLL_INTERVAL_MS,
+};
 use crate::os::{atomic_file, disk};
 
 /// A file that reserves disk space. Deleting it lets the store still write its operation journal
@@ -51,7 +61,7 @@ impl ReserveFile {
         if disk::free_bytes(directory)? < 2 * STORE_RESERVE_BYTES {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        atomic_file::replace(&self.file, 0o600, &mut fill)?;
+        atomic_file::replace(&self.file, 0o600, &mut |out| fill(out, STORE_RESERVE_BYTES))?;
         self.exists = true;
         Ok(())
     }
@@ -85,11 +95,95 @@ impl ReserveFile {
     }
 }
 
-/// Fills the file that reserves disk space with incompressible pseudo-random bytes, because flash
+/// A file that reserves disk space for removals. Both the store and the engine must write before
+/// they can delete anything, and Docker and Podman lose track of an image or container whose
+/// removal runs out of space. The space is therefore released before each removal.
+///
+/// The reserve is separate from [`ReserveFile`], which routine journal writes may have used up.
+#[derive(Debug)]
+pub struct RemovalReserve {
+    directory: PathBuf,
+    /// Held while the size of the file changes.
+    lock: Mutex<()>,
+}
+
+impl RemovalReserve {
+    pub fn new(data_dir: &Path) -> Self {
+        Self { directory: data_dir.to_owned(), lock: Mutex::new(()) }
+    }
+
+    fn path(&self) -> PathBuf {
+        self.directory.join("reserve-removals")
+    }
+
+    fn len(&self) -> u64 {
+        fs::metadata(self.path()).map_or(0, |found| found.len())
+    }
+
+    /// Restores the reserve to its full size if the disk has enough space. Writes nothing if the
+    /// reserve is complete.
+    pub fn replenish(&self) {
+        let _guard = self.lock.lock();
+        let has_space = |free| free >= 2 * REMOVAL_RESERVE_BYTES;
+        if self.len() < REMOVAL_RESERVE_BYTES
+            && disk::free_bytes(&self.directory).is_ok_and(has_space)
+            && let Err(error) = allocate(&self.path(), REMOVAL_RESERVE_BYTES)
+        {
+            log::debug!("failed to reserve disk space in {}: {error}", self.path().display());
+        }
+    }
+
+    /// Releases a part of the reserve if the disk is full. Call this right before a removal.
+    pub fn make_room(&self) {
+        let _guard = self.lock.lock();
+        if self.len() > 0 && self.is_disk_full() {
+            let file = self.path();
+            match self.release_step() {
+                Ok(()) => log::warn!("the disk is full: released space in {}", file.display()),
+                Err(error) => log::warn!("failed to release space in {}: {error}", file.display()),
+            }
+        }
+    }
+
+    fn release_step(&self) -> io::Result<()> {
+        let file = OpenOptions::new().write(true).open(self.path())?;
+        file.set_len(self.len().saturating_sub(REMOVAL_RESERVE_STEP_BYTES))?;
+        file.sync_all()
+    }
+
+    fn is_disk_full(&self) -> bool {
+        let needed = REMOVAL_RESERVE_STEP_BYTES / 2;
+        if disk::free_bytes(&self.directory).is_ok_and(|free| free >= needed) {
+            return false;
+        }
+        // Only an attempt shows whether the blocks that a file system keeps for root are left.
+        let probe = self.directory.join("reserve-probe");
+        let is_full = allocate(&probe, needed).is_err();
+        let _ = fs::remove_file(probe);
+        is_full
+    }
+}
+
+/// Makes the file at `path` occupy `bytes` on the disk.
+fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
+    let file: File =
+        OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    let length = bytes.try_into().map_err(io::Error::other)?;
+    match fallocate(&file, FallocateFlags::empty(), 0, length) {
+        // Flash file systems such as UBIFS cannot allocate space without writing it.
+        Err(Errno::EOPNOTSUPP) => {
+            let mut out = io::BufWriter::new(file);
+            fill(&mut out, bytes).and_then(|()| out.flush())
+        }
+        result => Ok(result?),
+    }
+}
+
+/// Fills a file that reserves disk space with incompressible pseudo-random bytes, because flash
 /// file systems often compress data.
-fn fill(out: &mut dyn io::Write) -> io::Result<()> {
+fn fill(out: &mut dyn Write, bytes: u64) -> io::Result<()> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-    for _ in 0..STORE_RESERVE_BYTES / 8 {
+    for _ in 0..bytes / 8 {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
@@ -126,6 +220,19 @@ mod tests {
         assert!(!reserve.path().exists());
         assert!(!reserve.recreate_if_due(4 + STORE_RESERVE_POLL_INTERVAL_MS));
         assert!(reserve.recreate_if_due(5 + STORE_RESERVE_POLL_INTERVAL_MS));
+    }
+
+    #[test]
+    fn removal_reserve_is_released_in_steps_only_on_a_full_disk() {
+        let dir = tempfile::tempdir().unwrap();
+        let reserve = RemovalReserve::new(dir.path());
+        reserve.replenish();
+        reserve.make_room();
+        assert!(fs::metadata(reserve.path()).unwrap().blocks() * 512 >= REMOVAL_RESERVE_BYTES);
+        reserve.release_step().unwrap();
+        assert_eq!(reserve.len(), REMOVAL_RESERVE_BYTES - REMOVAL_RESERVE_STEP_BYTES);
+        reserve.replenish();
+        assert_eq!(reserve.len(), REMOVAL_RESERVE_BYTES);
     }
 
     #[test]

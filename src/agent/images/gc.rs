@@ -34,6 +34,7 @@ pub fn start_step(context: &AgentContext, candidates: Vec<String>) {
 
 fn remove_first_unused(context: &AgentContext, candidates: &[String]) -> EngineResult<ImageGcStep> {
     let engine = context.engine.get()?;
+    context.removal_reserve.make_room();
     let unused = prunable(engine.images()?, candidates, &list_resource_users(context)?);
     let Some(image) = unused.first() else { return Ok(ImageGcStep::NothingUnused) };
     if let Err(error) = remove(context, image) {

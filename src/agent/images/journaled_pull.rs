@@ -307,6 +307,7 @@ impl<'a> Puller<'a> {
         if kept.any(|kept| Some(kept) == id.as_ref()) {
             return Ok(false);
         }
+        self.context.removal_reserve.make_room();
         match self.engine.remove_unused_image(&entry.image) {
             Err(error) if error.kind == Conflict => return Ok(false),
             result => result?,

@@ -132,6 +132,8 @@ pub fn list_resource_users(context: &AgentContext) -> EngineResult<Vec<ResourceU
 /// files are deleted.
 fn lock_for_removal(backend: &AgentBackend) -> Result<MutexGuard<'_, ()>, Rejection> {
     check_not_quiesced(&backend.context, "removed")?;
+    // Podman needs disk space even to list images.
+    backend.context.removal_reserve.make_room();
     let text = "another image or volume is being removed; retry when that has finished";
     backend.removal_lock.try_lock().ok_or_else(|| Rejection::Busy(text.to_owned()))
 }
@@ -159,6 +161,7 @@ fn remove_unused(context: &AgentContext, image: &StoredImage) -> EngineResult<bo
 /// Removes an image, and tells the reconciler about the removal and the new disk usage.
 pub fn remove(context: &AgentContext, image: &StoredImage) -> EngineResult<()> {
     let engine = context.engine.get()?;
+    context.removal_reserve.make_room();
     engine.remove_image(image)?;
     log::info!("removed image {} ({})", image.tags.join(", "), image.id);
     // Telling the reconciler that an image was removed fails only during shutdown. The removed

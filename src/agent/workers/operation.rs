@@ -36,6 +36,9 @@ pub fn run(context: &AgentContext, job: Job) -> Event {
             let result = catch_panic("run an engine operation", || {
                 let engine = context.engine.get()?;
                 check_image_is_synced(context, engine, &kind)?;
+                if matches!(kind, OperationKind::Remove(..) | OperationKind::RemoveNetwork(_)) {
+                    context.removal_reserve.make_room();
+                }
                 execute(context, &kind)
             });
             Event::OperationDone(id, result.map(|outcome| redact_secrets(context, outcome)))
@@ -77,6 +80,7 @@ fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
         }
         engine.list()
     })?;
+    context.removal_reserve.replenish();
     gc::report_disk_usage(context, engine);
     if let Some(peers) = peer_agents(&items, &context.store) {
         context.send(Event::PeerAgents(peers));

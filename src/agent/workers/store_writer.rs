@@ -85,6 +85,9 @@ impl Writer {
     /// Returns false if that thread has exited.
     fn write(&mut self, batch: &[Commit]) -> bool {
         self.buffer_transitions();
+        if batch.iter().any(Commit::is_part_of_removal) {
+            self.context.removal_reserve.make_room();
+        }
         let results = commit(&mut self.store, batch);
         self.flush_deadline_ms =
             self.flush_deadline_ms.filter(|_| self.store.has_events_to_flush());

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use crate::domain::ids::{CommitId, EngineId, EngineKind, Uid};
-use crate::domain::record::{EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord};
+use crate::domain::record::{
+    Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
+};
 use crate::domain::spec::Registries;
 
 /// One store transaction.
@@ -16,6 +18,16 @@ pub struct Commit {
     pub changes_desired_state: bool,
     /// The changes to store. Either all of them take effect or none does.
     pub writes: Vec<Write>,
+}
+
+impl Commit {
+    /// Returns true if the commit is a step in the removal of a workload.
+    pub fn is_part_of_removal(&self) -> bool {
+        self.writes.iter().any(|write| match write {
+            Write::Update(record) => record.desired == Desired::Deleted,
+            write => matches!(write, Write::Delete(_)),
+        })
+    }
 }
 
 /// Why a commit failed. Each variant carries the store's error message.

@@ -122,6 +122,25 @@ fn full_disk_rejects_changes_and_keeps_workloads_running() {
 
 #[test]
 #[ignore = "test.sh system"]
+fn workload_can_be_removed_from_full_disk() {
+    let mut device = Device::new();
+    let disk = Disk::mount(&device.path("data"));
+    disk.remount("size=16m");
+    device.start();
+    device.deploy(&service("a"));
+    device.until_running(&["a"]);
+    // A clean shutdown truncates the write-ahead log, so that the next commit needs new space.
+    device.sigterm();
+    device.start();
+    disk.fill();
+    let cli = device.cli_with_stdin(&["rm", "a"], b"");
+    assert_eq!(cli.code, 0, "{}{}", cli.out, cli.err);
+    assert_eq!((device.workloads().len(), device.engine.containers().len()), (0, 0));
+    device.kill9();
+}
+
+#[test]
+#[ignore = "test.sh system"]
 fn read_only_data_dir_fails_startup_without_touching_containers() {
     let mut device = Device::new();
     let disk = Disk::mount(&device.path("data"));
