@@ -304,7 +304,8 @@ impl<'a> Puller<'a> {
         };
         let workloads = self.context.status_cache.workloads();
         let mut kept = workloads.iter().flat_map(|status| &status.rollout.kept_images);
-        if kept.any(|kept| Some(kept) == id.as_ref()) {
+        // A rollback pulls by digest because the image that it returns to was removed.
+        if !entry.image.contains('@') && kept.any(|kept| Some(kept) == id.as_ref()) {
             return Ok(false);
         }
         self.context.removal_reserve.make_room();
