@@ -1246,7 +1246,8 @@ components:
             ImagePullQueued, PullingImage, ImagePullBackOff, ContainerCreating, ContainerStarting,
             StartBackOff, SpecRejected, Running, Unhealthy, Updating, VerifyingRollout, RolledBack,
             Restarting, CrashLoopBackOff, BackoffLimitExceeded, OOMKilled, Completed, Error,
-            ContainerLost, Paused, ContainerStatusUnknown, Terminating, Stopped, RemovalFailed]
+            ContainerLost, Paused, ContainerStatusUnknown, Terminating, Stopped, RemovalFailed,
+            EngineError]
           description: |
             Why the workload is in its state.
 
@@ -1283,6 +1284,7 @@ components:
             - `Terminating`: The container is being stopped or removed.
             - `Stopped`: The workload was stopped on request.
             - `RemovalFailed`: The engine failed to remove the container. The removal is retried.
+            - `EngineError`: An engine call that the workload needs keeps failing. It is retried.
         stateInfo:
           type: string
           description: >-

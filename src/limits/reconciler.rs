@@ -51,6 +51,9 @@ pub const CRASH_LOOP_WINDOW_MS: u64 = 600_000;
 /// Number of consecutive times that the engine may reject a container as invalid before the agent
 /// stops retrying.
 pub const MAX_REJECTIONS: u32 = 5;
+/// Number of consecutive inconclusive failures of an engine call that the agent retries without a
+/// backoff and without showing them in the workload's status.
+pub const TOLERATED_CALL_FAILURES: u32 = 2;
 /// Maximum number of attempts to start a `bargee run` job that fails with transient errors.
 pub const MAX_ONE_OFF_ATTEMPTS: u32 = 3;
 /// How long a finished `bargee run` job is kept before it is removed automatically, so that a slow

@@ -233,7 +233,9 @@ impl World {
         let now = self.clocks();
         let Some(agent) = &mut self.agent else { return };
         agent.track_completion(&event);
-        let effects = agent.reconciler.step(now, event);
+        let planted = self.mutation.as_mut().map(|mutation| mutation.react_to(&event));
+        let mut effects = agent.reconciler.step(now, event);
+        effects.extend(planted.into_iter().flatten());
         // Leave routine polling out of the simulation trace: hours of container lists would push
         // everything else out of it.
         if !is_routine || effects.iter().any(|effect| !matches!(effect, Effect::List(_))) {

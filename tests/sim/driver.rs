@@ -16,6 +16,7 @@ use crate::workloads;
 
 impl World {
     pub fn execute_action(&mut self, action: &Action) {
+        self.checkers.call_rate.on_action();
         match action {
             Action::Apply { workloads: specs, prune, start } => {
                 let manifests = specs.iter().map(workloads::build_manifest).collect::<Vec<_>>();
@@ -96,6 +97,9 @@ impl World {
             Action::StartEngine => self.start_engine(),
             Action::InjectFault(call_kind, after, call_fault) => {
                 self.faults.add(*call_kind, *after, *call_fault)
+            }
+            Action::FailCalls(call_kind, error, ms) => {
+                self.faults.failing_calls = Some((*call_kind, *error, self.now + ms))
             }
             Action::CloseStream => self.close_stream(EngineErrorKind::Transient),
             Action::SilenceStream => {

@@ -161,7 +161,7 @@ impl World {
                 EngineError::new(EngineErrorKind::Unreachable, "connect", "", "refused");
             return self.deliver_after(agent_id, 1, Event::OperationDone(id, Err(unreachable)));
         }
-        let (fault, latency) = (self.faults.take_call_fault(kind), self.random_latency());
+        let (fault, latency) = (self.faults.take_call_fault(kind, self.now), self.random_latency());
         let injected_error = |kind| EngineError::new(kind, "call", "x", "injected fault");
         let waiter = Some((agent_id, id));
         match fault {

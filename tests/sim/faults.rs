@@ -2,6 +2,7 @@
 
 use bargee::domain::ids::ContainerId;
 use bargee::domain::protocol::{ContainerRef, OperationKind};
+use bargee::domain::runtime::EngineErrorKind;
 
 use crate::script::{CallFault, CallKind, Side};
 
@@ -11,6 +12,8 @@ pub struct Faults {
     /// Pending faults of engine calls, each with the call kind and the number of such calls to let
     /// pass first.
     call_faults: Vec<(CallKind, u8, CallFault)>,
+    /// The kind of engine call that keeps failing, its error, and the time until which it fails.
+    pub failing_calls: Option<(CallKind, EngineErrorKind, u64)>,
     /// The planned crash of the agent: the number of engine calls and store commits until the
     /// crash, whether the agent dies before or after sending the last of them, and the restart
     /// delay in milliseconds.
@@ -41,7 +44,13 @@ impl Faults {
     }
 
     /// Counts an engine call of this kind, and returns the fault to inject into it, if any.
-    pub fn take_call_fault(&mut self, call_kind: CallKind) -> Option<CallFault> {
+    pub fn take_call_fault(&mut self, call_kind: CallKind, now: u64) -> Option<CallFault> {
+        if let Some((kind, error, until)) = self.failing_calls
+            && kind == call_kind
+            && now < until
+        {
+            return Some(CallFault::NotExecuted(error));
+        }
         let first = self.call_faults.iter().position(|(kind, ..)| *kind == call_kind)?;
         match &mut self.call_faults[first].1 {
             0 => Some(self.call_faults.remove(first).2),

@@ -206,6 +206,13 @@ pub fn script(seed: u64) -> Script {
             at = (at + 2 + usize::from(data_root_random.below_u8(20))).min(actions.len());
         }
     }
+    let mut failing_random = Random::new(seed ^ 0xfa11);
+    if failing_random.one_in(4) {
+        let at = usize::try_from(failing_random.below(count)).expect("the index fits in usize");
+        let (call_kind, error) =
+            (failing_random.pick(&CALL_KINDS), failing_random.pick(&ERROR_KINDS));
+        actions.insert(at, (0, Action::FailCalls(call_kind, error, failing_random.below(600_000))));
+    }
     crate::generate_dependencies::add_dependencies(seed, &mut actions);
     Script { seed, engine, max_latency_ms, actions }
 }

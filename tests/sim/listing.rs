@@ -15,7 +15,7 @@ impl World {
         if !self.engine.up {
             return self.execute_list(agent_id, id, Some(EngineErrorKind::Unreachable));
         }
-        match self.faults.take_call_fault(CallKind::List) {
+        match self.faults.take_call_fault(CallKind::List, self.now) {
             None => self.schedule_after(latency, SimEvent::List(agent_id, id, None)),
             Some(CallFault::Delayed(ms)) => {
                 self.schedule_after(ms.min(14_000), SimEvent::List(agent_id, id, None))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bargee::domain::ids::{CommitId, ContainerId, OperationId, Source};
 use bargee::domain::protocol::{
-    Commit, ContainerRef, Effect, Level, Operation, OperationKind, Response, Signal, Write,
+    Commit, ContainerRef, Effect, Event, Level, Operation, OperationKind, Response, Signal, Write,
 };
 use bargee::domain::record::WorkloadRecord;
 use bargee::domain::runtime::Health;
@@ -91,6 +91,8 @@ pub enum PlantedBug {
     WaitsForNothing,
     /// Planted bug: the agent keeps reporting the status of removed workloads.
     KeepsRemoved,
+    /// Planted bug: every failed engine call is followed by an inspect at once.
+    RetriesWithoutDelay,
     /// Planted bug: the reconciler logs an internal `bug:` message.
     LogsBug,
 }
@@ -117,6 +119,14 @@ impl Mutation {
             self.mutate_effect(effect, engine, &mut mutated);
         }
         mutated
+    }
+
+    /// Returns the effects that the planted bug adds in response to `event`.
+    pub fn react_to(&mut self, event: &Event) -> Vec<Effect> {
+        let has_failed = matches!(event, Event::OperationDone(_, Err(_)));
+        let retries = has_failed && self.bug == PlantedBug::RetriesWithoutDelay;
+        let inspect = || OperationKind::Inspect(ContainerRef::Id(ContainerId::new("any")));
+        retries.then(|| self.extra_operation(inspect())).into_iter().collect()
     }
 
     /// Returns true if the bug planted by the mutation test makes the store lose this group of
@@ -381,6 +391,7 @@ detection_tests! {
     detects_dependency_cycle: AllowsCycles, "cycles";
     detects_wait_without_unmet_dependency: WaitsForNothing, "converge";
     detects_removal_that_never_completes: KeepsRemoved, "converge";
+    detects_hot_loop: RetriesWithoutDelay, "call-rate";
     detects_logged_bug_message: LogsBug, "bug";
 }
 

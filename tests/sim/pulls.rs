@@ -17,7 +17,7 @@ impl World {
         let Some(agent_id) = self.agent.as_ref().map(|agent| agent.id) else { return };
         self.log_operation(|| format!("pull {image}"));
         let duration_ms = 50 + self.random.below(4_000);
-        let call_fault = self.faults.take_call_fault(CallKind::Pull);
+        let call_fault = self.faults.take_call_fault(CallKind::Pull, self.now);
         let (ms, fault) = match call_fault {
             _ if !self.engine.up => (1, Some(EngineErrorKind::Unreachable)),
             None if workloads::is_unpullable(&image) && !self.faults.ended => {

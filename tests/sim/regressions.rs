@@ -30,6 +30,25 @@ fn check_script(script: &Script) {
     }
 }
 
+/// Regression: when the engine answered "not found" for a container that an inspect then found, the
+/// agent repeated both calls without a delay.
+#[test]
+fn backs_off_when_calls_contradict_the_inspect() {
+    for call_kind in [CallKind::Signal, CallKind::Start] {
+        check_actions(
+            1,
+            Docker,
+            vec![
+                (0, Action::apply(vec![DEFAULTS])),
+                (1_000, FailCalls(call_kind, EngineErrorKind::ContainerNotFound, 60_000)),
+                (0, Action::apply(vec![TestWorkload { label: 1, ..DEFAULTS }])),
+                (20_000, Exit(0, 1)),
+                (60_000, Resume),
+            ],
+        );
+    }
+}
+
 /// Regression: after a reboot, the store could not record a container's start. The agent then
 /// attributed the container's exits to the previous boot and did not count them, although it had
 /// seen the container running in this boot.

@@ -79,6 +79,8 @@ pub enum Action {
     StartEngine,
     /// Injects a fault into an engine call of this kind, after letting this many such calls pass.
     InjectFault(CallKind, u8, CallFault),
+    /// Every engine call of this kind fails with this error for this many milliseconds.
+    FailCalls(CallKind, EngineErrorKind, u64),
     CloseStream,
     /// The engine's event stream stays open but delivers no more events.
     SilenceStream,
@@ -160,7 +162,7 @@ impl Action {
         );
         let delays_calls =
             matches!(self, IncompleteLists(_) | StallStore(_) | InjectFault(..) | StoreFails(_));
-        delays_events || delays_calls || matches!(self, FailCommit(..) | Quiesce(_))
+        delays_events || delays_calls || matches!(self, FailCalls(..) | FailCommit(..) | Quiesce(_))
     }
 }
 

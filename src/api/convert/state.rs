@@ -76,6 +76,7 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         | Detail::EngineStopping => Reason::Terminating,
         Detail::Stopped => Reason::Stopped,
         Detail::RemovalFailed(_) => Reason::RemovalFailed,
+        Detail::EngineCallFailing(_) => Reason::EngineError,
         Detail::EngineRestarting => Reason::Restarting,
         Detail::Paused => Reason::Paused,
         Detail::UnknownState(_) => Reason::ContainerStatusUnknown,

@@ -70,7 +70,7 @@ api_enum! {
         Restarting, CrashLoopBackOff, BackoffLimitExceeded,
         #[serde(rename = "OOMKilled")] OomKilled,
         Completed, Error, ContainerLost, Paused, ContainerStatusUnknown,
-        Terminating, Stopped, RemovalFailed,
+        Terminating, Stopped, RemovalFailed, EngineError,
     }
 }
 

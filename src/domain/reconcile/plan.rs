@@ -13,7 +13,7 @@ use crate::domain::reconcile::update::{plan_image_eviction, plan_update};
 use crate::domain::record::Desired;
 use crate::domain::runtime::{ContainerState, Observation};
 use crate::domain::timing::Context;
-use crate::domain::workload::{BlockedOn, Slot, Workload};
+use crate::domain::workload::{BlockedOn, InFlightKind, Slot, Workload};
 
 /// The node-level state that planning for one workload depends on.
 #[derive(Clone, Copy, Debug)]
@@ -143,6 +143,15 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
             let stop = plan_stop_any(workload, now).filter(|_| must_stop);
             stop.unwrap_or_else(|| defer_start(workload, plan_running(workload, inputs)))
         }
+    };
+    let decision = match decision {
+        Decision::Create if workload.is_call_in_backoff(InFlightKind::Create, now) => {
+            Decision::Nothing
+        }
+        Decision::Start(slot) if workload.is_call_in_backoff(InFlightKind::Start(slot), now) => {
+            Decision::Nothing
+        }
+        other => other,
     };
     let is_idle = matches!(decision, Decision::Nothing | Decision::WaitForDependencies);
     if is_idle && removal != Decision::Nothing { removal } else { decision }

@@ -58,6 +58,7 @@ pub fn build_status(
         Desired::Stopped => summarize_stopped(workload),
         Desired::Running => summarize_desired_running(workload, context),
     };
+    let summary = with_call_failure(summary, workload);
     let record = workload.record();
     let mut status = WorkloadStatus {
         uid: record.uid.clone(),
@@ -196,6 +197,16 @@ impl StatusSummary {
     fn until(self, deadline: Option<BootInstant>) -> Self {
         Self { deadline, ..self }
     }
+}
+
+/// Replaces the reason of `summary` if an engine call keeps failing, because the workload then
+/// makes no progress, whatever its state.
+fn with_call_failure(summary: StatusSummary, workload: &Workload) -> StatusSummary {
+    let is_reported = matches!(summary.reason, StatusReason::RemovalFailed(_));
+    let failure = workload.call_failure().filter(|_| !is_reported && !workload.is_engine_lost());
+    let Some(failure) = failure else { return summary };
+    let reason = StatusReason::EngineCallFailing(failure.error.to_string());
+    StatusSummary { reason, deadline: failure.retry_at.or(summary.deadline), ..summary }
 }
 
 fn not_inspected() -> StatusSummary {

@@ -29,6 +29,9 @@ impl Reconciler {
         {
             gc.finish_network_removal(cx, &key.application);
         }
+        cx.update(&uid, |workload, context| {
+            workload.count_call_result(in_flight.kind, result.as_ref().err(), context)
+        });
         match result {
             Ok(outcome) => self.on_operation_succeeded(&uid, in_flight, outcome),
             Err(error) => {

@@ -143,6 +143,8 @@ pub enum StatusReason {
     Removing,
     /// The engine failed to remove a container, with this error.
     RemovalFailed(String),
+    /// An engine call that the workload needs keeps failing with this error, and is retried.
+    EngineCallFailing(String),
     /// The engine reports the container as stopping.
     EngineStopping,
     /// The engine restarts the container on its own.
@@ -316,6 +318,7 @@ impl StatusReason {
             Self::RemovalFailed(error) => {
                 format!("failed to remove the container: {error}; retrying{when}").into()
             }
+            Self::EngineCallFailing(error) => format!("{error}; retrying{when}").into(),
             Self::EngineStopping => "the engine is stopping the container".into(),
             Self::EngineRestarting => Message::from(
                 "the engine is restarting the container on its own, which bargee did not request",

@@ -8,6 +8,7 @@
 //! reports what happened through those methods, and `reconcile::plan` decides what happens next.
 
 mod adopt;
+mod call_failure;
 mod compare;
 pub mod dependency_state;
 mod engine_lost;
@@ -237,6 +238,7 @@ impl Workload {
         self.blocked_on = None;
         self.operation.reset_retries();
         self.rollout.reset_checks();
+        self.forget_call_failure();
         self.restart.recent_exits.clear();
     }
 }

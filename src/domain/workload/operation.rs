@@ -6,6 +6,7 @@ use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::image_volume::VolumeCleanup;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
+use crate::domain::workload::call_failure::CallFailure;
 use crate::domain::workload::{Slot, Workload};
 
 /// The engine operation in flight, and the retry state after operations with unknown results.
@@ -21,6 +22,8 @@ pub(super) struct OperationState {
     /// Which kind of engine call last timed out. Workloads whose calls time out share a single
     /// worker.
     last_timeout: LastTimeout,
+    /// The engine call that failed last and will be repeated.
+    pub(super) failure: Option<CallFailure>,
 }
 
 impl OperationState {
@@ -270,5 +273,6 @@ impl Workload {
     pub fn on_engine_connected(&mut self) {
         self.operation.reset_retries();
         self.operation.last_timeout = LastTimeout::None;
+        self.forget_call_failure();
     }
 }

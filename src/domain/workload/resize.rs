@@ -12,7 +12,7 @@ use crate::domain::status::RejectedResize;
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::backoff;
-use crate::domain::workload::{Slot, Workload};
+use crate::domain::workload::{InFlightKind, Slot, Workload};
 
 impl Workload {
     /// Returns the resource limits that `container` should have. A container keeps its existing
@@ -115,7 +115,8 @@ impl Workload {
     pub fn should_resize(&self, now: BootInstant) -> bool {
         let current = self.record.current.as_ref();
         let in_backoff =
-            current.and_then(|container| container.resources.retry_at).is_some_and(|at| at > now);
+            current.and_then(|container| container.resources.retry_at).is_some_and(|at| at > now)
+                || self.is_call_in_backoff(InFlightKind::Resize, now);
         !in_backoff && !self.is_being_stopped() && self.needs_resize()
     }
 
@@ -126,7 +127,7 @@ impl Workload {
 
     /// Returns true if the current container is running with different resource limits than it
     /// should have.
-    fn needs_resize(&self) -> bool {
+    pub(super) fn needs_resize(&self) -> bool {
         let state = self.details(Slot::Current).map(|details| &details.state);
         let is_running = matches!(state, Some(ContainerState::Running | ContainerState::Paused));
         is_running && self.pending_resize(Slot::Current).is_some()

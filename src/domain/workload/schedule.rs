@@ -47,6 +47,7 @@ impl Workload {
         self.expire_unconfirmed_stop(context);
         self.check_timeout(context);
         self.check_stable(context);
+        self.expire_call_failure(context);
     }
 
     /// Records why the workload's pending work is put off in this reconcile pass.
@@ -79,6 +80,7 @@ impl Workload {
         let deadlines = [
             operation_deadline,
             self.operation.retry_at,
+            self.call_failure().and_then(|failure| failure.retry_at),
             self.observed.start_expected.as_ref().map(|start| start.deadline),
             self.stop.deadline,
             self.stop.unconfirmed_until,

@@ -9,6 +9,7 @@ use bargee::domain::ids::{ContainerId, OperationId, RequestId, Uid};
 use bargee::domain::protocol::{Effect, OperationKind, Request, Response};
 use bargee::domain::status::WorkloadStatus;
 
+mod call_rate;
 pub mod containers;
 pub mod convergence;
 pub mod dependency_order;
@@ -41,6 +42,7 @@ impl fmt::Display for Violation {
 #[derive(Debug, Default)]
 pub struct Checkers {
     requests: requests::RequestChecker,
+    pub call_rate: call_rate::CallRateChecker,
     pub durability: durability::DurabilityChecker,
     published: published_status::StatusChecker,
     pub quiesce: quiesce::QuiesceChecker,
@@ -93,6 +95,11 @@ impl World {
     pub fn check_effect(&mut self, effect: &Effect) {
         self.track_order(effect);
         self.track_run(effect);
+        if matches!(effect, Effect::Run(_) | Effect::List(_) | Effect::Pull(..))
+            && let Some((checker, text)) = self.checkers.call_rate.on_call(self.now)
+        {
+            self.report_violation(checker, text);
+        }
         let violation = match effect {
             Effect::Respond(request_id, response) => self.check_response(*request_id, response),
             Effect::Publish(uid, status) => {

@@ -235,6 +235,32 @@ fn failed_inspect_is_treated_as_unknown_not_absent() {
 }
 
 #[test]
+fn call_that_keeps_failing_backs_off_and_shows_in_the_status() {
+    use EngineErrorKind::{Conflict, ContainerNotFound, Timeout};
+    let resized = workload("web", |spec| spec.resources.memory_bytes = Some(64 << 20));
+    let updated = workload("web", |spec| spec.image = "image:2".to_owned());
+    for (point, kind, change) in [
+        (FaultPoint::Resize, ContainerNotFound, &resized),
+        (FaultPoint::Resize, Conflict, &resized),
+        (FaultPoint::Start, ContainerNotFound, &updated),
+        (FaultPoint::Start, Timeout, &updated),
+        (FaultPoint::Create, Timeout, &updated),
+    ] {
+        let mut world = World::new();
+        world.apply(&[&workload("web", |_| {})]);
+        world.fail_next(point, &[kind; 100]);
+        world.apply(&[change]);
+        world.advance(600_000);
+        assert_eq!(world.engine.faults[&point].len(), 100 - 9, "{point:?} {kind:?}");
+        assert_reason!(world.status_of("web"), StatusReason::EngineCallFailing(_));
+        world.engine.faults.clear();
+        world.advance(limits::RESTART_MAX_DELAY_MS);
+        let status = world.status_of("web");
+        assert_eq!((&status.reason, status.observed_generation), (&RUNS_NORMALLY, 2));
+    }
+}
+
+#[test]
 fn full_compare_repairs_external_changes() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {}), &workload("db", |_| {})]);

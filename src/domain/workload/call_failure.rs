@@ -1,0 +1,118 @@
+//! Backs off an engine call that keeps failing without a consequence for the workload.
+//!
+//! Most failed calls fail an update or start the restart backoff. Others only lead to an inspect,
+//! such as a timeout or a "not found" for a container that does exist. If that inspect changes
+//! nothing, the same call is planned again, so neither inspects nor events reset this backoff.
+
+use super::{InFlightKind, Slot, Workload};
+use crate::domain::record::Desired;
+use crate::domain::runtime::{ContainerState, EngineError, EngineErrorKind};
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::timing::Context;
+use crate::limits;
+
+/// Consecutive failures of one kind of engine call for a workload.
+#[derive(Debug)]
+pub struct CallFailure {
+    call: InFlightKind,
+    count: u32,
+    /// The error of the last attempt.
+    pub error: EngineError,
+    /// The call is not repeated before this time.
+    pub retry_at: Option<BootInstant>,
+}
+
+impl CallFailure {
+    /// Returns how many of the failures are reported and backed off. The first ones are not,
+    /// because a race with the container's exit or removal explains them.
+    fn excess(&self) -> u32 {
+        self.count.saturating_sub(limits::TOLERATED_CALL_FAILURES)
+    }
+}
+
+/// Returns true if a failure of this kind neither ends `call` nor starts another backoff.
+fn is_repeated_after(call: InFlightKind, error: EngineErrorKind) -> bool {
+    use EngineErrorKind::{Conflict, ContainerNotFound};
+    match call {
+        InFlightKind::Inspect(_) | InFlightKind::Signal(_) => true,
+        InFlightKind::Create | InFlightKind::Preflight(_) => error.is_result_unknown(),
+        InFlightKind::Start(_) => error.is_result_unknown() || error == ContainerNotFound,
+        InFlightKind::Resize => {
+            error.is_result_unknown() || matches!(error, ContainerNotFound | Conflict)
+        }
+        InFlightKind::CheckPaths
+        | InFlightKind::EvictImage
+        | InFlightKind::RemoveVolumes(_)
+        | InFlightKind::RemoveNetwork => error.is_result_unknown(),
+        InFlightKind::Kill(_)
+        | InFlightKind::ReadOutput(_)
+        | InFlightKind::Remove
+        | InFlightKind::DeleteRecord(_) => false,
+    }
+}
+
+impl Workload {
+    /// Counts a failed engine call, or resets the count if the call had a conclusive result.
+    pub fn count_call_result(
+        &mut self,
+        call: InFlightKind,
+        error: Option<&EngineError>,
+        context: Context,
+    ) {
+        let earlier = self.operation.failure.take_if(|failure| failure.call == call);
+        let Some(error) = error.filter(|error| is_repeated_after(call, error.kind)) else { return };
+        let count = earlier.map_or(0, |failure| failure.count).saturating_add(1);
+        let mut failure = CallFailure { call, count, error: error.clone(), retry_at: None };
+        // The other calls have delays of their own. Those stay short, because a stop or a removal
+        // waits for them.
+        let backs_off =
+            matches!(call, InFlightKind::Create | InFlightKind::Start(_) | InFlightKind::Resize);
+        failure.retry_at = failure.excess().checked_sub(1).filter(|_| backs_off).map(|exponent| {
+            let delay = context.timing.retry.0.saturating_mul(1 << exponent.min(32));
+            context.now.instant + Millis(delay.min(limits::RESTART_MAX_DELAY_MS))
+        });
+        self.operation.failure = Some(failure);
+    }
+
+    /// Returns the engine call that keeps failing, if any.
+    pub fn call_failure(&self) -> Option<&CallFailure> {
+        self.operation.failure.as_ref().filter(|failure| failure.excess() > 0)
+    }
+
+    /// Returns true if `call` must not be made now, because it keeps failing.
+    pub fn is_call_in_backoff(&self, call: InFlightKind, now: BootInstant) -> bool {
+        let failure = self.call_failure().filter(|failure| failure.call == call);
+        failure.and_then(|failure| failure.retry_at).is_some_and(|at| at > now)
+    }
+
+    /// Forgets the failures of an engine call, so that it is retried without delay.
+    pub fn forget_call_failure(&mut self) {
+        self.operation.failure = None;
+    }
+
+    /// Forgets the failures of an engine call that the workload no longer needs.
+    pub(super) fn expire_call_failure(&mut self, context: Context) {
+        let failure = self.operation.failure.take();
+        self.operation.failure = failure.filter(|failure| self.needs_call(failure.call, context));
+    }
+
+    fn needs_call(&self, call: InFlightKind, context: Context) -> bool {
+        let is_down = !self.may_be_running(Slot::Current) && !self.will_not_restart(context);
+        let must_start =
+            self.record.desired == Desired::Running && (is_down || self.needs_update());
+        match call {
+            InFlightKind::Inspect(slot) => self.needs_inspect(slot),
+            InFlightKind::Signal(slot) => self.may_be_running(slot),
+            InFlightKind::Resize => self.needs_resize(),
+            InFlightKind::Start(slot) => {
+                must_start && self.container(slot).is_some() && !self.may_be_running(slot)
+            }
+            InFlightKind::RemoveVolumes(_) | InFlightKind::RemoveNetwork => true,
+            _ => {
+                let is_created = self.container_id(Slot::Next).is_some()
+                    || self.is_in_state(Slot::Current, &ContainerState::Created);
+                must_start && !is_created
+            }
+        }
+    }
+}
