@@ -406,6 +406,7 @@ fn container_summary(record: &WorkloadRecord) -> ContainerSummary {
         state: ContainerState::Running,
         labels: tags,
         misnamed: false,
+        max_uptime: None,
         health: None,
     }
 }
@@ -434,6 +435,7 @@ fn deep_copy(listed: &ContainerSummary) -> ContainerSummary {
         labels: tags,
         misnamed: listed.misnamed,
         health: listed.health,
+        max_uptime: listed.max_uptime,
     }
 }
 

@@ -3,6 +3,9 @@
 
 /// Interval at which the reconciler compares every workload with the engine's container list.
 pub const FULL_COMPARE_MS: u64 = 60_000;
+/// How old the uptimes in a container list are assumed to be at most. A slower list may cause a
+/// needless inspect.
+pub const LIST_LATENCY_MS: u64 = 2_000;
 /// Interval for polling the engine while it is unreachable, or while its event stream is down or
 /// unreliable.
 pub const ENGINE_POLL_INTERVAL_MS: u64 = 5_000;

@@ -5,6 +5,7 @@ use crate::domain::ids::{
     ContainerId, ContainerName, DnsLabel, SpecHash, StoreId, Uid, WorkloadKey,
 };
 use crate::domain::runtime::health::{Health, HealthResult};
+use crate::domain::time::Millis;
 
 /// Whether a container exists, according to the engine's last reliable response, and the
 /// container's details if it does.
@@ -184,6 +185,9 @@ pub struct ContainerSummary {
     /// list. The agent uses this value only to notice that it may have missed a health event, never
     /// to decide on an action.
     pub health: Option<Health>,
+    /// An upper bound on how long the container has been running by the wall clock, if the list
+    /// shows one. The agent uses it only to notice a restart whose events it missed.
+    pub max_uptime: Option<Millis>,
 }
 
 /// The result of inspecting a container: everything that the reconciler and the status need.

@@ -8,6 +8,7 @@ use crate::domain::runtime::{
 use crate::domain::timing::Context;
 use crate::domain::workload::observe::assumed_details;
 use crate::domain::workload::{Slot, Workload};
+use crate::limits;
 
 /// The result of comparing a workload with its entries in the engine's container list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -108,6 +109,8 @@ impl Workload {
             (Some(ContainerState::Damaged), Some(listed)) if !listed.state.is_live() => {
                 return false;
             }
+            (Some(ContainerState::Running), Some(listed))
+                if is_running && self.was_restarted(slot, listed, context) => {}
             (Some(ContainerState::Running), Some(listed)) if is_running => {
                 return self.inspect_if_health_differs(slot, listed, context);
             }
@@ -116,7 +119,9 @@ impl Workload {
             // state to another since.
             (Some(seen), Some(_)) if *seen != ContainerState::Running && !is_running => {}
             (None, Some(listed)) if is_running && slot == Slot::Current => {
-                if self.trust_recorded_run(listed, context) {
+                if !self.was_restarted(slot, listed, context)
+                    && self.trust_recorded_run(listed, context)
+                {
                     return true;
                 }
             }
@@ -126,6 +131,16 @@ impl Workload {
         }
         self.mark_stale(slot);
         true
+    }
+
+    /// Returns true if the uptime in the engine's container list is too short for the recorded run,
+    /// so the container was restarted outside the agent.
+    fn was_restarted(&self, slot: Slot, listed: &ContainerSummary, context: Context) -> bool {
+        let run = self.container(slot).and_then(|container| container.run.as_ref());
+        run.filter(|_| slot.may_run()).zip(listed.max_uptime).is_some_and(|(run, max_uptime)| {
+            let uptime_ms = context.now.wall_ms.saturating_sub(run.started_at_ns / 1_000_000);
+            uptime_ms > max_uptime.0 + limits::LIST_LATENCY_MS
+        })
     }
 
     /// Assumes that the workload's current container is still running as recorded, so that a

@@ -65,6 +65,7 @@ fn summary(
         misnamed: name.is_some_and(|name| name != owner_labels.container_name.as_str()),
         labels: owner_labels,
         health: None,
+        max_uptime: None,
     })
 }
 

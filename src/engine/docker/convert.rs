@@ -7,6 +7,7 @@ use serde_json::value::RawValue;
 use super::{health, image_volumes, podman, wire};
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
+use crate::domain::time::Millis;
 use crate::util::rfc3339;
 
 /// Converts Docker's container list, skipping entries that are malformed or lack bargee's labels. A
@@ -28,7 +29,22 @@ fn summary(entry: &RawValue) -> Option<ContainerSummary> {
         id: ContainerId::new(entry.id),
         state: parse_state(&entry.state),
         health: health::from_status_text(&entry.status),
+        max_uptime: max_uptime(&entry.status),
     })
+}
+
+/// Returns an upper bound on the uptime in a status such as `Up 5 minutes (healthy)`, which is
+/// rounded down. Returns `None` for an hour or more.
+fn max_uptime(status: &str) -> Option<Millis> {
+    let words: Vec<&str> = status.strip_prefix("Up ")?.split(' ').collect();
+    let (number, unit_seconds) = match words[..] {
+        ["Less", "than", "a", "second", ..] => ("0", 1),
+        [number, "second" | "seconds", ..] => (number, 1),
+        ["About", "a", "minute", ..] => ("1", 60),
+        [number, "minutes", ..] => (number, 60),
+        _ => return None,
+    };
+    Some(Millis::seconds((u64::from(number.parse::<u8>().ok()?) + 1) * unit_seconds))
 }
 
 fn parse_state(state: &str) -> ContainerState {
@@ -152,6 +168,21 @@ mod tests {
         }
         for text in ["", "Running", "up", "flurb"] {
             assert_eq!(parse_state(text), ContainerState::Unknown(text.to_owned()));
+        }
+    }
+
+    #[test]
+    fn status_text_bounds_the_uptime() {
+        for (status, seconds) in [
+            ("Up Less than a second", Some(1)),
+            ("Up 1 second (health: starting)", Some(2)),
+            ("Up 59 seconds ago", Some(60)),
+            ("Up About a minute", Some(120)),
+            ("Up 4 minutes (healthy)", Some(300)),
+            ("Up About an hour", None),
+            ("Exited (0) 5 seconds ago", None),
+        ] {
+            assert_eq!(max_uptime(status), seconds.map(Millis::seconds), "{status}");
         }
     }
 

@@ -121,7 +121,14 @@ impl FakeContainer {
         let (id, phase) = (self.id.clone(), self.state.clone());
         let health =
             self.health.filter(|_| phase == ContainerState::Running && !self.agent_runs_check);
-        Some(ContainerSummary { id, state: phase, labels: tags, misnamed, health })
+        Some(ContainerSummary {
+            id,
+            state: phase,
+            labels: tags,
+            misnamed,
+            health,
+            max_uptime: None,
+        })
     }
 
     /// Returns the result of inspecting the container.

@@ -275,6 +275,19 @@ fn full_compare_repairs_external_changes() {
 }
 
 #[test]
+fn full_compare_notices_a_restart_without_events() {
+    let mut world = World::new();
+    world.apply(&[&workload("web", |_| {})]);
+    world.advance(31_000);
+    let (id, restarted_at_ms) = (world.container_id("web"), world.engine.wall_ms(world.now));
+    world.engine.find_mut(id.as_str()).started_at_ns = restarted_at_ms * 1_000_000;
+    world.engine.calls.clear();
+    world.advance(2 * limits::FULL_COMPARE_MS);
+    assert_eq!(world.engine.calls, ["list", "inspect", "list"]);
+    assert_eq!(world.status_of("web").container.started_at_ms, restarted_at_ms);
+}
+
+#[test]
 fn b11_duplicate_container_is_stopped_and_removed() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);

@@ -39,11 +39,12 @@ pub fn inspect_body(container: &Container) -> Value {
     })
 }
 
-/// Returns Docker's human-readable status text, such as `Up 1 second`.
+/// Returns Docker's human-readable status text, such as `Up 2 hours`. The fake engine has no
+/// real clock, so it reports an uptime that is too long to suggest a restart.
 fn status(container: &Container) -> String {
     match container.status.as_str() {
-        "running" if container.details.has_health_check() => "Up 1 second (healthy)".to_owned(),
-        "running" => "Up 1 second".to_owned(),
+        "running" if container.details.has_health_check() => "Up 2 hours (healthy)".to_owned(),
+        "running" => "Up 2 hours".to_owned(),
         "exited" => format!("Exited ({}) 1 second ago", container.exit_code),
         "created" => "Created".to_owned(),
         other => other.to_owned(),

@@ -14,6 +14,7 @@ use crate::domain::runtime::{
     ContainerDetails, ContainerState, ContainerSummary, EngineError, EngineErrorKind, OwnerLabels,
 };
 use crate::domain::spec::{Port, WorkloadManifest};
+use crate::domain::time::Millis;
 use crate::testkit::{FakeContainer, FakeEngine, StartOutcome};
 
 /// The contents of an engine's data root: its containers and its engine ID.
@@ -169,6 +170,10 @@ impl Engine {
             None if self.quirks.returns_empty_list => Ok(Vec::new()),
             None => Ok(self.model.list()),
         };
+        for listed in result.iter_mut().flatten() {
+            let started_at_ms = self.model.containers[&listed.id].started_at_ns / 1_000_000;
+            listed.max_uptime = Some(Millis(self.wall_ms(now).saturating_sub(started_at_ms)));
+        }
         if self.quirks.list_without_health {
             result.iter_mut().flatten().for_each(|listed| listed.health = None);
         }
