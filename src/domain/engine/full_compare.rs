@@ -47,8 +47,11 @@ impl EngineMonitor {
         if trusted && is_stable && cx.out.conditions.clear(ConditionType::EventStreamDegraded) {
             cx.out.info("the engine's event stream is stable again; polling stopped");
         }
+        if !self.verify_identity(cx, &items) {
+            self.schedule_relist(cx);
+            return None;
+        }
         self.listed = true;
-        self.verify_identity(cx, &items);
         let orphans = self.compare_all(cx, journal, &items, sent_at);
         self.set_connected(cx);
         self.mark_store_complete_if_possible(cx);

@@ -7,11 +7,11 @@ use std::mem;
 
 use super::EngineMonitor;
 use super::full_compare::owner_of;
-use crate::domain::ids::{EngineId, EngineKind, Uid};
+use crate::domain::ids::{EngineId, EngineKind, OperationId, Uid};
 use crate::domain::persistence::CommitKind;
-use crate::domain::protocol::Write;
+use crate::domain::protocol::{ContainerRef, OperationKind, OperationResult, Write};
 use crate::domain::record::{Desired, ManagedImages};
-use crate::domain::runtime::ContainerSummary;
+use crate::domain::runtime::{ContainerSummary, EngineResult};
 use crate::domain::state::Cx;
 use crate::domain::status::ConditionType;
 use crate::domain::time::BootInstant;
@@ -39,6 +39,8 @@ pub(crate) struct EngineIdentity {
     /// True if the engine's containers have been checked since the last disconnect, during which
     /// the engine could have been replaced.
     pub(super) verified: bool,
+    /// The inspect that checks a container list in which all recorded containers are missing.
+    cross_check: CrossCheck,
     /// The workloads whose containers vanished when the container engine was replaced, and that are
     /// waiting for the original engine to return.
     waiting: BTreeSet<Uid>,
@@ -50,6 +52,17 @@ pub(crate) struct EngineIdentity {
     changed: bool,
     /// True if the engine ID may have changed since it was last compared with the stored one.
     id_needs_check: bool,
+}
+
+/// The inspect of one recorded container, which shows whether a list without any of them is true.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum CrossCheck {
+    #[default]
+    NotSent,
+    InFlight(OperationId),
+    /// The container exists, so the list was incomplete.
+    Found,
+    NotFound,
 }
 
 impl EngineIdentity {
@@ -77,6 +90,7 @@ impl EngineIdentity {
     pub(super) fn invalidate(&mut self) {
         self.verified = false;
         self.reported_id = None;
+        self.cross_check = CrossCheck::NotSent;
     }
 }
 
@@ -145,15 +159,11 @@ impl EngineMonitor {
 
     /// Checks whether the container engine was replaced by another installation, using the first
     /// container list after a disconnect. If so, the workloads start waiting for the original
-    /// engine to return.
-    pub(super) fn verify_identity(&mut self, cx: &mut Cx, items: &[ContainerSummary]) {
-        if mem::replace(&mut self.identity.verified, true) {
-            return;
+    /// engine to return. Returns false if the list cannot be used until an inspect confirms it.
+    pub(super) fn verify_identity(&mut self, cx: &mut Cx, items: &[ContainerSummary]) -> bool {
+        if self.identity.verified {
+            return true;
         }
-        self.identity.id_needs_check = true;
-        // Reconcile all workloads, because their pending work may have been waiting for the check
-        // that the container engine was not replaced.
-        cx.workloads.mark_all();
         // A container created for an update does not prove that this is the original engine,
         // because it may have just been created on a replacement engine.
         let present = items.iter().filter_map(|summary| {
@@ -174,7 +184,20 @@ impl EngineMonitor {
         });
         let recorded: Vec<Uid> = recorded.map(|workload| workload.uid().clone()).collect();
         let all_missing = !recorded.iter().any(|uid| present_uids.contains(uid));
-        if all_missing && self.is_replaced(cx, &recorded) {
+        let is_replaced = all_missing
+            && self.identity.cross_check != CrossCheck::Found
+            && self.is_replaced(cx, &recorded);
+        if is_replaced && !self.has_other_id() && self.identity.cross_check != CrossCheck::NotFound
+        {
+            self.send_cross_check(cx, &recorded);
+            return false;
+        }
+        self.identity.verified = true;
+        self.identity.id_needs_check = true;
+        // Reconcile all workloads, because their pending work may have been waiting for the check
+        // that the container engine was not replaced.
+        cx.workloads.mark_all();
+        if is_replaced {
             for uid in recorded {
                 cx.update_and_mark(&uid, Workload::mark_engine_lost);
                 self.identity.waiting.insert(uid);
@@ -185,13 +208,50 @@ impl EngineMonitor {
             // original.
             cx.store.expedite_flush();
         }
+        true
+    }
+
+    /// Inspects the container of one of the `recorded` workloads. Finished jobs come last, because
+    /// their containers are routinely pruned.
+    fn send_cross_check(&mut self, cx: &mut Cx, recorded: &[Uid]) {
+        let workloads = cx.workloads.select(recorded);
+        let workload = workloads.min_by_key(|workload| (workload.has_finished(), workload.uid()));
+        let id = workload.and_then(|workload| workload.container_id(Slot::Current)).cloned();
+        if let Some(id) = id.filter(|_| self.identity.cross_check == CrossCheck::NotSent) {
+            let inspect = OperationKind::Inspect(ContainerRef::Id(id));
+            self.identity.cross_check = CrossCheck::InFlight(cx.out.run(inspect));
+        }
+    }
+
+    /// Handles the result of the inspect that checks a container list, and lists the containers
+    /// again. Ignores the results of other operations.
+    pub fn on_operation_done(
+        &mut self,
+        cx: &mut Cx,
+        operation: OperationId,
+        result: &EngineResult<OperationResult>,
+    ) {
+        if self.identity.cross_check != CrossCheck::InFlight(operation) {
+            return;
+        }
+        self.identity.cross_check = match result {
+            Ok(OperationResult::NotFound) => CrossCheck::NotFound,
+            Ok(_) => CrossCheck::Found,
+            Err(error) => return self.set_unreachable(cx, error),
+        };
+        self.next_list_at = Some(cx.now());
+    }
+
+    fn has_other_id(&self) -> bool {
+        let EngineIdentity { known_id, reported_id, .. } = &self.identity;
+        known_id.is_some() && reported_id.is_some() && known_id != reported_id
     }
 
     /// Returns true if the engine should be considered replaced, given that it has none of the
     /// containers of the `recorded` workloads.
     fn is_replaced(&self, cx: &Cx, recorded: &[Uid]) -> bool {
         let EngineIdentity { known_id, reported_id, .. } = &self.identity;
-        if known_id.is_some() && reported_id.is_some() && known_id != reported_id {
+        if self.has_other_id() {
             return !recorded.is_empty();
         }
         if self.up {

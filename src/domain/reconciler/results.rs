@@ -15,9 +15,10 @@ impl Reconciler {
         operation: OperationId,
         result: Result<OperationResult, EngineError>,
     ) {
-        let Self { cx, gc, journal, operations, .. } = self;
-        // Every engine operation belongs to one component (the journal, the garbage collector or a
-        // workload), and the others ignore its result.
+        let Self { cx, engine, gc, journal, operations, .. } = self;
+        // Every engine operation belongs to one component or workload, and the others ignore its
+        // result.
+        engine.on_operation_done(cx, operation, &result);
         if let Some(application) = journal.on_operation_done(cx, operation, &result) {
             gc.note_possibly_unused_network(application);
         }

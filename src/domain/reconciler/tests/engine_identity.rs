@@ -319,6 +319,17 @@ fn losing_all_of_several_containers_counts_as_engine_replacement() {
 }
 
 #[test]
+fn empty_list_after_a_failed_one_is_checked_by_an_inspect() {
+    let mut world = populated_world();
+    let transitions = world.transitions.len();
+    world.fail_next(FaultPoint::List, &[EngineErrorKind::Transient]);
+    world.engine.quirks.returns_empty_list = true;
+    world.advance(limits::FULL_COMPARE_MS);
+    assert_eq!((replaced_condition(&world), world.status.engine_up), (None, true));
+    assert_eq!(world.transitions[transitions..], []);
+}
+
+#[test]
 fn losing_some_containers_is_not_an_engine_replacement() {
     let mut world = populated_world();
     let lost = world.container_id("db");
