@@ -1809,7 +1809,7 @@ components:
           enum: [StoreWriteFailed, ForeignContainers, StoreNotice, EventStreamDegraded,
             ManifestSyncSuspended, ManifestsRejected, EngineReplaced, EngineMigrationPending,
             OldEngineCleanupPending, InsufficientCpu, DiskPressure, ImageGcFailed,
-            Draining]
+            EngineRestartRequired, Draining]
           description: The kind of condition.
         since: {type: integer, description: "When the condition began."}
         message: {type: string, description: "Describes the condition and what to do about it."}

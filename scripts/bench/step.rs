@@ -184,6 +184,7 @@ impl Harness {
             capacity: Capacity { cpus: (0..4).collect(), memory_bytes: 1 << 30 },
             node: "bench".to_owned(),
             engine: Some(EngineKind::Docker),
+            engine_recovery: None,
             store: StoreId::new(STORE),
             store_complete: true,
             known_engine: None,

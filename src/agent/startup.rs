@@ -14,6 +14,7 @@ use super::engine::detect::{EngineDetector, EngineHandle};
 use super::engine::events;
 use super::engine::migration::PendingMigration;
 use super::engine::previous::{self, PreviousEngine};
+use super::engine::recovery::RecoveryCommand;
 use super::images::journaled_pull::PullJournals;
 use super::monitor::{self, EffectSenders};
 use super::server::backend::AgentBackend;
@@ -216,6 +217,7 @@ fn create_reconciler(
     let initial_state = InitialState {
         node: config.node.value.clone(),
         engine: active_engine,
+        engine_recovery: RecoveryCommand::from_config(config).map(|command| command.rate_limit()),
         store: opened.store_id.clone(),
         store_complete: opened.is_complete,
         known_engine: opened.engine.clone(),

@@ -9,6 +9,7 @@ pub(super) const ROOT: Schema = Schema {
         "node",
         "engine",
         "engineUrl",
+        "engineRecovery",
         "dataDir",
         "manifestsDir",
         "api",
@@ -26,6 +27,8 @@ pub(super) const API: Schema = Schema {
     path: "api",
     keys: &["socket", "group", "listen", "hosts", "public", "tokenFile", "readTokenFile"],
 };
+pub(super) const ENGINE_RECOVERY: Schema =
+    Schema { path: "engineRecovery", keys: &["command", "minInterval"] };
 pub(super) const LOG: Schema =
     Schema { path: "log", keys: &["level", "file", "maxSize", "reconcileEvery"] };
 
@@ -47,10 +50,12 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 25] = [
+pub(super) const KEYS: [&Key; 27] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
+    &key("engineRecovery.command", "BARGEE_ENGINE_RECOVERY_COMMAND", ""),
+    &key("engineRecovery.minInterval", "BARGEE_ENGINE_RECOVERY_MIN_INTERVAL", ""),
     &key("dataDir", "BARGEE_DATA_DIR", "--data-dir"),
     &key("manifestsDir", "BARGEE_MANIFESTS_DIR", "--manifests-dir"),
     &key("api.socket", "BARGEE_API_SOCKET", "--socket"),

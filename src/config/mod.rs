@@ -16,6 +16,7 @@ use crate::limits::{
     AGENT_LOG_BYTES, BODY_BYTES, IMAGE_GC_HIGH_PERCENT, IMAGE_GC_LOW_PERCENT, WORKERS,
 };
 
+use crate::util::duration::format_ms;
 use crate::util::size::format_size;
 use crate::util::text::quoted;
 use crate::yaml::field::{Field, Schema};
@@ -23,12 +24,14 @@ use crate::yaml::nearest::did_you_mean;
 use crate::yaml::{self, Bounds, Diagnostics};
 
 mod api;
+mod engine_recovery;
 mod keys;
 mod telemetry;
 mod values;
 
 pub use api::AccessConfig;
-use keys::{API, IMAGE_GC, KEYS, Key, LOG, ROOT, SHUTDOWN};
+pub use engine_recovery::EngineRecoveryConfig;
+use keys::{API, ENGINE_RECOVERY, IMAGE_GC, KEYS, Key, LOG, ROOT, SHUTDOWN};
 pub use telemetry::TelemetryConfig;
 use values::{STDERR, or_none};
 
@@ -89,6 +92,8 @@ pub struct Config {
     pub engine: Setting<EngineSetting>,
     /// The sockets from `engineUrl` at which to look for the engine, in order of preference.
     pub engine_sockets: Setting<Vec<PathBuf>>,
+    /// The command that restarts the engine, and how often it may run.
+    pub engine_recovery: EngineRecoveryConfig,
     /// The directory that holds the agent's state database.
     pub data_dir: Setting<PathBuf>,
     /// The manifests directory. The agent deploys each manifest in it, and removes a workload when
@@ -226,12 +231,16 @@ impl Config {
     /// Returns `(key, value, origin)` for every configuration key, in the order of the
     /// documentation.
     pub fn entries(&self) -> Vec<Entry> {
-        let Self { access, telemetry, .. } = self;
+        let Self { access, engine_recovery: recovery, telemetry, .. } = self;
         let path = |path: &PathBuf| path.display().to_string();
         vec![
             self.node.entry("node", String::clone),
             self.engine.entry("engine", |engine| engine.as_str().to_owned()),
             self.engine_sockets.entry("engineUrl", |sockets| values::format_engine_urls(sockets)),
+            recovery.command.entry(engine_recovery::COMMAND_KEY, |words| {
+                engine_recovery::format_command(words)
+            }),
+            recovery.min_interval_ms.entry("engineRecovery.minInterval", |ms| format_ms(*ms)),
             self.data_dir.entry("dataDir", path),
             self.manifests_dir.entry("manifestsDir", path),
             self.api_socket.entry("api.socket", path),
@@ -332,16 +341,22 @@ impl ConfigBuilder {
     fn add_mapping(&mut self, field: &Field<'_>, schema: &Schema, path: &Path) {
         let Some(members) = field.members(schema) else { return };
         for (name, value) in members.all().filter(|(name, _)| schema.keys.contains(name)) {
-            let inner =
-                [&API, &LOG, &SHUTDOWN, &IMAGE_GC].into_iter().find(|inner| inner.path == name);
+            let inner = [&API, &ENGINE_RECOVERY, &LOG, &SHUTDOWN, &IMAGE_GC]
+                .into_iter()
+                .find(|inner| inner.path == name);
             if let Some(inner) = inner.filter(|_| schema.path.is_empty()) {
                 self.add_mapping(&value, inner, path);
                 continue;
             }
             let full = value.path();
             let Some(key) = KEYS.into_iter().find(|key| key.name == full) else { continue };
-            if let Some(text) = value.text("a value") {
-                self.add(key, text, Origin::File(path.to_owned(), value.line()));
+            let text = if key.name == engine_recovery::COMMAND_KEY && value.is_list() {
+                engine_recovery::command_text(&value)
+            } else {
+                value.text("a value").map(str::to_owned)
+            };
+            if let Some(text) = text {
+                self.add(key, &text, Origin::File(path.to_owned(), value.line()));
             }
         }
     }
@@ -385,6 +400,7 @@ impl ConfigBuilder {
             node,
             engine,
             engine_sockets: sockets,
+            engine_recovery: self.engine_recovery(),
             manifests_dir: self.resolve("manifestsDir", manifests_dir, values::absolute_path),
             api_socket: self.resolve("api.socket", api_socket, values::socket),
             workers: self.resolve("workers", WORKERS, values::workers),

@@ -47,6 +47,8 @@ fn empty_config_uses_defaults() {
             "engine=auto",
             "engineUrl=unix:///var/run/docker.sock, unix:///run/podman/podman.sock, \
              unix:///run/containerd/containerd.sock",
+            "engineRecovery.command=none",
+            "engineRecovery.minInterval=600s",
             "dataDir=/var/lib/bargee",
             "manifestsDir=/etc/bargee/manifests.d",
             "api.socket=/run/bargee/bargee.sock",
@@ -85,7 +87,8 @@ fn every_key_is_read_from_the_file() {
                 \x20 file: /l\n  maxSize: 64Ki\n  reconcileEvery: 100\n\
                 shutdown:\n  policy: drain\n  perContainer: 20s\n\
                 imageGc:\n  highThresholdPercent: 70\n  lowThresholdPercent: 60\n\
-                statsd: s:1\nsentryDsn: http://key@h:9/p/7\ndebug: true\n";
+                statsd: s:1\nsentryDsn: http://key@h:9/p/7\ndebug: true\n\
+                engineRecovery: {command: [sh, -c, 'a, b'], minInterval: 1h}\n";
     let (config, _) = load_from(file, &[], &Flags::default()).unwrap();
     assert_eq!(
         values(&config),
@@ -93,6 +96,8 @@ fn every_key_is_read_from_the_file() {
             "node=n-1",
             "engine=docker",
             "engineUrl=unix:///d.sock",
+            r#"engineRecovery.command=["sh","-c","a, b"]"#,
+            "engineRecovery.minInterval=3600s",
             "dataDir=/d",
             "manifestsDir=/m",
             "api.socket=/a.sock",
@@ -119,7 +124,10 @@ fn every_key_is_read_from_the_file() {
     );
     let line = |origin: &str| origin.rsplit_once(':').unwrap().1.to_owned();
     let lines: Vec<_> = config.entries().iter().map(|(_, _, origin)| line(origin)).collect();
-    assert_eq!(lines.join(" "), "1 2 3 4 5 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 18 19 20 21 22");
+    assert_eq!(
+        lines.join(" "),
+        "1 2 3 23 23 4 5 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 18 19 20 21 22"
+    );
 }
 
 #[test]
@@ -140,6 +148,8 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "node" => "x",
         "engine" => "docker",
         "engineUrl" => "unix:///x",
+        "engineRecovery.command" => r#"["x"]"#,
+        "engineRecovery.minInterval" => "1m",
         "workers" => "7",
         "log.level" => "warn",
         "log.maxSize" => "32Ki",
@@ -206,8 +216,8 @@ fn file_errors_include_line_number() {
     assert_rejected(
         "nod: x\n",
         &["c.yaml:1: nod: is unknown; did you mean node? Allowed keys: node, engine, \
-             engineUrl, dataDir, manifestsDir, api, workers, memory, log, shutdown, imageGc, \
-             statsd, sentryDsn, debug"],
+             engineUrl, engineRecovery, dataDir, manifestsDir, api, workers, memory, log, \
+             shutdown, imageGc, statsd, sentryDsn, debug"],
     );
     assert_rejected(
         "api:\n  sockt: x\n  listen: y\n",
@@ -292,6 +302,11 @@ fn rejects_invalid_values() {
         (
             "log: {reconcileEvery: -1}",
             "log.reconcileEvery: must be a number from 0 to 1000000, found \"-1\"",
+        ),
+        (
+            "engineRecovery: {command: reboot}",
+            "engineRecovery.command: must be a list such as [\"systemctl\", \"restart\", \
+             \"docker\"], found \"reboot\"",
         ),
         (
             "shutdown: {policy: stop}",

@@ -176,7 +176,7 @@ pub fn format_per_container(value: Option<Duration>) -> String {
 }
 
 /// The configuration value that stands for an unset optional setting or an empty list.
-const NONE: &str = "none";
+pub const NONE: &str = "none";
 
 /// Parses an optional configuration value with `parse`. The word `none` yields `None`.
 pub fn optional<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {

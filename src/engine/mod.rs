@@ -20,7 +20,7 @@ use crate::domain::runtime::{
     Attach, ContainerDetails, ContainerSummary, EngineError, EngineInfo, EngineResult, Environment,
     ResourceUser, StoredImage, StoredVolume,
 };
-use crate::domain::spec::{Image, Secret};
+use crate::domain::spec::{Image, Port, Secret};
 use crate::domain::status::PullProgress;
 use crate::domain::time::BootInstant;
 use crate::limits::SOCKET_PATH_BYTES;
@@ -209,7 +209,7 @@ impl Engine {
     /// the image at which the manifest mounts nothing gets the workload's image volume.
     ///
     /// # Errors
-    /// `ImageNotFound`, `NameConflict`, `InvalidSpec` or `Transient`.
+    /// `ImageNotFound`, `NameConflict`, `InvalidSpec`, `Transient` or `RestartRequired`.
     pub fn create(&self, new: &NewContainer) -> EngineResult<ContainerId> {
         match self {
             Self::Docker(docker) => docker.create(&docker.resolve_image(new)?),
@@ -217,11 +217,21 @@ impl Engine {
         }
     }
 
+    /// Returns `error`, the result of a failed check of host `ports`, as `RestartRequired` if the
+    /// engine itself holds one of them for a container that does not run.
+    pub fn explain_port_conflict(&self, ports: &[Port], error: EngineError) -> EngineError {
+        match self {
+            Self::Docker(docker) => docker.detect_stale_proxy(ports, error),
+            Self::Containerd(_) => error,
+        }
+    }
+
     /// Starts a container. Succeeds if it is already running. If the container's network is managed
     /// by bargee and has been removed, the network is recreated.
     ///
     /// # Errors
-    /// `ContainerNotFound`, `NetworkNotFound`, `InvalidSpec`, `Transient` or `Conflict`.
+    /// `ContainerNotFound`, `NetworkNotFound`, `InvalidSpec`, `Transient`, `Conflict` or
+    /// `RestartRequired`.
     pub fn start(&self, id: &ContainerId) -> EngineResult<()> {
         dispatch!(self, client => client.start(id)).map_err(|mut error| {
             if error.kind == InvalidSpec {

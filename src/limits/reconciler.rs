@@ -104,6 +104,10 @@ pub const ENGINE_REPLACED_MS: u64 = 300_000;
 /// engine was replaced, although the engine's ID is unchanged. A single container may just have
 /// been removed by hand.
 pub const ENGINE_REPLACED_CONTAINERS: usize = 2;
+/// Default minimum time between two runs of the command that restarts the engine.
+pub const ENGINE_RECOVERY_INTERVAL_MS: u64 = 600_000;
+/// How long the command that restarts the engine may run before it is killed.
+pub const ENGINE_RECOVERY_TIMEOUT_MS: u64 = 300_000;
 /// Default value of `spec.schedule`, the start order.
 pub const DEFAULT_SCHEDULE: u32 = 100;
 /// Maximum number of concurrent container starts. Other engine calls are limited separately.

@@ -56,6 +56,17 @@ pub fn started_at_ms(pid: u32) -> Option<u64> {
     stat_field(pid, 22).map(|ticks| ticks * TICK_MS)
 }
 
+/// Returns the command line of each child process of `parent`, with a space after each argument.
+pub fn command_lines_of_children(parent: u32) -> Vec<String> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())
+        .filter(|pid| stat_field(*pid, 4) == Some(u64::from(parent)))
+        .filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/cmdline")).ok())
+        .map(|line| line.replace('\0', " "))
+        .collect()
+}
+
 /// Returns the numeric field of `/proc/PID/stat` that has this number in proc(5).
 fn stat_field(pid: u32, number: usize) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;

@@ -65,6 +65,10 @@ impl<'a> Field<'a> {
         matches!(self.node.value, Value::Mapping(_))
     }
 
+    pub fn is_list(&self) -> bool {
+        matches!(self.node.value, Value::Sequence(_))
+    }
+
     /// Returns the line number of the YAML field's value, starting at 1.
     pub fn line(&self) -> usize {
         self.node.line

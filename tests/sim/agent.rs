@@ -102,6 +102,7 @@ impl World {
             capacity: Capacity { cpus: (0..64).collect(), memory_bytes: 1 << 40 },
             node: NODE.to_owned(),
             engine: Some(EngineKind::Docker),
+            engine_recovery: None,
             store: StoreId::new(STORE_ID),
             store_complete: durable.complete,
             known_engine: durable.engine_id.clone(),

@@ -5,3 +5,4 @@ pub(crate) mod detect;
 pub(crate) mod events;
 pub(crate) mod migration;
 pub(crate) mod previous;
+pub mod recovery;

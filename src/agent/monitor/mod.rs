@@ -15,6 +15,7 @@ use std::thread::JoinHandle;
 
 use crossbeam_channel::{Receiver, Sender};
 
+use super::engine::recovery::RecoveryCommand;
 use super::images::gc;
 use super::workers::operation::Job;
 use super::workers::prober::ProberHandle;
@@ -64,6 +65,7 @@ struct Monitor {
     response_senders: HashMap<RequestId, Sender<(Response, u64)>>,
     last_request_id: u64,
     reconcile_log: ReconcileLog,
+    recovery_command: Option<RecoveryCommand>,
     /// The deadline for finishing the shutdown, in milliseconds on the boot clock. `None` until
     /// shutdown begins.
     shutdown_deadline_ms: Option<u64>,
@@ -104,6 +106,7 @@ pub fn start(
         response_senders: HashMap::new(),
         last_request_id: 0,
         reconcile_log: ReconcileLog::new(config.reconcile_every.value),
+        recovery_command: RecoveryCommand::from_config(config),
         shutdown_deadline_ms: None,
     };
     thread::spawn("monitor", move || {
@@ -203,6 +206,9 @@ impl Monitor {
                 Effect::ReopenStream => {
                     engine.reopen_requested.store(true, Ordering::Release);
                     engine.close_events();
+                }
+                Effect::RecoverEngine => {
+                    self.recovery_command.iter().for_each(|command| command.start(&self.context))
                 }
                 Effect::UseRegistries(all) => self.context.credentials.set_registries(all),
                 Effect::Respond(request_id, response) => self.respond(request_id, response),

@@ -80,7 +80,7 @@ pub fn trigger(event: &Event) -> &'static str {
         | Event::ImageUpToDate(..)
         | Event::PullDone(..) => "pull",
         Event::SourceSnapshot(..) | Event::DirectoryMoved(_) => "manifests",
-        Event::Identity(_) | Event::Migration(_) => "engine",
+        Event::Identity(_) | Event::Migration(_) | Event::EngineRecoveryDone(_) => "engine",
         Event::ProcessGone(..) => "lost-process",
         Event::ProbeResult(..) => "health-check",
     }

@@ -146,7 +146,7 @@ fn check_preconditions(
         return Err(EngineError::new(kind, "create container", support.field, text));
     }
     preflight::check(spec)?;
-    ports::check(ports)?;
+    ports::check(ports).map_err(|error| engine.explain_port_conflict(ports, error))?;
     secret_files::values(spec)
 }
 

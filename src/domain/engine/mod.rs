@@ -20,6 +20,7 @@ pub mod migration;
 pub(crate) mod migration_planner;
 mod migration_progress;
 pub(crate) mod pid_check;
+pub mod recovery;
 
 /// The reconciler's view of the container engine: reachability, event stream, identity, and the
 /// schedule of container list calls.

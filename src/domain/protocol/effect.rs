@@ -41,6 +41,8 @@ pub enum Effect {
     Identify,
     /// Close and reopen the engine's event stream, because it may be missing events.
     ReopenStream,
+    /// Run the configured command that restarts the engine.
+    RecoverEngine,
     /// Use these registry settings for all later pulls.
     UseRegistries(Arc<Registries>),
     /// Send the response to an API request.

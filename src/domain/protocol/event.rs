@@ -39,6 +39,8 @@ pub enum Event {
     /// The engine's ID, reported before the next container list. `None` if the engine does not
     /// provide one.
     Identity(Option<EngineId>),
+    /// The command that restarts the engine has succeeded, or has failed for the given reason.
+    EngineRecoveryDone(Result<(), String>),
     /// A container event arrived on the engine's event stream.
     Container(ContainerEvent),
     /// Two consecutive checks did not find the process with this PID, which the engine reported for

@@ -18,6 +18,7 @@ use crate::domain::dependencies::{DependencyGraph, release_affected_dependents};
 use crate::domain::engine::EngineMonitor;
 use crate::domain::engine::connection::handle_probe_result;
 use crate::domain::engine::identity::EngineIdentity;
+use crate::domain::engine::recovery::{EngineRecovery, RecoveryRateLimit};
 use crate::domain::gc::GarbageCollector;
 use crate::domain::ids::{BootId, EngineId, EngineKind, StoreId, Uid, WorkloadKey};
 use crate::domain::images::ImageManager;
@@ -72,6 +73,8 @@ pub struct InitialState {
     pub known_engine: Option<EngineId>,
     /// The kind of engine that last responded, as recorded in the store.
     pub known_engine_kind: Option<EngineKind>,
+    /// How often the command that restarts the engine may run, or `None` if there is no command.
+    pub engine_recovery: Option<RecoveryRateLimit>,
     /// The kernel's ID of the device's current boot.
     pub boot: BootId,
     /// The token that identifies this agent process as the owner of a journal entry.
@@ -112,6 +115,7 @@ pub struct Reconciler {
     admission: Admission,
     dependencies: DependencyGraph,
     engine: EngineMonitor,
+    engine_recovery: EngineRecovery,
     gc: GarbageCollector,
     images: ImageManager,
     journal: Journal,
@@ -156,6 +160,7 @@ impl Reconciler {
             admission: Admission::default(),
             dependencies: DependencyGraph::default(),
             engine: EngineMonitor::new(now.instant, identity, initial.migration),
+            engine_recovery: EngineRecovery::new(initial.engine_recovery),
             gc: GarbageCollector::default(),
             images,
             journal: Journal::new(initial.token, initial.next_seq),
@@ -213,6 +218,7 @@ impl Reconciler {
             Event::StreamLost => engine.on_stream_lost(),
             Event::Migration(progress) => engine.on_migration_progress(cx, progress),
             Event::Identity(id) => engine.set_reported_id(id),
+            Event::EngineRecoveryDone(result) => self.engine_recovery.on_command_done(cx, &result),
             Event::Container(event) => engine.on_container_event(cx, &event),
             Event::ProcessGone(id, pid) => engine.on_process_gone(cx, &id, pid),
             Event::ProbeResult(uid, result) => handle_probe_result(cx, uid, result),
@@ -241,6 +247,7 @@ impl Reconciler {
         self.run_pass();
         self.advance_drain();
         self.sync_engine_identity();
+        self.advance_engine_recovery();
         self.run_journal_work();
         self.undo_rejected_resizes();
         self.sync_sources();
@@ -255,6 +262,7 @@ impl Reconciler {
             self.cx.workloads.next_deadline(),
             self.cx.store.next_deadline(),
             self.engine.next_deadline(),
+            self.engine_recovery.next_deadline().filter(|_| self.can_clean_up()),
             self.images.next_deadline(),
             self.journal.next_deadline(self.can_clean_up()),
             self.mode.next_deadline(),
@@ -277,7 +285,13 @@ impl Reconciler {
         engine.sync_identity(cx, |cx, migrated| images.replace_managed(cx, migrated));
     }
 
-    /// Returns true if containers and networks that belong to no workload may be removed now.
+    fn advance_engine_recovery(&mut self) {
+        let may_run = self.can_clean_up();
+        self.engine_recovery.advance(&mut self.cx, may_run);
+    }
+
+    /// Returns true if containers and networks that belong to no workload may be removed now, and
+    /// if the engine may be restarted.
     fn can_clean_up(&self) -> bool {
         self.engine.is_ready() && !self.cx.env.suspended
     }

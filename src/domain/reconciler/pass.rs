@@ -92,6 +92,7 @@ impl Reconciler {
     pub(super) fn reconcile_workload(&mut self, uid: &Uid) {
         self.ports.begin_pass(&mut self.cx, uid);
         let is_idle = !self.engine.is_ready() || self.cx.env.suspended;
+        self.engine_recovery.track(&mut self.cx, uid);
         let context = self.cx.env.context();
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         self.pass_stats.due += 1;

@@ -45,6 +45,9 @@ pub enum EngineErrorKind {
     InvalidSpec,
     /// A failure that may go away on a retry, such as a port in use, a full disk or a busy device.
     Transient,
+    /// The engine's own state is inconsistent, for example after a power cut. The call keeps
+    /// failing until the engine is restarted.
+    RestartRequired,
     /// An image pull failed for a known reason. All pull failures are worth retrying: the tag may
     /// be pushed, the registry may come back, or the credentials may be fixed.
     Pull(PullErrorReason),

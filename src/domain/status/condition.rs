@@ -23,6 +23,8 @@ pub enum ConditionType {
     ManifestsRejected,
     /// The engine was replaced and no longer has the workloads' containers.
     EngineReplaced,
+    /// Containers cannot be started until the engine is restarted.
+    EngineRestartRequired,
     /// A migration to another engine has been configured but cannot proceed yet.
     EngineMigrationPending,
     /// Containers remain on an engine that the agent has migrated away from.

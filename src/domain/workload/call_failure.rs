@@ -26,14 +26,18 @@ impl CallFailure {
     /// Returns how many of the failures are reported and backed off. The first ones are not,
     /// because a race with the container's exit or removal explains them.
     fn excess(&self) -> u32 {
+        if self.error.kind == EngineErrorKind::RestartRequired {
+            return self.count;
+        }
         self.count.saturating_sub(limits::TOLERATED_CALL_FAILURES)
     }
 }
 
 /// Returns true if a failure of this kind neither ends `call` nor starts another backoff.
 fn is_repeated_after(call: InFlightKind, error: EngineErrorKind) -> bool {
-    use EngineErrorKind::{Conflict, ContainerNotFound};
+    use EngineErrorKind::{Conflict, ContainerNotFound, RestartRequired};
     match call {
+        InFlightKind::Create | InFlightKind::Start(_) if error == RestartRequired => true,
         InFlightKind::Inspect(_) | InFlightKind::Signal(_) => true,
         InFlightKind::Create | InFlightKind::Preflight(_) => error.is_result_unknown(),
         InFlightKind::Start(_) => error.is_result_unknown() || error == ContainerNotFound,
@@ -77,6 +81,14 @@ impl Workload {
     /// Returns the engine call that keeps failing, if any.
     pub fn call_failure(&self) -> Option<&CallFailure> {
         self.operation.failure.as_ref().filter(|failure| failure.excess() > 0)
+    }
+
+    /// Returns the error of a create or start that only an engine restart can fix. One such failure
+    /// is not enough: a container that is just starting holds its ports before it is listed.
+    pub fn engine_restart_cause(&self) -> Option<&EngineError> {
+        let failure = self.call_failure().filter(|failure| failure.count > 1)?;
+        let is_required = failure.error.kind == EngineErrorKind::RestartRequired;
+        (is_required && !self.restart.shutting_down).then_some(&failure.error)
     }
 
     /// Returns true if `call` must not be made now, because it keeps failing.

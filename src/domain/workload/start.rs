@@ -125,6 +125,10 @@ impl Workload {
             EngineErrorKind::ImageNotFound => return self.on_image_not_found(context),
             EngineErrorKind::NameConflict => return self.on_name_conflict(error, context),
             EngineErrorKind::HostPath => self.on_host_path_missing(error, context),
+            // The engine is at fault, so an update waits for its restart instead of failing.
+            EngineErrorKind::RestartRequired if self.record.one_off.is_none() => {
+                self.release_reserved_name()
+            }
             EngineErrorKind::InvalidSpec => self.fail_before_create(error, context),
             // Some engines return an error even though they created the container, so inspect it.
             _ => {
@@ -221,6 +225,12 @@ impl Workload {
         }
         if error.kind == EngineErrorKind::ContainerNotFound {
             return self.mark_stale(slot);
+        }
+        if error.kind == EngineErrorKind::RestartRequired && self.record.one_off.is_none() {
+            // The engine is at fault, so an update waits for its restart instead of failing.
+            // The container did not run, so an earlier exit must not fail the update either.
+            self.observed.last_seen_running = None;
+            return;
         }
         self.restart.failed_to_start = self.container_id(slot).cloned();
         match error.kind {

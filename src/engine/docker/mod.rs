@@ -16,6 +16,7 @@ mod podman;
 mod pull;
 mod resources;
 mod security;
+mod stale_state;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -209,7 +210,7 @@ impl Docker {
             Some(foreign) => networks::check_exists(&self.transport, &foreign.name),
             None => Ok(()),
         };
-        ensure_network()?;
+        ensure_network().map_err(|error| self.detect_stale_state(error))?;
         let is_podman = self.is_podman();
         if is_podman {
             paths::check(&new.manifest.spec)?;
@@ -264,7 +265,8 @@ impl Docker {
         }
         // On container start, status 304 means that the container is already running.
         let errors = [(400, InvalidSpec), (403, InvalidSpec), (409, Conflict)];
-        reply.check(&request, &[204, 304], &errors).map(drop)
+        let started = reply.check(&request, &[204, 304], &errors);
+        started.map(drop).map_err(|error| self.detect_stale_state(error))
     }
 
     /// Sends a request that needs the container's network. If Podman reports that the network is

@@ -37,6 +37,7 @@ mod drain;
 mod engine;
 mod engine_identity;
 mod engine_migration;
+mod engine_recovery;
 mod field_reports;
 mod health;
 mod host_ports;

@@ -364,6 +364,27 @@ fn reports_exit_only_if_engine_accepts_new_connections() {
 }
 
 #[test]
+fn only_stale_daemon_state_requires_a_restart() {
+    use EngineErrorKind::{RestartRequired, Transient};
+    for (status, message, expected) in [
+        (500, "Bind for 0.0.0.0:81 failed: port is already allocated", RestartRequired),
+        (500, "Bind for :::80 failed: port is already allocated", Transient),
+        (500, "listen tcp4 0.0.0.0:81: bind: address already in use", Transient),
+        (403, "endpoint with name web already exists in network shop", RestartRequired),
+        (500, "iptables -t nat -A DOCKER: No chain/target/match by that name.", RestartRequired),
+    ] {
+        let (_server, docker) = engine(LONG_TIMEOUTS, move |request, stream| {
+            if request.line.ends_with("/containers/json") {
+                let list = r#"[{"Ports":null},{"Ports":[{"PrivatePort":81},{"PublicPort":80}]}]"#;
+                return send_response(stream, 200, list);
+            }
+            send_response(stream, status, &format!(r#"{{"message":"{message}"}}"#))
+        });
+        assert_eq!(docker.start(&ContainerId::new("c1")).unwrap_err().kind, expected, "{message}");
+    }
+}
+
+#[test]
 fn reports_the_start_time_of_the_responding_process() {
     let (_server, docker) = engine(LONG_TIMEOUTS, |_, _| AfterResponse::Close);
     let started_at_ms = crate::os::process::started_at_ms(std::process::id()).unwrap();

@@ -6,6 +6,7 @@ use std::mem;
 use std::sync::Arc;
 
 use super::super::{InitialState, Reconciler};
+use crate::domain::engine::recovery::RecoveryRateLimit;
 use crate::domain::ids::{
     BootId, CommitId, EngineKind, ListId, OperationId, PullId, RequestId, StoreId, TaskId, Uid,
 };
@@ -66,6 +67,9 @@ pub struct World {
     /// Descriptions of each time the agent started a container while another container of the same
     /// workload was live.
     pub live_duplicates: Vec<String>,
+
+    /// The rate limit of the engine recovery command for the agents that are started from now on.
+    pub engine_recovery: Option<RecoveryRateLimit>,
 
     pub faults: Faults,
     /// The number of store commits and engine calls since the agent started, or since a test reset
@@ -144,6 +148,7 @@ pub fn initial_state(boot: &str, store: &Store) -> InitialState {
         entries: store.durable.entries.values().cloned().collect(),
         next_seq: Seq(store.durable.last_seq + 1),
         engine: Some(EngineKind::Docker),
+        engine_recovery: None,
         store: StoreId::new("0123456789abcdef"),
         store_complete: store.durable.is_complete,
         capacity: Capacity { cpus: (0..64).collect(), memory_bytes: 1 << 30 },
@@ -204,6 +209,7 @@ impl World {
             finished_drains: 0,
             probe_targets: BTreeMap::new(),
             live_duplicates: Vec::new(),
+            engine_recovery: None,
             faults: Faults::default(),
             io_count: 0,
             crashed_at: None,
@@ -258,8 +264,10 @@ impl World {
         self.store.reopen(&format!("token-{}", self.counters.agent_restarts));
         let at = self.clocks();
         let seed = 1_000 + self.counters.agent_restarts;
+        let (engine_recovery, stored) =
+            (self.engine_recovery, initial_state(&self.boot, &self.store));
         let (machine, effects) =
-            Reconciler::new(InitialState { seed, ..initial_state(&self.boot, &self.store) }, at);
+            Reconciler::new(InitialState { seed, engine_recovery, ..stored }, at);
         self.reconciler = machine;
         self.handle_effects(effects);
         self.run_until_idle();
@@ -420,6 +428,7 @@ impl World {
             Effect::RemoveUnusedImage(candidates) => {
                 self.engine.calls.push(format!("remove-image {}", candidates.join(" ")))
             }
+            Effect::RecoverEngine => self.engine.calls.push("recover".to_owned()),
             Effect::ReopenStream => self.engine.calls.push("reopen".to_owned()),
             Effect::Transition(change) => {
                 // A workload's status must be published before its state transition event, so that

@@ -1,0 +1,56 @@
+//! The settings for restarting the container engine when nothing else lets a container start.
+
+use super::values::NONE;
+use super::{ConfigBuilder, Setting};
+use crate::limits::ENGINE_RECOVERY_INTERVAL_MS;
+use crate::util::duration;
+use crate::util::text::must_be;
+use crate::yaml::field::Field;
+
+/// The key of the only setting that is a list in the configuration file.
+pub(super) const COMMAND_KEY: &str = "engineRecovery.command";
+
+/// The settings for restarting the container engine.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct EngineRecoveryConfig {
+    /// The program that restarts the engine, followed by its arguments. Empty if there is none.
+    pub command: Setting<Vec<String>>,
+    /// The minimum time between two runs of the command, in milliseconds.
+    pub min_interval_ms: Setting<u64>,
+}
+
+impl ConfigBuilder {
+    pub(super) fn engine_recovery(&mut self) -> EngineRecoveryConfig {
+        let default_ms = ENGINE_RECOVERY_INTERVAL_MS;
+        EngineRecoveryConfig {
+            command: self.resolve(COMMAND_KEY, Vec::new(), parse_command),
+            min_interval_ms: self.resolve("engineRecovery.minInterval", default_ms, |text| {
+                let ms = duration::parse_ms(text).filter(|ms| *ms >= 1_000);
+                ms.ok_or_else(|| must_be("a duration such as 10m (at least 1s)", text))
+            }),
+        }
+    }
+}
+
+/// Converts a command that is a YAML list to the text that the environment variable would have.
+pub(super) fn command_text(list: &Field<'_>) -> Option<String> {
+    let words = list.list_of("a list", |_, word| word.text("a string").map(str::to_owned))?;
+    Some(format_command(&words))
+}
+
+/// Formats a command as a JSON array, or as `none` if it is empty.
+pub(super) fn format_command(words: &[String]) -> String {
+    if words.is_empty() { NONE.to_owned() } else { serde_json::json!(words).to_string() }
+}
+
+fn parse_command(text: &str) -> Result<Vec<String>, String> {
+    if text == NONE {
+        return Ok(Vec::new());
+    }
+    let is_valid = |words: &Vec<String>| {
+        words.first().is_some_and(|program| !program.is_empty())
+            && words.iter().all(|word| !word.contains('\0'))
+    };
+    let expected = r#"a list such as ["systemctl", "restart", "docker"]"#;
+    serde_json::from_str(text).ok().filter(is_valid).ok_or_else(|| must_be(expected, text))
+}

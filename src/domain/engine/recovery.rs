@@ -1,0 +1,120 @@
+//! Raises the `EngineRestartRequired` condition while workloads cannot start until the engine is
+//! restarted, and decides when to run the configured recovery command.
+
+use std::collections::BTreeSet;
+
+use crate::domain::ids::Uid;
+use crate::domain::message::Message;
+use crate::domain::protocol::Effect;
+use crate::domain::state::Cx;
+use crate::domain::status::{ConditionType, Transition, TransitionReason};
+use crate::domain::time::{BootInstant, Millis};
+use crate::domain::workload::Workload;
+use crate::limits::TRANSITION_INFO_BYTES;
+
+/// Limits how often the command that restarts the engine may run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RecoveryRateLimit {
+    /// The minimum time between two runs of the command.
+    pub min_interval: Millis,
+    /// When this or an earlier agent process last ran the command in this boot.
+    pub last_run: Option<BootInstant>,
+}
+
+/// The workloads that wait for an engine restart, and the state of the recovery command.
+#[derive(Debug, Default)]
+pub(crate) struct EngineRecovery {
+    /// `None` if no recovery command is configured.
+    rate_limit: Option<RecoveryRateLimit>,
+    blocked: BTreeSet<Uid>,
+    /// While the recovery command runs, the workloads for which it was started.
+    running_for: Option<BTreeSet<Uid>>,
+}
+
+impl EngineRecovery {
+    pub fn new(rate_limit: Option<RecoveryRateLimit>) -> Self {
+        Self { rate_limit, ..Self::default() }
+    }
+
+    /// Records whether a workload waits for an engine restart. When it stops waiting, its failed
+    /// update is retried, because the engine's state may have caused that failure too.
+    pub fn track(&mut self, cx: &mut Cx, uid: &Uid) {
+        let Some(workload) = cx.workloads.get_mut(uid) else { return };
+        if workload.engine_restart_cause().is_some() {
+            self.blocked.insert(uid.clone());
+        } else if self.blocked.remove(uid) {
+            workload.retry_update_now(cx.env.context());
+        }
+    }
+
+    /// Returns when the recovery command is due, if it is configured and needed.
+    pub fn next_deadline(&self) -> Option<BootInstant> {
+        let is_needed = !self.blocked.is_empty() && self.running_for.is_none();
+        let limit = self.rate_limit.filter(|_| is_needed)?;
+        Some(limit.last_run.map_or(BootInstant(0), |at| at + limit.min_interval))
+    }
+
+    /// Updates the node condition, and starts the recovery command if it is due and `may_run`.
+    pub fn advance(&mut self, cx: &mut Cx, may_run: bool) {
+        self.blocked
+            .retain(|uid| cx.workloads.get(uid).and_then(Workload::engine_restart_cause).is_some());
+        let cause = cx.workloads.select(&self.blocked).find_map(Workload::engine_restart_cause);
+        let Some(cause) = cause else {
+            cx.out.conditions.clear(ConditionType::EngineRestartRequired);
+            return;
+        };
+        let remedy = match self.rate_limit {
+            Some(limit) => format!(
+                "engineRecovery.command runs at most once in {}",
+                limit.min_interval.to_compact_string()
+            ),
+            None => "restart the engine, or set engineRecovery.command".to_owned(),
+        };
+        let keys = cx.workloads.format_keys(&self.blocked);
+        let text = format!(
+            "{keys} cannot start until the container engine is restarted: {cause}; {remedy}"
+        );
+        cx.warn_condition(ConditionType::EngineRestartRequired, text);
+        if may_run && self.next_deadline().is_some_and(|at| at <= cx.now()) {
+            self.rate_limit.iter_mut().for_each(|limit| limit.last_run = Some(cx.now()));
+            self.running_for = Some(self.blocked.clone());
+            cx.out.warn("running engineRecovery.command to restart the container engine");
+            cx.out.emit(Effect::RecoverEngine);
+        }
+    }
+
+    /// Reports the result of the recovery command in the log and as an event of each workload that
+    /// waited for it. After a success, those workloads are retried at once.
+    pub fn on_command_done(&mut self, cx: &mut Cx, result: &Result<(), String>) {
+        let text = match result {
+            Ok(()) => "engineRecovery.command succeeded".to_owned(),
+            Err(error) => format!("engineRecovery.command failed: {error}"),
+        };
+        for uid in self.running_for.take().unwrap_or_default() {
+            emit_event(cx, &uid, &text);
+            if result.is_ok() {
+                cx.update_and_mark(&uid, |workload, _| workload.forget_call_failure());
+            }
+        }
+        if result.is_ok() { cx.out.info(text) } else { cx.out.warn(text) }
+    }
+}
+
+/// Adds an event to a workload's history that leaves its state unchanged.
+fn emit_event(cx: &mut Cx, uid: &Uid, text: &str) {
+    let Some(status) = cx.workloads.get(uid).and_then(Workload::status) else { return };
+    cx.out.emit(Effect::Transition(Transition {
+        at_ms: cx.env.now.wall_ms,
+        at: cx.env.now.instant,
+        boot: cx.env.boot.clone(),
+        reason: TransitionReason::Engine,
+        uid: uid.clone(),
+        key: status.manifest.key.to_string(),
+        generation: status.generation,
+        from: Some(status.state),
+        to: status.state,
+        health: status.health,
+        message: Message::from(text).truncated(TRANSITION_INFO_BYTES),
+        container: status.container.id.clone(),
+    }));
+}

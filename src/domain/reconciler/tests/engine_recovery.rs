@@ -1,0 +1,101 @@
+//! Tests failures that only an engine restart resolves, and the command that restarts the engine.
+
+use super::engine::{kill_engine, revive_engine};
+use super::*;
+use crate::domain::engine::recovery::RecoveryRateLimit;
+use crate::domain::status::ConditionType;
+use EngineErrorKind::{RestartRequired, Transient};
+
+const MIN_INTERVAL_MS: u64 = 600_000;
+
+fn is_restart_required(world: &World) -> bool {
+    world.status.conditions.contains(ConditionType::EngineRestartRequired)
+}
+
+/// Returns a test world with a recovery command, in which `web` has been running for 31 s.
+fn running_world(last_run: Option<BootInstant>) -> World {
+    let mut world = World::new();
+    world.engine_recovery =
+        Some(RecoveryRateLimit { min_interval: Millis(MIN_INTERVAL_MS), last_run });
+    world.crash_and_restart();
+    world.apply(&[&workload("web", |_| {})]);
+    world.advance(31_000);
+    world
+}
+
+fn update(world: &mut World) {
+    world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
+}
+
+#[test]
+fn update_cut_by_a_power_loss_completes_after_the_engine_restart() {
+    for (cut_during, point) in [
+        ("create", FaultPoint::Create),
+        ("start", FaultPoint::Start),
+        ("verification", FaultPoint::Start),
+    ] {
+        let mut world = running_world(None);
+        world.faults.hanging_calls.push(cut_during);
+        update(&mut world);
+        world.advance(6_000);
+        world.faults.hanging_calls.clear();
+        world.cut_power();
+        world.fail_next(point, &[RestartRequired; 100]);
+        world.crash_and_restart();
+        assert!(!is_restart_required(&world), "{cut_during}");
+        world.advance(5_000);
+        assert!(is_restart_required(&world), "{cut_during}");
+        assert_eq!(world.call_count("recover"), 1, "{cut_during}");
+
+        kill_engine(&mut world);
+        world.engine.faults.clear();
+        revive_engine(&mut world);
+        world.feed(Event::EngineRecoveryDone(Ok(())));
+        let status = world.status_of("web");
+        assert_eq!((status.state, status.observed_generation), (State::RunningOk, 2));
+        assert_eq!((status.failures.restart_count, is_restart_required(&world)), (0, false));
+        assert_eq!(world.transitions.last().unwrap().message, "engineRecovery.command succeeded");
+    }
+}
+
+#[test]
+fn failed_update_is_retried_when_its_rollback_needed_the_engine_restart() {
+    let mut world = running_world(None);
+    world.fail_next(FaultPoint::Start, &[Transient, RestartRequired, RestartRequired]);
+    update(&mut world);
+    world.advance(5_000);
+    assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
+    world.feed(Event::EngineRecoveryDone(Ok(())));
+    assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::Verifying);
+}
+
+#[test]
+fn command_is_rate_limited_across_agent_restarts() {
+    let last_run = World::new().now;
+    let mut world = running_world(Some(BootInstant(last_run)));
+    world.fail_next(FaultPoint::Start, &[RestartRequired; 100]);
+    update(&mut world);
+    for runs in 0..2 {
+        world.advance(last_run + (runs + 1) * MIN_INTERVAL_MS - world.now - 1);
+        assert_eq!(world.call_count("recover") as u64, runs);
+        world.advance(1);
+        assert_eq!(world.call_count("recover") as u64, runs + 1);
+        world.feed(Event::EngineRecoveryDone(Err("no effect".to_owned())));
+    }
+}
+
+#[test]
+fn command_waits_while_reconciliation_is_paused() {
+    let mut world = running_world(None);
+    world.faults.hanging_calls.push("start");
+    world.fail_next(FaultPoint::Start, &[RestartRequired; 100]);
+    update(&mut world);
+    world.release_responses();
+    world.faults.hanging_calls.push("start");
+    world.advance(5_000);
+    world.send_request(Request::Quiesce(Millis(60_000)));
+    world.release_responses();
+    assert_eq!((is_restart_required(&world), world.call_count("recover")), (true, 0));
+    world.advance(60_000);
+    assert_eq!(world.call_count("recover"), 1);
+}
