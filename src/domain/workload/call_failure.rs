@@ -99,6 +99,10 @@ impl Workload {
 
     /// Forgets the failures of an engine call, so that it is retried without delay.
     pub fn forget_call_failure(&mut self) {
+        if self.engine_restart_cause().is_some() {
+            // An engine restart stops the workload's dependencies, so wait for them again.
+            self.dependencies.revoke_admission();
+        }
         self.operation.failure = None;
     }
 
@@ -109,7 +113,10 @@ impl Workload {
     }
 
     fn needs_call(&self, call: InFlightKind, context: Context) -> bool {
-        let is_down = !self.may_be_running(Slot::Current) && !self.will_not_restart(context);
+        let is_down = match self.record.current {
+            None => !self.is_finished_one_off(),
+            Some(_) => !self.may_be_running(Slot::Current) && !self.will_not_restart(context),
+        };
         let must_start =
             self.record.desired == Desired::Running && (is_down || self.needs_update());
         match call {
@@ -122,7 +129,8 @@ impl Workload {
             InFlightKind::RemoveVolumes(_) | InFlightKind::RemoveNetwork => true,
             _ => {
                 let is_created = self.container_id(Slot::Next).is_some()
-                    || self.is_in_state(Slot::Current, &ContainerState::Created);
+                    || self.is_in_state(Slot::Current, &ContainerState::Created)
+                        && !self.needs_update();
                 must_start && !is_created
             }
         }

@@ -3,6 +3,7 @@
 use super::engine::{kill_engine, revive_engine};
 use super::*;
 use crate::domain::engine::recovery::RecoveryRateLimit;
+use crate::domain::spec::{Condition, Dependency};
 use crate::domain::status::ConditionType;
 use EngineErrorKind::{RestartRequired, Transient};
 
@@ -67,6 +68,24 @@ fn failed_update_is_retried_when_its_rollback_needed_the_engine_restart() {
     assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
     world.feed(Event::EngineRecoveryDone(Ok(())));
     assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::Verifying);
+}
+
+#[test]
+fn blocked_workload_starts_after_its_dependency() {
+    let mut world = running_world(None);
+    world.fail_next(FaultPoint::Start, &[RestartRequired; 2]);
+    let condition = Condition::Running;
+    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let web = workload("web", |_| {}).key.clone();
+    world.apply(&[&workload("proxy", |spec| spec.depends_on.extend([(web, dependency)]))]);
+    world.advance(5_000);
+    kill_engine(&mut world);
+    world.engine.calls.clear();
+    world.faults.hanging_calls.push("start");
+    revive_engine(&mut world);
+    assert_eq!(world.call_count("start"), 1);
+    world.release_responses();
+    assert_eq!(world.state("proxy"), State::RunningOk);
 }
 
 #[test]
