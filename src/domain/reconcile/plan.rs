@@ -12,6 +12,7 @@ use crate::domain::reconcile::stop::{
 use crate::domain::reconcile::update::{plan_image_eviction, plan_update};
 use crate::domain::record::Desired;
 use crate::domain::runtime::{ContainerState, Observation};
+use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::{BlockedOn, InFlightKind, Slot, Workload};
 
@@ -144,17 +145,22 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
             stop.unwrap_or_else(|| defer_start(workload, plan_running(workload, inputs)))
         }
     };
-    let decision = match decision {
-        Decision::Create if workload.is_call_in_backoff(InFlightKind::Create, now) => {
-            Decision::Nothing
-        }
-        Decision::Start(slot) if workload.is_call_in_backoff(InFlightKind::Start(slot), now) => {
-            Decision::Nothing
-        }
-        other => other,
-    };
+    let decision = unless_in_backoff(workload, decision, now);
     let is_idle = matches!(decision, Decision::Nothing | Decision::WaitForDependencies);
     if is_idle && removal != Decision::Nothing { removal } else { decision }
+}
+
+/// Returns `decision`, or `Nothing` if its engine call keeps failing and may not be repeated yet.
+fn unless_in_backoff(workload: &Workload, decision: Decision, now: BootInstant) -> Decision {
+    let call = match decision {
+        Decision::Preflight | Decision::FindRepoDigest => {
+            InFlightKind::Preflight(workload.record().generation)
+        }
+        Decision::Create => InFlightKind::Create,
+        Decision::Start(slot) => InFlightKind::Start(slot),
+        _ => return decision,
+    };
+    if workload.is_call_in_backoff(call, now) { Decision::Nothing } else { decision }
 }
 
 /// Returns the planned step `next`, unless it would start a container while the workload must wait

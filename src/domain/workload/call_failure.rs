@@ -37,7 +37,7 @@ impl CallFailure {
 fn is_repeated_after(call: InFlightKind, error: EngineErrorKind) -> bool {
     use EngineErrorKind::{Conflict, ContainerNotFound, RestartRequired};
     match call {
-        InFlightKind::Create | InFlightKind::Start(_) if error == RestartRequired => true,
+        _ if error == RestartRequired => true,
         InFlightKind::Inspect(_) | InFlightKind::Signal(_) => true,
         InFlightKind::Create | InFlightKind::Preflight(_) => error.is_result_unknown(),
         InFlightKind::Start(_) => error.is_result_unknown() || error == ContainerNotFound,
@@ -69,8 +69,13 @@ impl Workload {
         let mut failure = CallFailure { call, count, error: error.clone(), retry_at: None };
         // The other calls have delays of their own. Those stay short, because a stop or a removal
         // waits for them.
-        let backs_off =
-            matches!(call, InFlightKind::Create | InFlightKind::Start(_) | InFlightKind::Resize);
+        let backs_off = matches!(
+            call,
+            InFlightKind::Preflight(_)
+                | InFlightKind::Create
+                | InFlightKind::Start(_)
+                | InFlightKind::Resize
+        );
         failure.retry_at = failure.excess().checked_sub(1).filter(|_| backs_off).map(|exponent| {
             let delay = context.timing.retry.0.saturating_mul(1 << exponent.min(32));
             context.now.instant + Millis(delay.min(limits::RESTART_MAX_DELAY_MS))
