@@ -62,7 +62,7 @@ fn capabilities(
 }
 
 const NET_ADMIN: u64 = 1 << 12;
-const NET_RAW: u64 = 1 << 13;
+const SETUID: u64 = 1 << 7;
 
 pub fn sets_supplementary_groups(engine: &EngineUnderTest) {
     let new = shell_with_security("groups", "id -G", |isolation| {
@@ -82,15 +82,15 @@ pub fn resolves_supplementary_group_names(engine: &EngineUnderTest) {
 
 pub fn adds_and_drops_capabilities(engine: &EngineUnderTest) {
     let defaults = capabilities(engine, "usual", |_| {});
-    assert_eq!((defaults & NET_ADMIN, defaults & NET_RAW), (0, NET_RAW));
+    assert_eq!((defaults & NET_ADMIN, defaults & SETUID), (0, SETUID));
     let added = capabilities(engine, "given", |isolation| {
         isolation.cap_add = strings(&["NET_ADMIN"]);
     });
     assert_eq!(added, defaults | NET_ADMIN);
     let dropped = capabilities(engine, "dropped", |isolation| {
-        isolation.cap_drop = strings(&["NET_RAW"]);
+        isolation.cap_drop = strings(&["SETUID"]);
     });
-    assert_eq!(dropped, defaults & !NET_RAW);
+    assert_eq!(dropped, defaults & !SETUID);
     let only = capabilities(engine, "only", |isolation| {
         isolation.cap_drop = strings(&["ALL"]);
         isolation.cap_add = strings(&["NET_ADMIN"]);
@@ -394,7 +394,8 @@ fn kernel_keeps_reservations() -> bool {
 /// Returns the OCI spec that the engine passed to runc for a running container.
 fn runtime_spec(engine: &EngineUnderTest, id: &ContainerId) -> serde_json::Value {
     let mut find = Command::new("find");
-    find.arg(engine.socket().parent().unwrap()).args(["/run/bargee-engines", "-name", "rootfs"]);
+    find.arg(engine.socket().parent().unwrap());
+    find.args(["/run/bargee-engines", "/var/lib/containers", "-name", "rootfs"]);
     find.args(["-prune", "-o", "-path", &format!("*/{id}/*"), "-name", "config.json", "-print"]);
     let files = String::from_utf8(find.output().unwrap().stdout).unwrap();
     serde_json::from_slice(&fs::read(files.lines().next().unwrap()).unwrap()).unwrap()
