@@ -23,6 +23,8 @@
 #   schemathesis  generated requests against the OpenAPI description
 #   arm           the aarch64 release binary under qemu
 #   scripts       the service files, the installer and scripts/engines.sh
+#   systemd       Debian 13's systemd and engines in a container: conformance, restarts, a reboot
+#   vm            Debian 13 under qemu: the same, cgroup v2 limits, and ten power cuts per engine
 #
 # A test that `cargo test` skips names its parts in its attribute, for example
 # `#[ignore = "test.sh --full docker podman"]`. No test is ever retried.
@@ -32,11 +34,13 @@ set -euo pipefail
 cd "$TOP"
 
 DEFAULT_PARTS=(lint unit system crash conformance smoke)
-FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm scripts)
+FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm scripts
+    systemd vm)
 ENGINES=(docker podman containerd)
 
 # The parts that select ignored tests by their attribute.
-MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm)
+MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm
+    systemd vm)
 
 # A step that hangs is killed after this time and reported in the summary.
 STEP_TIMEOUT_S=${BARGEE_TEST_STEP_TIMEOUT_S:-1800}
@@ -117,7 +121,8 @@ summarize() {
     echo "$PASSED passed, $FAILED failed"
 }
 
-# Kills the running steps, removes this run's engines, and kills whatever inherited its TMPDIR.
+# Kills the running steps, removes this run's engines and guests, and kills whatever inherited its
+# TMPDIR.
 cleanup() {
     local dir file kind pid
     trap '' INT TERM HUP
@@ -126,6 +131,9 @@ cleanup() {
     # Remove the engines first: a container outlives its shim if that is killed first.
     scripts/engines.sh status 2>/dev/null | sed -n "s,^\([a-z]*\) .* \($TMPDIR/.*\),\1 \2,p" \
         | while read -r kind dir; do scripts/engines.sh remove "$kind" "$dir" || true; done
+    for dir in "$TMPDIR"/bargee-guest-*; do
+        [ ! -e "$dir/kind" ] || scripts/testbed.sh remove "$dir" || true
+    done
     for file in /proc/[0-9]*/environ; do
         pid=${file#/proc/}
         pid=${pid%/environ}
@@ -223,6 +231,7 @@ set_up() {
             need_commands qemu-aarch64-static=qemu-user-static
             scripts/build.sh --packages aarch64
             ;;
+        systemd | vm) scripts/testbed.sh build ;;
     esac
 }
 
@@ -274,6 +283,19 @@ run_part() {
             step "build aarch64" scripts/build.sh aarch64
             BARGEE_BIN=$TOP/target/dist/bargee-aarch64 BARGEE_RUNNER=qemu-aarch64-static \
                 run_marked arm 1 arm
+            ;;
+        systemd)
+            for kind in "${ENGINES[@]}"; do
+                BARGEE_TEST_ENGINE=$kind run_marked "systemd $kind" 3 systemd
+            done
+            ;;
+        vm)
+            # A debug build is too slow under emulation.
+            step "build x86_64" scripts/build.sh x86_64
+            for kind in "${ENGINES[@]}"; do
+                BARGEE_TEST_BED=vm BARGEE_BIN=$TOP/target/dist/bargee-x86_64 \
+                    BARGEE_TEST_SEED=$SEED BARGEE_TEST_ENGINE=$kind run_marked "vm $kind" 2 vm
+            done
             ;;
         scripts) step scripts scripts/selftest.sh service install engines ;;
     esac

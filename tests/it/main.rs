@@ -13,3 +13,4 @@ mod formats;
 mod fuzz_corpus;
 mod soak;
 mod support;
+mod testbed;

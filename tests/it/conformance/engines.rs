@@ -1,5 +1,6 @@
 //! Sets up the engines on which the conformance cases run.
 
+use std::env;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -49,25 +50,30 @@ impl PullableImage {
     }
 }
 
+/// Returns the socket of the shared private engine. In a test bed guest,
+/// `BARGEE_TEST_ENGINE_SOCKET` names the socket of the system's engine instead.
+fn socket(kind: Kind) -> PathBuf {
+    env::var_os("BARGEE_TEST_ENGINE_SOCKET").map_or_else(|| shared_of(kind).socket(), PathBuf::from)
+}
+
 /// Returns a new client for the Docker daemon that all conformance cases share.
 pub fn docker() -> EngineUnderTest {
-    EngineUnderTest::new(EngineKind::Docker, shared_of(Kind::Docker).socket(), DEADLINE)
+    EngineUnderTest::new(EngineKind::Docker, socket(Kind::Docker), DEADLINE)
 }
 
 /// Returns a new client for the Podman service that all conformance cases share.
 pub fn podman() -> EngineUnderTest {
-    EngineUnderTest::new(EngineKind::Podman, shared_of(Kind::Podman).socket(), DEADLINE)
+    EngineUnderTest::new(EngineKind::Podman, socket(Kind::Podman), DEADLINE)
 }
 
 /// Returns a new client for the containerd that all conformance cases share, with its own directory
 /// for logs and volumes.
 pub fn containerd() -> EngineUnderTest {
     let dir = tempfile::Builder::new().prefix("bargee-data-").tempdir().unwrap();
-    let engine = shared_of(Kind::Containerd);
+    let socket = socket(Kind::Containerd);
     let client =
-        Engine::new(EngineKind::Containerd, &engine.socket(), dir.path(), Timeouts::default())
-            .unwrap();
-    let base = EngineUnderTest::new(EngineKind::Docker, engine.socket(), DEADLINE);
+        Engine::new(EngineKind::Containerd, &socket, dir.path(), Timeouts::default()).unwrap();
+    let base = EngineUnderTest::new(EngineKind::Docker, socket, DEADLINE);
     EngineUnderTest { client, recreate_on_restart: true, dir: Some(dir), ..base }
 }
 

@@ -1,0 +1,168 @@
+//! A test bed guest, managed by `scripts/testbed.sh`.
+//!
+//! `BARGEE_TEST_BED` selects `container` (the default) or `vm`, and `BARGEE_TEST_ENGINE` the
+//! engine. `BARGEE_BIN` names a binary to install instead of the debug build.
+
+use std::env;
+use std::fmt::Debug;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+use std::thread;
+use std::time::Duration;
+
+use bargee::api::wire::{List, State, Workload};
+use bargee::os::clock;
+use serde::de::DeserializeOwned;
+use tempfile::TempDir;
+
+use crate::support::engine::Kind;
+use crate::support::manifest::Manifest;
+use crate::support::pause;
+
+/// The timeout for waits in a guest. It is below the five minutes after which the agent retries a
+/// failed update, so a workload that only recovers through that retry fails the test.
+const DEADLINE: Duration = Duration::from_secs(240);
+
+/// A running guest. It is removed when this value is dropped.
+#[derive(Debug)]
+pub struct Guest {
+    directory: TempDir,
+    pub engine: Kind,
+}
+
+/// Returns true if the guests are virtual machines, which have cgroup controllers.
+pub fn is_vm() -> bool {
+    env::var("BARGEE_TEST_BED").is_ok_and(|kind| kind == "vm")
+}
+
+impl Guest {
+    /// Boots a new guest and enables its engine, without installing bargee.
+    pub fn with_engine() -> Self {
+        let directory = tempfile::Builder::new().prefix("bargee-guest-").tempdir().unwrap();
+        let guest = Self { directory, engine: Kind::from_env() };
+        guest.script("create", &[if is_vm() { "vm" } else { "container" }]);
+        guest.script("engine", &[guest.engine.name()]);
+        guest
+    }
+
+    /// Boots a new guest and installs bargee.
+    pub fn with_agent() -> Self {
+        let guest = Self::with_engine();
+        guest.install();
+        guest
+    }
+
+    /// Runs `scripts/install.sh` in the guest.
+    pub fn install(&self) {
+        let binary = env::var("BARGEE_BIN").unwrap_or(env!("CARGO_BIN_EXE_bargee").into());
+        self.script("install", &[&binary]);
+    }
+
+    /// Copies a file or directory from the host to `target` in the guest.
+    pub fn copy(&self, source: &Path, target: &str) {
+        self.script("copy", &[source.to_str().unwrap(), target]);
+    }
+
+    /// Shuts the guest down through systemd, and boots it again.
+    pub fn reboot(&self) {
+        self.script("stop", &[]);
+        self.boot();
+    }
+
+    /// Stops the guest without warning.
+    pub fn cut_power(&self) {
+        self.script("stop", &["--now"]);
+    }
+
+    /// Boots the stopped guest. The engine and the agent may still be starting when this returns.
+    pub fn boot(&self) {
+        self.script("start", &[]);
+    }
+
+    /// Runs a shell command in the guest.
+    pub fn exec(&self, command: &str) -> Output {
+        self.try_script("exec", &[command])
+    }
+
+    /// Runs a shell command in the guest and returns its trimmed output. Panics if it fails.
+    pub fn ok(&self, command: &str) -> String {
+        self.script("exec", &[command])
+    }
+
+    /// Returns the JSON body of `GET path`, or `None` if the agent does not answer with success.
+    pub fn get<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
+        let curl = format!("curl -sf --unix-socket /run/bargee/bargee.sock http://localhost{path}");
+        let output = self.exec(&curl);
+        output.status.success().then(|| serde_json::from_slice(&output.stdout).unwrap())
+    }
+
+    /// Returns all workloads, or `None` if the agent does not answer.
+    pub fn workloads(&self) -> Option<Vec<Workload>> {
+        self.get::<List<Workload>>("/v1/ms").map(|list| list.items)
+    }
+
+    /// Waits until the workload `name` satisfies `predicate`, and returns its status.
+    pub fn until_workload(&self, name: &str, predicate: impl Fn(&Workload) -> bool) -> Workload {
+        self.until(|| match self.get(&format!("/v1/ms/{name}")) {
+            Some(workload) if predicate(&workload) => Ok(workload),
+            other => Err(other),
+        })
+    }
+
+    /// Waits until the workload `name` is running, and returns its status.
+    pub fn until_running(&self, name: &str) -> Workload {
+        self.until_workload(name, |workload| workload.state == State::Running)
+    }
+
+    /// Calls `poll` until it succeeds. Panics with its last error after [`DEADLINE`].
+    pub fn until<T, E: Debug>(&self, mut poll: impl FnMut() -> Result<T, E>) -> T {
+        let started_ms = clock::boot_ms();
+        loop {
+            let error = match poll() {
+                Ok(found) => return found,
+                Err(error) => error,
+            };
+            let waited = Duration::from_millis(clock::boot_ms() - started_ms);
+            assert!(waited < DEADLINE, "timed out in {self:?}: {error:#?}");
+            // Each poll takes CPU time from the emulated guest.
+            pause(Duration::from_millis(if is_vm() { 2_000 } else { 200 }));
+        }
+    }
+
+    fn try_script(&self, action: &str, args: &[&str]) -> Output {
+        Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/testbed.sh"))
+            .arg(action)
+            .arg(self.directory.path())
+            .args(args)
+            .stdin(Stdio::null())
+            .output()
+            .unwrap()
+    }
+
+    fn script(&self, action: &str, args: &[&str]) -> String {
+        let Output { status, stdout, stderr } = self.try_script(action, args);
+        let (stdout, stderr) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
+        assert!(status.success(), "testbed.sh {action} {args:?}: {status}\n{stdout}{stderr}");
+        stdout.trim().to_owned()
+    }
+}
+
+impl Drop for Guest {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            let report = self.exec("bargee status; bargee ps -a; journalctl -b -u bargee -n 150");
+            eprintln!("{}", String::from_utf8_lossy(&report.stdout));
+            if env::var_os("BARGEE_TEST_KEEP_GUEST").is_some() {
+                self.directory.disable_cleanup(true);
+                eprintln!("kept the guest in {}", self.directory.path().display());
+                return;
+            }
+        }
+        self.try_script("remove", &[]);
+    }
+}
+
+/// Returns the shell command that deploys `manifests`.
+pub fn deploy_command(manifests: &[Manifest]) -> String {
+    format!("bargee deploy -f - <<'END'\n{}END", Manifest::to_yaml(manifests))
+}

@@ -1,0 +1,154 @@
+//! Cuts the power of a VM during deploys, updates and pulls. After each boot, every acknowledged
+//! version must run exactly once, without manual help.
+//!
+//! `BARGEE_POWER_CUTS` sets the number of cuts. `BARGEE_TEST_SEED` repeats the random choices of an
+//! earlier run, but not its timing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bargee::api::wire::{JournalEntry, List, RolloutPhase, State};
+use serde_json::json;
+
+use super::guest::{Guest, deploy_command};
+use crate::soak::storm::Random;
+use crate::support::manifest::Manifest;
+use crate::support::{pause, size_from_env};
+
+const WORKLOADS: u64 = 4;
+
+/// Serves `$VERSION` over HTTP, but only if the files of both upper image layers are complete.
+const SERVE: &str = "[ $(cat /one/* /two/* | wc -c) = 2000000 ] || exit 1; \
+                     echo $VERSION >/tmp/index.html; exec httpd -f -p 80 -h /tmp";
+
+/// Prints the version of each process that serves a workload, regardless of the engine's records.
+const LIST_PROCESSES: &str = "for pid in $(pgrep -f '^httpd -f'); do \
+                              grep -z ^VERSION= /proc/$pid/environ | tr '\\0' '\\n'; done";
+
+/// One version of a workload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Version {
+    /// Unique across all workloads and versions.
+    number: u64,
+    image_tag: u64,
+}
+
+/// The changes that the agent has acknowledged.
+#[derive(Default)]
+struct Acknowledged {
+    /// The current version of each workload, by its index.
+    workloads: BTreeMap<u64, Version>,
+    last_number: u64,
+    last_image_tag: u64,
+}
+
+impl Acknowledged {
+    /// Deploys a new version of a workload that uses the image `image_tag`.
+    fn deploy(&mut self, guest: &Guest, index: u64, image_tag: u64) {
+        self.last_number += 1;
+        let manifest = Manifest::shell(&format!("w{index}"), SERVE)
+            .bridged()
+            .with("image", format!("127.0.0.1:5000/layered:{image_tag}"))
+            .with("pull", "missing")
+            .with("env", json!({"VERSION": self.last_number.to_string()}))
+            .with("ports", json!([format!("127.0.0.1:900{index}:80")]))
+            .with("stop.grace", "1s");
+        guest.ok(&deploy_command(&[manifest]));
+        self.workloads.insert(index, Version { number: self.last_number, image_tag });
+    }
+
+    /// Deploys a workload with a new image, and returns when the engine has requested that image.
+    fn deploy_new_image(&mut self, guest: &Guest, index: u64) {
+        self.last_image_tag += 1;
+        let tag = self.last_image_tag;
+        self.deploy(guest, index, tag);
+        guest.ok(&format!(
+            "timeout 200 grep -q -m 1 '/manifests/{tag} ' <(tail -n +1 -f /run/registry.log)"
+        ));
+    }
+
+    /// Deploys, updates or removes a random workload.
+    fn change(&mut self, guest: &Guest, random: &mut Random) {
+        let index = random.below(WORKLOADS);
+        if random.below(5) == 0 && self.workloads.remove(&index).is_some() {
+            // `bargee rm` would wait for the removal, so no cut could interrupt it.
+            guest.ok(&format!(
+                "curl -sf -X DELETE --unix-socket /run/bargee/bargee.sock localhost/v1/ms/w{index}"
+            ));
+        } else {
+            self.deploy(guest, index, self.last_image_tag);
+        }
+    }
+
+    /// Compares the guest with the acknowledged changes, and describes the first difference.
+    fn check(&self, guest: &Guest) -> Result<(), String> {
+        let workloads = guest.workloads().ok_or("the agent does not answer")?;
+        let names: BTreeSet<_> = workloads.iter().map(|workload| workload.name.clone()).collect();
+        if names != self.workloads.keys().map(|index| format!("w{index}")).collect() {
+            return Err(format!("expected {:?}, found {names:?}", self.workloads));
+        }
+        for workload in workloads {
+            let is_rolled_out =
+                matches!(workload.rollout.phase, RolloutPhase::Verifying | RolloutPhase::Complete);
+            if workload.state != State::Running || !is_rolled_out {
+                return Err(format!("{workload:?}"));
+            }
+        }
+        let mut expected: Vec<_> =
+            self.workloads.values().map(|version| format!("VERSION={}", version.number)).collect();
+        let processes = String::from_utf8(guest.exec(LIST_PROCESSES).stdout).unwrap();
+        let mut running: Vec<_> = processes.lines().collect();
+        expected.sort();
+        running.sort_unstable();
+        if running != expected {
+            return Err(format!("expected the processes {expected:?}, found {running:?}"));
+        }
+        for (index, version) in &self.workloads {
+            let response = guest.exec(&format!("curl -s -m 10 127.0.0.1:900{index}")).stdout;
+            if response != format!("{}\n", version.number).as_bytes() {
+                return Err(format!("the port of w{index} answers {response:?}, not {version:?}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[test]
+#[ignore = "test.sh --full vm"]
+fn acknowledged_versions_run_exactly_once_after_each_power_cut() {
+    let seed = size_from_env("BARGEE_TEST_SEED", 1) as u64;
+    let guest = Guest::with_engine();
+    // Docker can keep ports allocated after a power cut until it is restarted. The cuts follow each
+    // other more quickly than the default rate limit allows.
+    guest.ok(&format!(
+        "systemctl enable --now docker-registry; mkdir -p /etc/bargee
+         echo 'engineRecovery: {{command: [systemctl, restart, {}], minInterval: 1m}}' \
+             >/etc/bargee/config.yaml",
+        guest.engine.name(),
+    ));
+    guest.install();
+    let mut acknowledged = Acknowledged::default();
+    acknowledged.deploy_new_image(&guest, 0);
+    guest.until(|| acknowledged.check(&guest));
+
+    for round in 1..=size_from_env("BARGEE_POWER_CUTS", 10) as u64 {
+        let mut random = Random::new(&[seed, round]);
+        for _ in 0..=random.below(3) {
+            acknowledged.change(&guest, &mut random);
+            pause(Duration::from_millis(random.below(5_000)));
+        }
+        if round % 2 == 0 {
+            acknowledged.deploy_new_image(&guest, random.below(WORKLOADS));
+            pause(Duration::from_millis(random.below(4_000)));
+        }
+        guest.cut_power();
+        guest.boot();
+        guest.until(|| acknowledged.check(&guest));
+        let report = guest.ok("cut -d ' ' -f 1 /proc/uptime; journalctl -b -u bargee -o cat");
+        println!("cut {round}: recovered after {report}");
+    }
+    guest.until(|| match guest.get::<List<JournalEntry>>("/v1/journal") {
+        Some(journal) if journal.items.is_empty() => Ok(()),
+        other => Err(other.map(|journal| journal.items)),
+    });
+}
