@@ -21,8 +21,7 @@ enter_vm() {
     mount --bind "$DIR" "$root/mnt"
     [ -e "$DIR/disk.qcow2" ] \
         || chroot "$root" qemu-img create -q -f qcow2 -b /srv/disk.img -F raw /mnt/disk.qcow2
-    # Two CPUs are needed for the cpuset tests. Emulation runs both on one host thread.
-    exec chroot "$root" qemu-system-x86_64 -accel tcg,thread=single,tb-size=512 -smp 2 -m 1536 \
+    exec chroot "$root" qemu-system-x86_64 -accel tcg,tb-size=512 -m 1536 \
         -machine q35 -nodefaults -display none -serial stdio -no-reboot \
         -kernel /vmlinuz -initrd /initrd.img \
         -append 'root=/dev/vda ro console=ttyS0 quiet net.ifnames=0 mitigations=off' \
