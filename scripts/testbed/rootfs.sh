@@ -86,14 +86,15 @@ add_layer() {
     tar -C "$1" -cf "$1/$2.tar" "$2"
 }
 
-# make_layered_image DIR FILE : writes an archive of the image in DIR with two new layers on top.
+# make_layered_image DIR FILE : writes an archive of the image in DIR with two new layers on top,
+# and with `VOLUME /data`.
 make_layered_image() {
     local ids
     add_layer "$1" one
     add_layer "$1" two
     ids=$(cd "$1" && sha256sum layer.tar one.tar two.tar | sed 's/\([^ ]*\).*/"sha256:\1"/')
-    printf '{"architecture":"amd64","os":"linux","rootfs":{"type":"layers","diff_ids":[%s]}}' \
-        "$(paste -sd , <<<"$ids")" >"$1/config.json"
+    printf '{"architecture":"amd64","os":"linux",%s,"rootfs":{"type":"layers","diff_ids":[%s]}}' \
+        '"config":{"Volumes":{"/data":{}}}' "$(paste -sd , <<<"$ids")" >"$1/config.json"
     echo '[{"Config":"config.json","Layers":["layer.tar","one.tar","two.tar"]}]' >"$1/manifest.json"
     tar -C "$1" -cf "$2" manifest.json config.json layer.tar one.tar two.tar
 }
