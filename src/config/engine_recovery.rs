@@ -7,7 +7,8 @@ use crate::util::duration;
 use crate::util::text::must_be;
 use crate::yaml::field::Field;
 
-/// The key of the only setting that is a list in the configuration file.
+/// The key of the engine restart command, which is the only list-valued setting in the
+/// configuration file.
 pub(super) const COMMAND_KEY: &str = "engineRecovery.command";
 
 /// The settings for restarting the container engine.
@@ -15,7 +16,7 @@ pub(super) const COMMAND_KEY: &str = "engineRecovery.command";
 pub struct EngineRecoveryConfig {
     /// The program that restarts the engine, followed by its arguments. Empty if there is none.
     pub command: Setting<Vec<String>>,
-    /// The minimum time between two runs of the command, in milliseconds.
+    /// The minimum time between two runs of the command that restarts the engine, in milliseconds.
     pub min_interval_ms: Setting<u64>,
 }
 
@@ -32,7 +33,8 @@ impl ConfigBuilder {
     }
 }
 
-/// Converts a command that is a YAML list to the text that the environment variable would have.
+/// Converts the engine restart command from a YAML list to the string form that its environment
+/// variable uses.
 pub(super) fn command_text(list: &Field<'_>) -> Option<String> {
     let words = list.list_of("a list", |_, word| word.text("a string").map(str::to_owned))?;
     Some(format_command(&words))

@@ -123,7 +123,7 @@ pub struct Config {
     /// The grace period for each container when workloads are stopped at shutdown, or `None` to use
     /// each manifest's `stop.grace`.
     pub shutdown_per_container: Setting<Option<Duration>>,
-    /// The disk usage in percent at which unused images are removed. 100 turns that off.
+    /// The disk usage in percent at which unused images are removed. 100 disables the removal.
     pub image_gc_high_percent: Setting<u8>,
     /// The disk usage in percent down to which unused images are removed.
     pub image_gc_low_percent: Setting<u8>,
@@ -306,8 +306,9 @@ impl ConfigBuilder {
     fn add_read_result(&mut self, path: &Path, result: std::io::Result<Vec<u8>>, required: bool) {
         let bytes = match result {
             Err(error) if error.kind() == ErrorKind::NotFound && !required => return,
-            // The default file is private to root, because its directory may hold secrets. Other
-            // users must still be able to use the CLI and to run their own agent.
+            // Ignore a default configuration file that this user cannot read. It is private to root
+            // because its directory may hold secrets, but other users must still be able to use the
+            // CLI and to run their own agent.
             Err(error) if error.kind() == ErrorKind::PermissionDenied && !required => {
                 let warning = format!("{}: not readable by this user, ignored", path.display());
                 return self.warnings.push(warning);

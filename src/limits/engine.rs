@@ -49,7 +49,7 @@ pub const EXEC_START_MS: u64 = 15_000;
 /// Maximum number of layers of one image whose download progress is tracked.
 pub const PULL_LAYERS: usize = 1_024;
 /// Maximum number of images that the agent remembers having pulled. Each takes 17 bytes in the
-/// store, unless it is staged.
+/// database, or more while it is temporarily exempt from pruning.
 pub const MAX_MANAGED_IMAGES: usize = 1_000;
 /// How long an image that a user pulled or loaded is protected from pruning and garbage collection.
 pub const STAGED_IMAGE_MS: u64 = 60 * 60_000;

@@ -3,8 +3,9 @@
 
 /// Interval at which the reconciler compares every workload with the engine's container list.
 pub const FULL_COMPARE_MS: u64 = 60_000;
-/// How old the uptimes in a container list are assumed to be at most. A slower list may cause a
-/// needless inspect.
+/// The longest delay assumed between the engine computing the uptimes in a container list and the
+/// agent reading them. A slower list can look like a container restart and cause a needless
+/// inspect.
 pub const LIST_LATENCY_MS: u64 = 2_000;
 /// Interval for polling the engine while it is unreachable, or while its event stream is down or
 /// unreliable.
@@ -54,8 +55,8 @@ pub const CRASH_LOOP_WINDOW_MS: u64 = 600_000;
 /// Number of consecutive times that the engine may reject a container as invalid before the agent
 /// stops retrying.
 pub const MAX_REJECTIONS: u32 = 5;
-/// Number of consecutive inconclusive failures of an engine call that the agent retries without a
-/// backoff and without showing them in the workload's status.
+/// Number of consecutive failures of an engine call, such as timeouts, that the agent retries
+/// without a backoff and without showing them in the workload's status.
 pub const TOLERATED_CALL_FAILURES: u32 = 2;
 /// Maximum number of attempts to start a `bargee run` job that fails with transient errors.
 pub const MAX_ONE_OFF_ATTEMPTS: u32 = 3;

@@ -30,8 +30,9 @@ pub const STORE_RESERVE_BYTES: u64 = 1 << 20;
 pub const STORE_RESERVE_POLL_INTERVAL_MS: u64 = 60_000;
 /// Size of the file that reserves disk space for removing workloads, images and volumes.
 pub const REMOVAL_RESERVE_BYTES: u64 = 4 << 20;
-/// How much of the space reserved for removals is released at a time. A container that is filling
-/// the disk takes released space too, so a later step of the removal may need more.
+/// How much of the disk space reserved for removals is released at a time. Releasing all of it at
+/// once would let a container that is filling the disk take the space that later steps of the
+/// removal need.
 pub const REMOVAL_RESERVE_STEP_BYTES: u64 = 512 << 10;
 /// Number of sequence numbers for the operation journal that are reserved in advance each time the
 /// desired state is written to `workloads.json`.

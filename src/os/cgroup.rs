@@ -87,10 +87,11 @@ impl Version {
         if Path::new("/sys/fs/cgroup/cgroup.controllers").exists() { Self::V2 } else { Self::V1 }
     }
 
-    /// Returns the memory reservation in an OCI update that removes a container's reservation.
+    /// Returns the value that removes a container's memory reservation in an OCI resource update.
     ///
     /// runc treats 0 as unchanged and -1 as the maximum. The maximum is the default on cgroup v1,
-    /// but on v2 it protects all of the container's memory. The kernel rounds 1 byte down to 0.
+    /// but on v2 it protects all of the container's memory. On v2 the value is therefore 1 byte,
+    /// which the kernel rounds down to 0.
     pub fn no_memory_reservation(self) -> i64 {
         match self {
             Self::V1 => -1,

@@ -21,7 +21,7 @@ const CT_DELETE: u16 = 0x102;
 const REQUEST_WITH_ACK: u16 = 0x005;
 const REQUEST_DUMP: u16 = 0x301;
 
-// Attribute types, and the bits of a type that are not flags.
+// Netlink attribute types for conntrack, and the mask that strips the flags from a type.
 const CTA_TUPLE_ORIG: u16 = 1;
 const CTA_TUPLE_IP: u16 = 1;
 const CTA_TUPLE_PROTO: u16 = 2;
@@ -55,7 +55,7 @@ pub fn delete_udp_flows(ports: &[u16]) -> io::Result<()> {
     })?;
     for entry in stale {
         match request(&netlink, CT_DELETE, REQUEST_WITH_ACK, &entry, |_| {}) {
-            // The flow has expired since the dump.
+            // The conntrack entry has expired since it was listed, so there is nothing to delete.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             other => other?,
         }
@@ -118,8 +118,9 @@ fn bytes_at<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
     bytes.get(offset..)?.first_chunk().copied()
 }
 
-/// Returns true if a conntrack entry is a UDP flow to one of `ports` on this host. Only local
-/// addresses can be bound, which tells such flows from outgoing ones to the same port number.
+/// Returns true if a conntrack entry is a UDP flow to one of `ports` on this host. To exclude
+/// outgoing flows to the same port number, this tries to bind the destination address, which only
+/// succeeds for a local one.
 fn is_local_udp_flow(entry: &[u8], ports: &[u16]) -> bool {
     udp_destination(entry)
         .is_some_and(|to| ports.contains(&to.port()) && UdpSocket::bind((to.ip(), 0)).is_ok())

@@ -72,7 +72,8 @@ pub(crate) fn sender_pid(socket: BorrowedFd<'_>) -> Option<u32> {
         header: libc::cmsghdr,
         credentials: libc::ucred,
     }
-    // SAFETY: both are C structs of integers and pointers, for which zero is a valid value.
+    // SAFETY: `Control` and `msghdr` are C structs of integers and pointers, for which zero is a
+    // valid value.
     let (mut control, mut message): (Control, libc::msghdr) = unsafe { std::mem::zeroed() };
     let mut byte = 0_u8;
     let mut data = libc::iovec { iov_base: (&raw mut byte).cast(), iov_len: 1 };

@@ -13,7 +13,7 @@ use super::ffi;
 
 /// The environment variable in which systemd passes the address of its notification socket.
 const SOCKET_VAR: &str = "NOTIFY_SOCKET";
-/// How long a notification may block while systemd's queue is full.
+/// How long sending an `sd_notify` message may block while systemd's socket queue is full.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The service manager that started this process. Without one, notifications do nothing.
@@ -30,12 +30,12 @@ impl ServiceManager {
         Self { socket: ffi::take_env_var(SOCKET_VAR) }
     }
 
-    /// Passes the notification socket on to a `program` that replaces this process.
+    /// Passes `NOTIFY_SOCKET` on to a `program` that replaces this process.
     pub fn pass_to(&self, program: &mut Command) {
         program.envs(self.socket.iter().map(|socket| (SOCKET_VAR, socket)));
     }
 
-    /// Reports that the agent has started and serves its API.
+    /// Tells systemd that the agent has started and serves its API.
     pub fn notify_ready(&self) {
         self.notify("READY=1");
     }

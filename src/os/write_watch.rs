@@ -21,7 +21,8 @@ pub struct WriteWatch {
 }
 
 impl WriteWatch {
-    /// Creates an empty set of watches and a stop handle. Dropping the handle ends all waits.
+    /// Creates an empty set of inotify watches and a stop handle. Dropping the handle makes every
+    /// call to `wait` return.
     pub fn new() -> io::Result<(Self, PipeWriter)> {
         let (stop, stopper) = io::pipe()?;
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;

@@ -1,5 +1,6 @@
-//! Reserves disk space in files that are released when the disk fills up: one so that in-flight
-//! operations can still be journaled, and one so that the user can still remove things.
+//! Reserves disk space in two files that are released when the disk fills up: one so that in-flight
+//! operations can still be journaled, and one so that the user can still remove workloads, images
+//! and volumes.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -103,7 +104,7 @@ impl ReserveFile {
 #[derive(Debug)]
 pub struct RemovalReserve {
     directory: PathBuf,
-    /// Held while the size of the file changes.
+    /// Held while the file that reserves disk space is resized.
     lock: Mutex<()>,
 }
 
@@ -120,8 +121,8 @@ impl RemovalReserve {
         fs::metadata(self.path()).map_or(0, |found| found.len())
     }
 
-    /// Restores the reserve to its full size if the disk has enough space. Writes nothing if the
-    /// reserve is complete.
+    /// Grows the file that reserves disk space for removals back to its full size, if the disk has
+    /// enough space. Writes nothing if the file already has that size.
     pub fn replenish(&self) {
         let _guard = self.lock.lock();
         let has_space = |free| free >= 2 * REMOVAL_RESERVE_BYTES;
@@ -133,7 +134,8 @@ impl RemovalReserve {
         }
     }
 
-    /// Releases a part of the reserve if the disk is full. Call this right before a removal.
+    /// Releases a part of the reserved disk space if the disk is full. Call this right before
+    /// removing a workload, image or volume.
     pub fn make_room(&self) {
         let _guard = self.lock.lock();
         if self.len() > 0 && self.is_disk_full() {
@@ -156,7 +158,8 @@ impl RemovalReserve {
         if disk::free_bytes(&self.directory).is_ok_and(|free| free >= needed) {
             return false;
         }
-        // Only an attempt shows whether the blocks that a file system keeps for root are left.
+        // The reported free space excludes the blocks reserved for root, which the agent may be
+        // able to use. Only a trial allocation shows whether the disk is really full.
         let probe = self.directory.join("reserve-probe");
         let is_full = allocate(&probe, needed).is_err();
         let _ = fs::remove_file(probe);

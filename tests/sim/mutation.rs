@@ -121,7 +121,8 @@ impl Mutation {
         mutated
     }
 
-    /// Returns the effects that the planted bug adds in response to `event`.
+    /// Returns the extra effects that a bug planted for mutation testing causes in response to
+    /// `event`.
     pub fn react_to(&mut self, event: &Event) -> Vec<Effect> {
         let has_failed = matches!(event, Event::OperationDone(_, Err(_)));
         let retries = has_failed && self.bug == PlantedBug::RetriesWithoutDelay;

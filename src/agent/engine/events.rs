@@ -70,7 +70,8 @@ fn diagnose(
     context.send(Event::StreamLost);
     match context.engine.get().and_then(|engine| engine.ping().map(|_| engine.started_at())) {
         Err(error) => (as_unreachable(error), pause),
-        // With socket activation, the ping waits for the next daemon, so no call ever fails.
+        // With systemd socket activation, a ping during an engine restart waits for the new daemon
+        // and succeeds, so only the daemon's start time reveals the restart.
         Ok(Some(started_at)) if started_at > reached_at => {
             let message = "the engine was restarted".to_owned();
             (as_unreachable(EngineError { message, ..error }), Duration::ZERO)

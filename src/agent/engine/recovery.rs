@@ -1,7 +1,8 @@
-//! Runs `engineRecovery.command` on a thread of its own when the reconciler asks for it.
+//! Runs the configured command that restarts the engine (`engineRecovery.command`) on a thread of
+//! its own when the reconciler asks for it.
 //!
-//! The time of each run is written to the data directory first, so that the rate limit holds even
-//! if the command restarts the agent too.
+//! The time of each run is written to the data directory first, so that the command's rate limit
+//! holds even if the command restarts the agent too.
 
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -20,7 +21,7 @@ use crate::domain::time::{BootInstant, Millis};
 use crate::limits::ENGINE_RECOVERY_TIMEOUT_MS;
 use crate::os::{atomic_file, boot, clock};
 
-/// Interval for checking whether the recovery command has exited.
+/// Interval for checking whether the command that restarts the engine has exited.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The configured command that restarts the container engine.
@@ -29,12 +30,13 @@ pub struct RecoveryCommand {
     program: String,
     arguments: Vec<String>,
     min_interval: Millis,
-    /// The file that holds the boot ID and the boot-clock time of the last run.
+    /// The file that records when the engine restart command last ran, as a boot ID and a
+    /// boot-clock time.
     last_run_file: PathBuf,
 }
 
 impl RecoveryCommand {
-    /// Returns the recovery command, or `None` if none is configured.
+    /// Returns the command that restarts the engine, or `None` if none is configured.
     pub fn from_config(config: &Config) -> Option<Self> {
         let (program, arguments) = config.engine_recovery.command.value.split_first()?;
         Some(Self {
@@ -54,7 +56,8 @@ impl RecoveryCommand {
         text.strip_prefix(&boot::boot_id().ok()?)?.trim().parse().ok().map(BootInstant)
     }
 
-    /// Starts the command without blocking. Its result is sent to the reconciler.
+    /// Starts the command that restarts the engine, without blocking. Its result is sent to the
+    /// reconciler.
     pub fn start(&self, context: &AgentContext) {
         let command = self.clone();
         let spawned = context.spawn("engine-recovery", move |context| {
@@ -88,7 +91,8 @@ impl RecoveryCommand {
                 Err(error) => return Err(format!("failed to wait for {program}: {error}")),
             }
         }
-        // The kill fails if the command changed its user. Waiting for it would then be unbounded.
+        // Killing the timed-out command fails if it switched to another user. Waiting for it to
+        // exit could then block forever.
         if killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL).is_ok() {
             let _ = child.wait();
         }

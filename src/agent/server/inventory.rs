@@ -132,7 +132,8 @@ pub fn list_resource_users(context: &AgentContext) -> EngineResult<Vec<ResourceU
 /// files are deleted.
 fn lock_for_removal(backend: &AgentBackend) -> Result<MutexGuard<'_, ()>, Rejection> {
     check_not_quiesced(&backend.context, "removed")?;
-    // Podman needs disk space even to list images.
+    // If the disk is full, release reserved space now, because Podman needs free space even to list
+    // images.
     backend.context.removal_reserve.make_room();
     let text = "another image or volume is being removed; retry when that has finished";
     backend.removal_lock.try_lock().ok_or_else(|| Rejection::Busy(text.to_owned()))

@@ -7,7 +7,8 @@ use crate::domain::runtime::inventory::users_of_image;
 use crate::domain::runtime::{EngineResult, StoredImage};
 use crate::domain::spec::image_ref::{host_of, path_of};
 
-/// Returns the unneeded image of `swap` and its reference by digest, or `None` if it must stay.
+/// Returns the image that `swap` would remove to free disk space, and its reference by digest.
+/// Returns `None` if the image must not be removed.
 pub fn find_removable(
     context: &AgentContext,
     swap: &ImageSwap,
@@ -31,7 +32,8 @@ pub fn find_removable(
     Ok(image.zip(digest))
 }
 
-/// Removes the unneeded image of `swap`, unless it must stay.
+/// Removes the image that `swap` replaces in order to free disk space, unless the image must be
+/// kept.
 pub fn evict(context: &AgentContext, swap: &ImageSwap) -> EngineResult<()> {
     find_removable(context, swap)?.map_or(Ok(()), |(image, _)| remove(context, &image))
 }

@@ -73,8 +73,8 @@ fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
         context.send(Event::Identity(catch_panic("identify the engine", || engine.identity())?));
     }
     let items = catch_panic("list containers", || {
-        // The first list precedes every operation, so damaged images are gone before a container is
-        // created.
+        // Remove images that a power cut damaged here. The agent lists containers before any other
+        // operation, so no container is created from such an image.
         if context.status_cache.status().quiesced.is_none() {
             Puller::new(context, engine).recover();
         }

@@ -43,7 +43,7 @@ pub struct Volume {
     pub name: String,
     /// The volume's name in the container engine.
     pub engine_name: String,
-    /// The name of the workload that an image volume was created for.
+    /// The name of the workload for which this volume backs one of the image's `VOLUME` paths.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub workload: Option<String>,
     /// The image's `VOLUME` path that an image volume was created for.

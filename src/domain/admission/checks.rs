@@ -48,7 +48,7 @@ pub(super) fn check_ports(cx: &Cx, changes: &[PendingChange]) -> Result<(), Reje
 /// publish afterward.
 pub(crate) fn port_claims<'a>(cx: &'a Cx, changes: &'a [PendingChange]) -> Vec<PortClaim<'a>> {
     let mut claims = Vec::new();
-    // The changes to one workload are adjacent.
+    // Grouping neighbors is enough, because `changes` lists each workload's changes together.
     for changes in changes.chunk_by(|a, b| a.target() == b.target()) {
         let Some(uid) = changes[0].target() else { continue };
         let existing = cx.workloads.get(uid).map(Workload::record);

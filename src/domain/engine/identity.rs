@@ -39,7 +39,8 @@ pub(crate) struct EngineIdentity {
     /// True if the engine's containers have been checked since the last disconnect, during which
     /// the engine could have been replaced.
     pub(super) verified: bool,
-    /// The inspect that checks a container list in which all recorded containers are missing.
+    /// The state of the extra inspect that the agent sends when the engine's container list has
+    /// none of the recorded containers, to check that the list is complete.
     cross_check: CrossCheck,
     /// The workloads whose containers vanished when the container engine was replaced, and that are
     /// waiting for the original engine to return.
@@ -54,13 +55,14 @@ pub(crate) struct EngineIdentity {
     id_needs_check: bool,
 }
 
-/// The inspect of one recorded container, which shows whether a list without any of them is true.
+/// The state of an inspect of one recorded container. If the engine's container list has none of
+/// the recorded containers, this inspect shows whether they are really gone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum CrossCheck {
     #[default]
     NotSent,
     InFlight(OperationId),
-    /// The container exists, so the list was incomplete.
+    /// The inspect found the container, so the engine's container list was incomplete.
     Found,
     NotFound,
 }
@@ -159,7 +161,8 @@ impl EngineMonitor {
 
     /// Checks whether the container engine was replaced by another installation, using the first
     /// container list after a disconnect. If so, the workloads start waiting for the original
-    /// engine to return. Returns false if the list cannot be used until an inspect confirms it.
+    /// engine to return. Returns false if the list has none of the recorded containers and an
+    /// inspect must first confirm that they are gone.
     pub(super) fn verify_identity(&mut self, cx: &mut Cx, items: &[ContainerSummary]) -> bool {
         if self.identity.verified {
             return true;
@@ -211,8 +214,9 @@ impl EngineMonitor {
         true
     }
 
-    /// Inspects the container of one of the `recorded` workloads. Finished jobs come last, because
-    /// their containers are routinely pruned.
+    /// Inspects the container of one of the `recorded` workloads, to confirm that it is really gone
+    /// from the engine. Finished jobs are chosen last, because their containers are routinely
+    /// pruned.
     fn send_cross_check(&mut self, cx: &mut Cx, recorded: &[Uid]) {
         let workloads = cx.workloads.select(recorded);
         let workload = workloads.min_by_key(|workload| (workload.has_finished(), workload.uid()));
@@ -223,8 +227,8 @@ impl EngineMonitor {
         }
     }
 
-    /// Handles the result of the inspect that checks a container list, and lists the containers
-    /// again. Ignores the results of other operations.
+    /// Handles the result of the inspect that checks whether containers missing from the engine's
+    /// list are really gone, and lists the containers again. Ignores other operations' results.
     pub fn on_operation_done(
         &mut self,
         cx: &mut Cx,

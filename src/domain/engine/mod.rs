@@ -44,8 +44,9 @@ pub(crate) struct EngineMonitor {
     missed_events: bool,
     /// True from the end of the event stream until it is known whether the engine went down too.
     outage_suspected: bool,
-    /// When the engine's daemon started, until the first container list from that daemon arrives.
-    /// Containers that ran before then were stopped by the restart, even if no agent saw it.
+    /// When the engine's daemon started. Cleared once the first container list from that daemon
+    /// arrives. Containers that ran before this time were stopped by the daemon's restart, even if
+    /// no agent saw it.
     restarted_at: Option<BootInstant>,
     /// True once a container list has succeeded since the agent started.
     listed: bool,

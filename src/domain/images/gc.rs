@@ -21,9 +21,10 @@ pub(super) struct ImageGc {
     thresholds: ImageGcThresholds,
     /// The latest usage of the engine's image file system, in percent.
     used_percent: u8,
-    /// The run in progress. It always has one removal in flight.
+    /// The garbage collection run in progress. A run always has one image removal in flight.
     run: Option<Run>,
-    /// Why another run is pointless for now, if the last one left the disk under pressure.
+    /// Set if the last garbage collection run left the disk too full. Prevents another run until
+    /// something changes.
     stuck: Option<Stuck>,
 }
 
@@ -36,14 +37,15 @@ struct Run {
     error: Option<EngineError>,
 }
 
-/// The situation in which a run failed to end the disk pressure. No run starts until it changes, so
-/// that an idle agent on a full disk makes no extra engine calls.
+/// The situation in which image garbage collection failed to free enough space. No new run starts
+/// until the situation changes, so that an idle agent on a full disk makes no extra engine calls.
 #[derive(Debug)]
 struct Stuck {
-    /// The number of store commits. A workload that stops using an image causes a commit.
+    /// The number of database commits when garbage collection gave up. A later commit allows a new
+    /// run, because it may mean that a workload has stopped using an image.
     commits: u64,
     candidates: Vec<String>,
-    /// When to try again anyway, because an engine call failed.
+    /// When to retry garbage collection even if nothing changes. Set if an engine call failed.
     retry_at: Option<BootInstant>,
 }
 
@@ -62,7 +64,8 @@ impl ImageGc {
 }
 
 impl ImageManager {
-    /// Handles a measurement of the engine's image file system, and starts a run if it is too full.
+    /// Handles a measurement of the engine's image file system, and starts garbage collection if
+    /// the file system is too full.
     pub fn on_disk_usage(&mut self, cx: &mut Cx, used_percent: u8) {
         let now = cx.now();
         if self.managed.staged().values().any(|until| until.instant <= now) {
@@ -93,7 +96,7 @@ impl ImageManager {
         }
     }
 
-    /// Starts a run unless one is in progress. Returns true if a run is now in progress.
+    /// Starts image garbage collection unless it is running. Returns true if it is running now.
     pub(super) fn start_gc(&mut self, cx: &mut Cx) -> bool {
         if self.gc.run.is_none() && self.gc.is_enabled() && !cx.env.suspended {
             let run = Run::default();
@@ -105,7 +108,7 @@ impl ImageManager {
         self.gc.run.is_some()
     }
 
-    /// Handles the result of a removal, and continues or ends the run.
+    /// Handles the result of an image removal, and continues or ends the garbage collection run.
     pub fn on_gc_step_done(&mut self, cx: &mut Cx, tasks: &mut Tasks, step: ImageGcStep) {
         let Some(mut run) = self.gc.run.take() else { return };
         let may_have_more = matches!(step, ImageGcStep::Removed | ImageGcStep::RemovalFailed(..));
@@ -143,7 +146,8 @@ impl ImageManager {
         has_candidates
     }
 
-    /// Reports a finished run if it failed to end the disk pressure, or an engine call failed.
+    /// Reports a finished garbage collection run if the disk is still too full, or if an engine
+    /// call failed.
     fn report_run(&mut self, cx: &mut Cx, run: &Run) {
         let text = match &run.error {
             Some(error) => format!("failed to remove unused images: {error}"),

@@ -63,7 +63,8 @@ impl ImageManager {
         self.change_managed(cx, |pulled| pulled.remove(id));
     }
 
-    /// Protects an image that a user loaded from an archive. bargee may have pulled it before.
+    /// Temporarily exempts an image that a user loaded from an archive from pruning. This matters
+    /// if bargee pulled the same image earlier, because only pulled images are pruned.
     pub fn on_image_loaded(&mut self, cx: &mut Cx, id: &str) {
         self.stage(cx, id);
         if cx.store.has_unsaved_images() {
@@ -71,7 +72,8 @@ impl ImageManager {
         }
     }
 
-    /// Protects an image from pruning for a while, because a user fetched it for later use.
+    /// Exempts an image that a user pulled or loaded from pruning for `STAGED_IMAGE_MS`, so that it
+    /// is still there when the user deploys a workload with it.
     fn stage(&mut self, cx: &mut Cx, id: &str) {
         let until = BootScopedInstant::after(Millis(limits::STAGED_IMAGE_MS), cx.env.context());
         self.change_managed(cx, |managed| managed.stage(id, until));

@@ -12,7 +12,8 @@ use crate::domain::spec::Image;
 use crate::domain::spec::image_ref::normalize;
 use crate::limits;
 
-/// The unfinished pulls on one engine, oldest first. The serde names are a stored format.
+/// The unfinished image pulls on one engine, oldest first. The serde names are written to disk and
+/// must not change.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 pub struct PullJournal(Vec<PullEntry>);
 
@@ -28,19 +29,21 @@ pub struct PullEntry {
     state: PullState,
 }
 
-/// The condition of the data that a pull has written.
+/// Whether the layers that an image pull has written are intact or may be damaged.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub enum PullState {
-    /// The data is intact for as long as the boot with this ID lasts.
+    /// The pulled layers are not synced to disk. They are intact unless the device has rebooted
+    /// since the boot with this ID.
     Unsynced(String),
     /// The pulled image, if it exists, may be damaged and must be removed.
     Damaged,
-    /// Damaged layers without an image may remain. Any pull could reuse them, so the next pull
-    /// repairs them first.
+    /// An interrupted pull may have left damaged layers that belong to no image. Any pull could
+    /// reuse them, so the next pull removes them first.
     OrphanedLayers,
-    /// Damaged layers may remain, but their image could not be pulled for the repair. Only a pull
-    /// of that image tries again, so that other pulls do not pay for it indefinitely.
+    /// Damaged layers may remain, because removing them requires pulling their image, and that pull
+    /// failed. Only a later pull of the same image tries again, so that other pulls are not slowed
+    /// down indefinitely.
     RepairDeferred,
 }
 
@@ -60,8 +63,8 @@ impl PullEntry {
 }
 
 impl PullJournal {
-    /// Marks the pulls of earlier boots as damaged. A pull that only an agent restart interrupted
-    /// has lost nothing, because the kernel still has its data.
+    /// Marks the unsynced image pulls of earlier boots as damaged. A pull that only an agent
+    /// restart interrupted has lost nothing, because its data is still in the page cache.
     pub fn enter_boot(&mut self, boot: &str) {
         for entry in &mut self.0 {
             if matches!(&entry.state, PullState::Unsynced(other) if other != boot) {
@@ -74,38 +77,41 @@ impl PullJournal {
         self.0.is_empty()
     }
 
-    /// Adds an entry. If the journal is full, the oldest entry is dropped.
+    /// Adds an image pull to the journal. If the journal is full, the oldest entry is dropped.
     pub fn add(&mut self, entry: PullEntry) {
         self.0.drain(..(self.0.len() + 1).saturating_sub(limits::MAX_PULL_JOURNAL_ENTRIES));
         self.0.push(entry);
     }
 
-    /// Removes an entry. An equal entry of a concurrent pull stays.
+    /// Removes one pull from the journal. If a concurrent pull added an equal entry, that one
+    /// stays.
     pub fn remove(&mut self, entry: &PullEntry) {
         if let Some(at) = self.0.iter().position(|other| other == entry) {
             self.0.remove(at);
         }
     }
 
-    /// Returns the entries whose data only needs to be synced to disk.
+    /// Returns the image pulls whose layers are intact but not yet synced to disk.
     pub fn unsynced(&self) -> Vec<PullEntry> {
         let is_unsynced = |entry: &&PullEntry| matches!(entry.state, PullState::Unsynced(_));
         self.0.iter().filter(is_unsynced).cloned().collect()
     }
 
-    /// Returns the entries whose images must be removed.
+    /// Returns the pulls whose images a power cut may have damaged, and which must be removed.
     pub fn damaged(&self) -> Vec<PullEntry> {
         self.0.iter().filter(|entry| entry.state == PullState::Damaged).cloned().collect()
     }
 
-    /// Returns the unfinished pulls that may have changed what `image` resolves to. No container
-    /// may be created from an image other than their `previous_id`.
+    /// Returns the unfinished pulls that may have changed which image the reference `image` points
+    /// to. Until they finish, containers may only be created from the image that it pointed to
+    /// before (`previous_id`).
     pub fn unfinished(&self, image: &str) -> Vec<PullEntry> {
         let entries = self.0.iter().filter(|entry| !entry.has_only_layers());
         entries.filter(|entry| entry.is_for(image)).cloned().collect()
     }
 
-    /// Records that an interrupted pull left no image, so that its layers may be orphaned.
+    /// Records that an interrupted pull created no image, but may have left damaged layers that
+    /// belong to no image.
     pub fn mark_orphaned(&mut self, entry: &PullEntry) {
         self.remove(entry);
         self.mark_repaired(&entry.image);
@@ -117,8 +123,9 @@ impl PullJournal {
         self.0.iter().any(|entry| entry.has_only_layers() && entry.is_for(image))
     }
 
-    /// Returns `None` if `image` can be pulled as usual. Otherwise `image` must first be pulled and
-    /// removed, and so must the returned images, whose orphaned layers it may share.
+    /// Returns `None` if `image` can be pulled as usual. Otherwise it could reuse damaged layers of
+    /// interrupted pulls. To delete those layers, `image` and the returned images must each be
+    /// pulled and removed first.
     pub fn plan_repair(&self, image: &str) -> Option<Vec<Image>> {
         let orphaned = self.0.iter().filter(|entry| entry.state == PullState::OrphanedLayers);
         let others = orphaned.filter(|entry| !entry.is_for(image)).map(|entry| Image {
@@ -129,12 +136,13 @@ impl PullJournal {
         (self.has_orphaned_layers(image) || !others.is_empty()).then_some(others)
     }
 
-    /// Records that the orphaned layers of `image` were removed.
+    /// Records that the damaged layers left by an interrupted pull of `image` were removed.
     pub fn mark_repaired(&mut self, image: &str) {
         self.0.retain(|entry| !(entry.has_only_layers() && entry.is_for(image)));
     }
 
-    /// Records that `image` could not be pulled in order to remove its orphaned layers.
+    /// Records that the damaged layers of `image` remain, because the pull that is needed to remove
+    /// them failed.
     pub fn defer_repair(&mut self, image: &str) {
         let entries = self.0.iter_mut().filter(|entry| entry.has_only_layers());
         for entry in entries.filter(|entry| entry.is_for(image)) {

@@ -293,7 +293,7 @@ impl ImageManager {
         self.stage_if_requested(cx, id, image);
     }
 
-    /// Protects the image that a pull resolved to from pruning, if a user requested the pull.
+    /// Temporarily exempts a pulled image from pruning, if a user requested the pull.
     pub fn stage_if_requested(&mut self, cx: &mut Cx, id: PullId, image: &str) {
         let first_waiter = self.pulls.all.get(&id).and_then(|pull| pull.waiters.first());
         if matches!(first_waiter, Some(Waiter::Task(_))) {

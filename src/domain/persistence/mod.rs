@@ -82,7 +82,7 @@ impl Persistence {
         self.failing
     }
 
-    /// Returns how many commits this agent process has begun.
+    /// Returns how many database commits this agent process has begun.
     pub fn commit_count(&self) -> u64 {
         self.last_commit
     }

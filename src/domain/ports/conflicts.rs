@@ -65,8 +65,8 @@ pub(crate) fn check_host_processes(
     claims: &[PortClaim<'_>],
     listeners: &[HostListener],
 ) -> Result<(), Rejection> {
-    // The listening process may belong to a container on the host network that this change replaces
-    // or removes.
+    // The process that listens on the port may belong to a host-network container that this change
+    // replaces or removes, in which case the port becomes free.
     let mut changed = cx.workloads.select(claims.iter().map(|claim| claim.uid));
     let is_on_host = |workload: &Workload| {
         workload.record().manifest.spec.network == Network::Host && workload.is_alive()

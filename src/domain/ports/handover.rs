@@ -5,8 +5,8 @@
 //! in a swap, stop their old containers together once all the new ones are ready. If the holder's
 //! update fails, the update that needs its port is rolled back too, and both are retried together.
 //!
-//! Everything follows from the records and the observed containers, so a restarted agent continues
-//! a handover without any stored state.
+//! These decisions depend only on the workloads' records and the observed containers, so a
+//! restarted agent continues moving a port without any additional stored state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,14 +17,16 @@ use crate::domain::state::Cx;
 use crate::domain::status::PortWait;
 use crate::domain::workload::{Slot, Workload};
 
-/// The workloads that wait for a handover of a host port.
+/// Tracks the workloads that wait for another workload to release a host port.
 #[derive(Debug, Default)]
 pub(crate) struct PortHandover {
     /// The postponed decision of each workload that waits for a port, and why it waits.
     waiting: BTreeMap<Uid, (Decision, Obstacle)>,
-    /// The updated workloads that keep their rollback target until another update is verified.
+    /// The updated workloads that must still be able to roll back, because they took a host port
+    /// from a workload whose own update can still fail.
     verifying: BTreeSet<Uid>,
-    /// The holders that were asked to stop early, each with the workload that needs its port.
+    /// The workloads that were asked to stop early to release a host port, each with the workload
+    /// that needs the port.
     stopping: BTreeMap<Uid, Uid>,
 }
 
@@ -39,17 +41,20 @@ struct Obstacle {
 /// How a workload deals with a host port that it cannot have yet. Ordered by precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Remedy {
-    /// The holder's update failed, so the update that needs the port fails too.
+    /// The workload that has the port failed its update and keeps the port, so the update that
+    /// needs the port fails too.
     FailUpdate,
-    /// The workload was rolled back and needs its old port, so the holder is rolled back too.
+    /// This workload was rolled back and needs its old port, so the workload that took the port is
+    /// rolled back too.
     RollBackHolder,
-    /// The holder's update waits for the workload as a dependency, so the holder must stop first.
+    /// The workload that has the port depends on this one and waits for it before updating. It must
+    /// stop first, or the two would deadlock.
     StopHolder,
-    /// The holder gives up the port by itself.
+    /// The workload that has the port will release it without intervention.
     Wait,
 }
 
-/// Whether the reconciler may execute a workload's next step.
+/// Whether a workload's next step may run, given the host ports that it needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PortGate {
     Open,
@@ -60,8 +65,8 @@ pub(crate) enum PortGate {
 }
 
 impl PortHandover {
-    /// Forgets why a workload was waiting, because it is about to be planned again. Also decides
-    /// whether the verification of its update may complete.
+    /// Forgets which host port a workload was waiting for, before it is reconciled again. Also
+    /// decides whether its update must stay reversible because it may have to give a port back.
     pub fn begin_pass(&mut self, cx: &mut Cx, uid: &Uid) {
         self.waiting.remove(uid);
         let is_held = cx.workloads.get(uid).is_some_and(|own| may_have_to_return_port(cx, own));
@@ -111,7 +116,8 @@ impl PortHandover {
         PortGate::Closed
     }
 
-    /// Queues for reconciliation the waiting workloads whose reason to wait has changed.
+    /// Queues a workload for reconciliation if it waits because of a host port and the reason for
+    /// that wait has changed.
     pub fn wake(&mut self, cx: &mut Cx) {
         let mut due = Vec::new();
         self.waiting.retain(|uid, (decision, obstacle)| {
@@ -152,12 +158,13 @@ fn holders<'a>(
     })
 }
 
-/// Returns what keeps the workload from executing `decision` now, if anything does.
+/// Returns the host port conflict that keeps the workload from executing `decision` now, if any.
 fn find_obstacle(cx: &Cx, uid: &Uid, decision: &Decision) -> Option<Obstacle> {
     let workload = cx.workloads.get(uid)?;
     let ports = match *decision {
         Decision::Start(slot) => workload.ports_of(slot),
-        // A stop that has begun, or that the update of a dependency needs, is not postponed.
+        // Do not wait for a host port if the container's stop has already begun, or if the update
+        // of a dependency needs that stop.
         _ if workload.stop_is_recorded(Slot::Current) => return None,
         _ if !workload.dependencies().stopped_for.is_empty() => return None,
         _ if decision::leads_to_start(workload, decision) => workload.claimed_ports(),
@@ -181,7 +188,8 @@ fn find_obstacle(cx: &Cx, uid: &Uid, decision: &Decision) -> Option<Obstacle> {
 /// so that the start fails with the engine's error.
 fn choose_remedy(cx: &Cx, workload: &Workload, holder: &Workload, port: &Port) -> Option<Remedy> {
     if port.overlaps_any(holder.claimed_ports()) {
-        // The port is the holder's by its manifest, so the workload runs an old revision.
+        // The workload that has the port also declares it in its manifest. Two manifests cannot
+        // normally share a port, so check whether this workload needs it because of a rollback.
         let is_rolled_back =
             workload.update_in_backoff() && !port.overlaps_any(workload.claimed_ports());
         if !is_rolled_back {
@@ -205,8 +213,8 @@ fn is_ready(cx: &Cx, workload: &Workload) -> bool {
     workload.needs_update() && !workload.is_preparing_update(cx.env.context())
 }
 
-/// Returns true if the workload waits for itself through the holders of its ports, and none of
-/// those holders is still preparing its update or waiting for other workloads.
+/// Returns true if the workload is in a cycle of workloads that each need a host port of the next,
+/// as in a port swap, and none of them is still preparing its update or waiting for a dependency.
 fn is_in_ready_cycle(cx: &Cx, workload: &Workload) -> bool {
     let (mut seen, mut stack) = (BTreeSet::new(), vec![workload]);
     while let Some(waiter) = stack.pop() {
@@ -233,8 +241,9 @@ fn waits_for_dependency(cx: &Cx, dependent: &Workload, dependency: &Workload) ->
     seen.contains(dependency.key())
 }
 
-/// Returns true if the workload's update took a port, directly or along a chain of handovers, from
-/// a workload whose own update can still fail, or is being rolled back.
+/// Returns true if the workload's update took a host port from a workload whose own update can
+/// still fail or is being rolled back. Also follows chains, where A took a port from B and B from
+/// C.
 fn may_have_to_return_port(cx: &Cx, workload: &Workload) -> bool {
     if !workload.can_roll_back() || workload.claimed_ports().is_empty() {
         return false;
@@ -278,8 +287,8 @@ pub(crate) fn ports_to_check(cx: &Cx, workload: &Workload) -> Vec<Port> {
     ports
 }
 
-/// Retries at once the failed updates that exchange a host port with one of the `changed`
-/// workloads, directly or along a chain of handovers.
+/// Immediately retries the failed updates that take a host port from, or give one to, one of the
+/// `changed` workloads, directly or through other failed updates.
 pub(crate) fn retry_related_updates<'a>(cx: &mut Cx, changed: impl Iterator<Item = &'a Uid>) {
     let takes_from = |taker: &Workload, giver: &Workload| {
         giver.current_ports().iter().any(|port| port.overlaps_any(taker.claimed_ports()))

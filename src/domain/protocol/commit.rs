@@ -21,7 +21,7 @@ pub struct Commit {
 }
 
 impl Commit {
-    /// Returns true if the commit is a step in the removal of a workload.
+    /// Returns true if this database commit is a step in the removal of a workload.
     pub fn is_part_of_removal(&self) -> bool {
         self.writes.iter().any(|write| match write {
             Write::Update(record) => record.desired == Desired::Deleted,

@@ -30,10 +30,11 @@ pub enum OperationKind {
     /// Check the preconditions of an update while the old container is still running: the host
     /// paths exist, these ports are free, and the image is on the device.
     Preflight(Arc<WorkloadManifest>, Vec<Port>),
-    /// Check the host paths and these ports for an update, then look up the repo digest of the
-    /// image that [`Self::EvictImage`] would remove.
+    /// Check that an update's host paths exist and that these host ports are free, then look up the
+    /// repo digest of the image that [`Self::EvictImage`] would remove.
     FindRepoDigest(Arc<WorkloadManifest>, Vec<Port>, Box<ImageSwap>),
-    /// Remove an image to make room for another one. Succeeds if the image is missing or must stay.
+    /// Remove an image to free disk space for another one. Also succeeds if the image is missing or
+    /// has to be kept.
     EvictImage(Box<ImageSwap>),
     /// Check the host paths and ports, create the network if it is missing, then create the
     /// container.
@@ -74,13 +75,14 @@ impl OperationKind {
 /// repo digest, has several tags, or is used by another workload or container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ImageSwap {
-    /// The workload whose own use of the unneeded image does not count.
+    /// The workload that is changing images. Its own use of the unneeded image does not prevent the
+    /// removal.
     pub workload: WorkloadKey,
     /// The ID or reference of the image to remove.
     pub unneeded: String,
     /// A reference to the repository from which the unneeded image would be pulled again.
     pub repository: String,
-    /// The reference of the image to make room for.
+    /// The reference of the image that will be pulled into the freed disk space.
     pub needed: String,
 }
 
@@ -189,7 +191,8 @@ pub enum OperationResult {
     /// All preconditions of a workload update are met: the host paths exist, the ports are free and
     /// the image is present.
     PreflightOk,
-    /// The old image's reference by digest, or `None` if the image must stay.
+    /// The reference by digest of the image that an update would remove, or `None` if that image
+    /// has to be kept.
     RepoDigest(Option<String>),
     /// The container was created with this ID.
     Created(ContainerId),
@@ -204,9 +207,10 @@ pub enum OperationResult {
     Resized,
     /// The last lines of the container's output.
     Output(String),
-    /// The container no longer exists, or the eviction of an image is done.
+    /// The container no longer exists, or the attempt to remove an image to free space has
+    /// finished.
     Removed,
-    /// The selected image volumes no longer exist.
+    /// The volumes that the operation was asked to delete no longer exist.
     VolumesRemoved,
     /// The network no longer exists, or was left alone because it is still in use.
     NetworkRemoved,

@@ -69,15 +69,15 @@ pub struct Apply {
     /// If true, allow the workloads to reserve more memory in total than is available for
     /// workloads.
     pub overcommit: bool,
-    /// The processes of the host that were listening on the manifests' ports when the request
-    /// arrived.
+    /// The host processes that were listening on host ports of the submitted manifests when the
+    /// request arrived.
     pub host_listeners: Vec<HostListener>,
 }
 
 /// A process of the host that listens on a port which a manifest publishes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HostListener {
-    /// The port as the manifest publishes it.
+    /// The manifest's port mapping whose host port the process is listening on.
     pub port: Port,
     /// The command name of the listening process.
     pub process: String,
@@ -104,7 +104,7 @@ pub enum WorkloadAction {
     RemoveNow,
     /// Remove the workload, its containers and its image volumes.
     RemoveWithVolumes {
-        /// If true, do not wait for the workload's dependents.
+        /// If true, remove the workload without waiting for the workloads that depend on it.
         force: bool,
     },
 }

@@ -26,7 +26,7 @@ pub enum Decision {
     /// Check the preconditions of an update with the strategy `remove-first`, and look up the
     /// digest of the old image.
     FindRepoDigest,
-    /// Remove the image that takes the space of the next container's image.
+    /// Remove the image that the workload is leaving, to free disk space for the one it needs next.
     EvictImage,
     /// Create a container, reserving a name for it first unless one is already reserved.
     Create,

@@ -199,8 +199,8 @@ impl StatusSummary {
     }
 }
 
-/// Replaces the reason of `summary` if an engine call keeps failing, because the workload then
-/// makes no progress, whatever its state.
+/// If an engine call for the workload keeps failing, shows that as the reason in its status
+/// `summary`, because the workload then makes no progress, whatever its state.
 fn with_call_failure(summary: StatusSummary, workload: &Workload) -> StatusSummary {
     let is_reported = matches!(summary.reason, StatusReason::RemovalFailed(_));
     let failure = workload.call_failure().filter(|_| !is_reported && !workload.is_engine_lost());

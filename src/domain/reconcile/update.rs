@@ -34,7 +34,8 @@ pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
         return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RollBack);
     }
     if next_exists {
-        // The new container has already run if a reboot interrupted the update.
+        // If a reboot interrupted the update, the new container may have run already. Replace it if
+        // a second start would behave differently from a first one.
         if workload.restart_would_differ(Slot::Next, context) {
             return plan_stop(workload, Slot::Next, now).unwrap_or(Decision::Retire(Slot::Next));
         }
@@ -77,7 +78,7 @@ fn plan_recreate(workload: &Workload, context: Context) -> Decision {
 }
 
 /// Decides the next step of an update with the strategy `remove-first`, up to the removal of the
-/// old container. Returns `None` if the update pulls first.
+/// old container. Returns `None` if the update instead pulls the new image first, as usual.
 fn plan_remove_first(workload: &Workload, context: Context) -> Option<Decision> {
     let stage = workload.remove_first_stage().filter(|_| workload.has_rollback_candidate(context));
     match stage? {
@@ -95,7 +96,7 @@ fn plan_remove_first(workload: &Workload, context: Context) -> Option<Decision> 
 /// Returns `None` if no image has to be removed.
 pub(super) fn plan_image_eviction(workload: &Workload) -> Option<Decision> {
     workload.pending_image_swap()?;
-    // An image cannot be removed before its container.
+    // Wait until the old containers are removed, because the engine cannot remove an image in use.
     let awaits_removal = workload.cleanup().failed_removals < workload.record().retired.len();
     Some(if awaits_removal { Decision::Nothing } else { Decision::EvictImage })
 }

@@ -94,7 +94,8 @@ impl Reconciler {
                 Call::unrecorded(InFlightKind::Inspect(slot), op)
             }
             Decision::Preflight | Decision::FindRepoDigest => self.prepare_check(uid, decision)?,
-            // Persist the old image's digest first, because a rollback needs it.
+            // Persist the old image's digest before removing the image, because a rollback pulls it
+            // again by that digest.
             Decision::EvictImage => {
                 let op = OperationKind::EvictImage(Box::new(workload.pending_image_swap()?));
                 Call::new(InFlightKind::EvictImage, op, WriteAhead::record_if(workload.is_dirty()))

@@ -23,7 +23,7 @@ impl Reconciler {
         }
         let from = before.map(|before| before.state);
         let health = before.and_then(|before| before.health);
-        // A failed pull leaves the workload's state as it is, but is an event nevertheless.
+        // Emit an event for a failed image pull too, although the workload's state does not change.
         let has_pull_failed = status.pull.failed
             && before.is_some_and(|before| {
                 before.failures.last_error_at_ms != status.failures.last_error_at_ms

@@ -16,8 +16,8 @@ impl Reconciler {
         result: Result<OperationResult, EngineError>,
     ) {
         let Self { cx, engine, gc, journal, operations, .. } = self;
-        // Every engine operation belongs to one component or workload, and the others ignore its
-        // result.
+        // Offer the result of an engine operation to each component. Only the component or workload
+        // that started the operation acts on it.
         engine.on_operation_done(cx, operation, &result);
         if let Some(application) = journal.on_operation_done(cx, operation, &result) {
             gc.note_possibly_unused_network(application);

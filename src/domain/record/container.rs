@@ -39,8 +39,8 @@ pub struct ContainerRecord {
     /// ID of the image to recreate the container from, even if its tag has moved since. With
     /// `None`, the image reference is used.
     pub image_id: Option<String>,
-    /// The reference by digest from which the container is recreated. Set before an update with the
-    /// strategy `remove-first` removes the container's image.
+    /// The image reference by digest from which a rollback recreates this container. Set before an
+    /// update with the strategy `remove-first` removes the container's image.
     pub repo_digest: Option<String>,
     /// The resource limits that have been applied to the container.
     pub resources: AppliedResources,

@@ -16,7 +16,8 @@ const ID_PREFIX_DIGITS: usize = 16;
 /// The images that the agent pulled.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ManagedImages {
-    /// ID prefixes in the order of the pulls. The order needs no clock, which may be wrong.
+    /// The ID prefixes of the pulled images, oldest first. No timestamps are kept, because the
+    /// device's clock may be wrong.
     pulled: Vec<String>,
     /// The ID prefixes of the images that a user staged with `image pull` or `image load`, each
     /// with the time until which the image is protected from pruning.
@@ -76,13 +77,14 @@ impl ManagedImages {
         is_managed
     }
 
-    /// Returns the ID prefixes of the staged images, each with the end of its protection.
+    /// Returns the ID prefixes of the images that are temporarily exempt from pruning, each with
+    /// the time at which the exemption ends.
     pub(crate) fn staged(&self) -> &BTreeMap<String, BootScopedInstant> {
         &self.staged
     }
 
-    /// Restarts the protection of the images that were staged in an earlier boot, because it is
-    /// unknown how long ago that was.
+    /// Restarts the period for which an image is exempt from pruning if that period began in an
+    /// earlier boot, because it is unknown how much of it has passed.
     pub(crate) fn enter_boot(&mut self, boot: &BootId) {
         for until in self.staged.values_mut().filter(|until| until.boot != *boot) {
             let instant = BootInstant(limits::STAGED_IMAGE_MS);
@@ -90,7 +92,8 @@ impl ManagedImages {
         }
     }
 
-    /// Drops the protections that have ended, and returns true if there were any.
+    /// Makes images prunable again once their temporary exemption from pruning has expired. Returns
+    /// true if any exemption expired.
     pub(crate) fn expire_staged(&mut self, now: BootInstant) -> bool {
         let before = self.staged.len();
         self.staged.retain(|_, until| until.instant > now);

@@ -89,8 +89,8 @@ impl ResourceManager {
         )))
     }
 
-    /// Returns a changed workload for which the node lacks the CPUs, and an error message.
-    /// `changes` is as for [`Self::check_capacity`].
+    /// Returns a workload in `changes` for which the node has too few CPUs, and an error message.
+    /// `changes` has the same meaning as in [`Self::check_capacity`].
     pub fn find_cpu_shortage<'a>(
         &self,
         cx: &'a Cx,

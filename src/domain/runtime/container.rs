@@ -143,7 +143,7 @@ pub mod label {
     pub const SECRETS: &str = "bargee.secrets";
     /// Container label that is present if the workload is a `bargee run --rm` job.
     pub const AUTO_REMOVE: &str = "bargee.auto-remove";
-    /// Volume label that makes the volume an alias for the anonymous volume that the label names.
+    /// Label on an empty volume that names the anonymous volume which holds the data in its place.
     pub const ALIAS_OF: &str = "bargee.alias-of";
     /// The prefix of all the agent's labels. Manifests may not use it.
     pub const PREFIX: &str = "bargee.";

@@ -29,9 +29,9 @@ pub struct VolumeOwner {
 }
 
 impl VolumeOwner {
-    /// Returns the owner for the workload `key`. `temporary` is the UID of a `bargee run --rm` job.
-    /// The job's volumes are deleted with it, so it must not get those that an earlier workload of
-    /// the same name has left.
+    /// Returns the owner of the volumes for the `VOLUME` paths of the workload `key`. `temporary`
+    /// is the UID of a `bargee run --rm` job. Such a job gets separate volumes, because they are
+    /// deleted with it and must not be those of an earlier workload of the same name.
     pub fn new(key: &WorkloadKey, temporary: Option<&Uid>) -> Self {
         let mut prefix = format!("{}_{}", volume_prefix(&key.application), key.name);
         if let Some(uid) = temporary {

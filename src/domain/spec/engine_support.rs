@@ -171,8 +171,9 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.volumes[].mounted"),
     native("spec.tmpfs"),
     native("spec.devices"),
-    // Podman joins the fields of a device with colons and splits them again. The adapter avoids a
-    // colon in the host path by resolving symlinks.
+    // Podman cannot take a colon in a device's container path, because it joins the device's fields
+    // with colons and splits them again. For the host path, the agent avoids colons by resolving
+    // symlinks.
     for_values(("spec.devices", "a target with a colon"), NOT_ON_PODMAN, |s| {
         s.security_context.devices.iter().any(|device| device.target.contains(':'))
     }),

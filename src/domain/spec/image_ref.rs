@@ -114,7 +114,7 @@ fn is_tag(text: &str) -> bool {
 
 fn is_digest(text: &str) -> bool {
     let Some((algorithm, hex)) = text.split_once(':') else { return false };
-    // The grammar allows any algorithm, but the engines only accept the ones that they implement.
+    // The image reference grammar allows any digest algorithm, but engines only accept these.
     let has_known_length =
         matches!((algorithm, hex.len()), ("sha256", 64) | ("sha384", 96) | ("sha512", 128));
     has_known_length && hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))

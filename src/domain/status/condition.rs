@@ -33,7 +33,7 @@ pub enum ConditionType {
     InsufficientCpu,
     /// The file system that holds the engine's images has reached `imageGc.highThresholdPercent`.
     DiskPressure,
-    /// Image garbage collection could not end the disk pressure.
+    /// Image garbage collection could not free enough disk space.
     ImageGcFailed,
     /// The agent is stopping all workloads before it exits.
     Draining,

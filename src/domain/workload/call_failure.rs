@@ -1,8 +1,9 @@
-//! Backs off an engine call that keeps failing without a consequence for the workload.
+//! Applies a backoff to an engine call that keeps failing without changing the workload's state.
 //!
-//! Most failed calls fail an update or start the restart backoff. Others only lead to an inspect,
-//! such as a timeout or a "not found" for a container that does exist. If that inspect changes
-//! nothing, the same call is planned again, so neither inspects nor events reset this backoff.
+//! Most failed calls fail an update or start the restart backoff. Other failures, such as a timeout
+//! or a "not found" for a container that does exist, only make the agent inspect the container. If
+//! that inspect shows no change, the agent plans the same call again. To prevent a hot loop,
+//! neither inspects nor engine events reset this backoff.
 
 use super::{InFlightKind, Slot, Workload};
 use crate::domain::record::Desired;
@@ -16,15 +17,16 @@ use crate::limits;
 pub struct CallFailure {
     call: InFlightKind,
     count: u32,
-    /// The error of the last attempt.
+    /// The error of the last attempt at the engine call.
     pub error: EngineError,
-    /// The call is not repeated before this time.
+    /// The failed engine call is not repeated before this time.
     pub retry_at: Option<BootInstant>,
 }
 
 impl CallFailure {
-    /// Returns how many of the failures are reported and backed off. The first ones are not,
-    /// because a race with the container's exit or removal explains them.
+    /// Returns the number of consecutive failures of the engine call beyond the tolerated ones. The
+    /// first failures cause no report or backoff, because a race with the container's exit or
+    /// removal can explain them.
     fn excess(&self) -> u32 {
         if self.error.kind == EngineErrorKind::RestartRequired {
             return self.count;
@@ -33,7 +35,8 @@ impl CallFailure {
     }
 }
 
-/// Returns true if a failure of this kind neither ends `call` nor starts another backoff.
+/// Returns true if the agent would repeat the engine call `call` after this kind of error, with no
+/// other backoff to delay it.
 fn is_repeated_after(call: InFlightKind, error: EngineErrorKind) -> bool {
     use EngineErrorKind::{Conflict, ContainerNotFound, RestartRequired};
     match call {
@@ -56,7 +59,7 @@ fn is_repeated_after(call: InFlightKind, error: EngineErrorKind) -> bool {
 }
 
 impl Workload {
-    /// Counts a failed engine call, or resets the count if the call had a conclusive result.
+    /// Counts a failure after which the engine call is repeated. Any other result resets the count.
     pub fn count_call_result(
         &mut self,
         call: InFlightKind,
@@ -67,8 +70,8 @@ impl Workload {
         let Some(error) = error.filter(|error| is_repeated_after(call, error.kind)) else { return };
         let count = earlier.map_or(0, |failure| failure.count).saturating_add(1);
         let mut failure = CallFailure { call, count, error: error.clone(), retry_at: None };
-        // The other calls have delays of their own. Those stay short, because a stop or a removal
-        // waits for them.
+        // Only these engine calls get an exponential backoff. The others have their own retry
+        // delays, which stay short because stopping or removing the workload waits for them.
         let backs_off = matches!(
             call,
             InFlightKind::Preflight(_)
@@ -88,15 +91,16 @@ impl Workload {
         self.operation.failure.as_ref().filter(|failure| failure.excess() > 0)
     }
 
-    /// Returns the error of a create or start that only an engine restart can fix. One such failure
-    /// is not enough: a container that is just starting holds its ports before it is listed.
+    /// Returns the error of a container create or start that keeps failing until the engine is
+    /// restarted. A single "port is already allocated" error is not enough, because another
+    /// container that is just starting holds its ports before the engine lists it as running.
     pub fn engine_restart_cause(&self) -> Option<&EngineError> {
         let failure = self.call_failure().filter(|failure| failure.count > 1)?;
         let is_required = failure.error.kind == EngineErrorKind::RestartRequired;
         (is_required && !self.restart.shutting_down).then_some(&failure.error)
     }
 
-    /// Returns true if `call` must not be made now, because it keeps failing.
+    /// Returns true if the engine call `call` keeps failing and its backoff has not ended yet.
     pub fn is_call_in_backoff(&self, call: InFlightKind, now: BootInstant) -> bool {
         let failure = self.call_failure().filter(|failure| failure.call == call);
         failure.and_then(|failure| failure.retry_at).is_some_and(|at| at > now)

@@ -15,7 +15,7 @@ impl Workload {
         VolumeOwner::new(self.key(), self.is_auto_removed().then_some(self.uid()))
     }
 
-    /// Adds the image volumes of an inspected container to the workload's record.
+    /// Records the image `VOLUME` paths at which an inspected container has a volume.
     pub(super) fn record_image_volumes(&mut self, details: &ContainerDetails) {
         for path in &details.image_volumes {
             self.persist.dirty |= self.record.image_volumes.insert(path.clone());
@@ -32,8 +32,8 @@ impl Workload {
         wanted.filter(|_| wanted != self.cleanup.volumes_removed)
     }
 
-    /// Records that the image volumes which `cleanup` selects were deleted, or that the agent has
-    /// given up on them.
+    /// Records that the workload's volumes which `cleanup` selects were deleted, or that the agent
+    /// has given up deleting them.
     pub fn on_volume_cleanup_done(&mut self, cleanup: VolumeCleanup) {
         self.cleanup.volumes_removed = Some(cleanup);
     }

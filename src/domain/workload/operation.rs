@@ -90,7 +90,8 @@ pub enum InFlightKind {
     Remove,
     /// Deletes image volumes of the workload, because it is being removed.
     RemoveVolumes(VolumeCleanup),
-    /// Removes the image that takes the space of the next container's image.
+    /// Removes the image that the workload is leaving, to free disk space for the one it needs
+    /// next.
     EvictImage,
     /// Removes the application's network, because its last workload is being removed.
     RemoveNetwork,

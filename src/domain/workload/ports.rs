@@ -20,7 +20,8 @@ impl Workload {
         self.ports_in(self.container(slot))
     }
 
-    /// Returns the ports of the current revision, even if its container has to be recreated.
+    /// Returns the ports of the workload's current revision, even if that revision has no container
+    /// at the moment.
     pub fn current_ports(&self) -> &[Port] {
         self.ports_in(self.record.current.as_ref())
     }
@@ -43,8 +44,9 @@ impl Workload {
             port.overlaps_any(self.ports_of(slot))
                 && (is_starting || exists && self.may_be_running(slot))
         };
-        // A retired container has no manifest. If it still runs, it comes from an update that is
-        // being rolled back, or is a duplicate, so it has the desired ports.
+        // The agent keeps no manifest for a container that is queued for removal. If one still
+        // runs, it is a duplicate or comes from an update that is being rolled back, so assume that
+        // it has the ports of the desired manifest.
         let is_bound_by_retired =
             self.retired_may_be_running() && port.overlaps_any(&self.record.manifest.spec.ports);
         !self.is_engine_lost()

@@ -166,8 +166,8 @@ impl Workload {
         }
     }
 
-    /// Adds jitter to the retry that a failed pull has just scheduled: of the start, or else of the
-    /// update.
+    /// Adds jitter to the retry time after a failed image pull. This is the retry of the workload's
+    /// start if one is scheduled, and otherwise the retry of its update.
     fn add_jitter_to_retry(&mut self, context: Context) {
         let record = &mut self.record;
         let update = record.errors.failed_update.as_mut().map(|failed| &mut failed.retry);

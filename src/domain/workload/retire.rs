@@ -27,7 +27,8 @@ pub struct CleanupState {
     pub failed_removals: usize,
     /// True once the application's network has been removed during this workload's removal.
     pub network_removed: bool,
-    /// The image volumes that have been deleted during this workload's removal.
+    /// Which of the volumes for the image's `VOLUME` paths have already been deleted during this
+    /// workload's removal.
     pub(super) volumes_removed: Option<VolumeCleanup>,
 }
 

@@ -125,7 +125,8 @@ impl Workload {
             EngineErrorKind::ImageNotFound => return self.on_image_not_found(context),
             EngineErrorKind::NameConflict => return self.on_name_conflict(error, context),
             EngineErrorKind::HostPath => self.on_host_path_missing(error, context),
-            // The engine is at fault, so an update waits for its restart instead of failing.
+            // The create failed because the engine needs a restart, so an update waits for that
+            // restart instead of failing.
             EngineErrorKind::RestartRequired if self.record.one_off.is_none() => {
                 self.release_reserved_name()
             }
@@ -227,8 +228,9 @@ impl Workload {
             return self.mark_stale(slot);
         }
         if error.kind == EngineErrorKind::RestartRequired && self.record.one_off.is_none() {
-            // The engine is at fault, so an update waits for its restart instead of failing.
-            // The container did not run, so an earlier exit must not fail the update either.
+            // The start failed because the engine needs a restart, so an update waits for that
+            // restart instead of failing. The container did not run, so an earlier exit must not
+            // fail the update either.
             self.observed.last_seen_running = None;
             return;
         }

@@ -252,7 +252,8 @@ impl Settings {
     pub fn cgroup_driver(&self) -> CgroupDriver {
         let RuntimeSettings { runtimes, default_runtime_name, .. } = &self.containerd;
         let options = runtimes[default_runtime_name]["options"].as_object();
-        // The option names are reported as the user spelled them in containerd's configuration.
+        // Ignore case, because containerd reports runtime options as the user spelled them in its
+        // configuration.
         let is_enabled = options.into_iter().flatten().any(|(name, value)| {
             name.eq_ignore_ascii_case("SystemdCgroup") && value.as_bool() == Some(true)
         });
@@ -280,7 +281,8 @@ pub(super) struct RuntimeSettings {
     /// The snapshotter that stores container file systems. containerd 2 does not report it.
     pub snapshotter: String,
     default_runtime_name: String,
-    /// The settings of each runtime, by name. Their `options` differ by runtime and can be null.
+    /// The settings of each OCI runtime that containerd is configured with, by name. They stay
+    /// untyped because their `options` differ by runtime and can be null.
     runtimes: serde_json::Value,
 }
 

@@ -25,12 +25,12 @@ use crate::domain::runtime::image_volume::{VolumeOrigin, VolumeOwner, normalize,
 use crate::domain::runtime::{ContainerState, ContainerSummary, EngineResult};
 use crate::os::{atomic_file, sync};
 
-/// The content of a directory that the CRI created for a `VOLUME` path.
+/// Whether a directory that the CRI created for a `VOLUME` path may hold data from the container.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum VolumeContent {
-    /// The container has not run, so the directory has only a copy of the image's files.
+    /// The container has not run, so its volume directory has only a copy of the image's files.
     FromImage,
-    /// The container has run, and may have written to the directory.
+    /// The container has run, and may have written to its volume directory.
     UserData,
 }
 
@@ -49,7 +49,8 @@ struct OciMount {
 }
 
 impl OciMounts {
-    /// Returns the paths at which the container has an image volume, adopted or not.
+    /// Returns the image `VOLUME` paths at which the container has a volume, whether its directory
+    /// still belongs to the CRI or the agent has taken it over.
     pub fn image_volume_paths(&self) -> Vec<String> {
         let is_adopted = |source: &str| source.rsplit('/').next().and_then(VolumeOrigin::parse);
         let mounts = self.mounts.iter();
@@ -111,8 +112,9 @@ impl Containerd {
         Ok(mounts)
     }
 
-    /// Adopts the volumes of the listed containers that have run, so that their data also survives
-    /// a removal outside the agent. Failures are only logged, because a removal tries again.
+    /// Moves the `VOLUME` directories of the listed containers that have run out of the CRI's
+    /// control, so that their data survives even if a container is removed outside the agent.
+    /// Failures are only logged, because the agent tries again before it removes a container.
     pub(super) fn adopt_listed_volumes(&self, listed: &[ContainerSummary]) {
         let has_run = |one: &&ContainerSummary| {
             matches!(one.state, ContainerState::Running | ContainerState::Exited)
@@ -145,7 +147,9 @@ impl Containerd {
             let mut target = dirs.volume_dir(&owner.volume_name(&destination));
             let source = Path::new(&source);
             if content == VolumeContent::UserData && source.exists() && target.exists() {
-                // Both directories may hold data, for example after a downgrade of the agent.
+                // The container's own `VOLUME` directory and the workload's existing volume may
+                // both hold data, for example after a downgrade of the agent. Keep both, by moving
+                // the container's directory to a volume named after its ID.
                 let path = format!("{}-{id:.12}", normalize(&destination));
                 target = dirs.volume_dir(&owner.volume_name(&path));
             }
@@ -169,8 +173,8 @@ fn move_unless_present(source: &Path, target: &Path) -> io::Result<()> {
     }
     let parent = target.parent().ok_or(io::ErrorKind::InvalidInput)?;
     DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
-    // The CRI does not flush its copy of the image's files. A power cut could otherwise leave empty
-    // files in a volume that is never filled again.
+    // Sync the volume directory to disk, because the CRI does not flush the files that it copied
+    // there from the image. A power cut could otherwise leave them empty for good.
     sync::sync_file_system(source)?;
     fs::rename(source, target)?;
     atomic_file::sync_directory(parent)

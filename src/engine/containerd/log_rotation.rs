@@ -56,11 +56,12 @@ impl LogFiles {
             }
             // The container has not been started, so it has no log yet.
             Err(_) if oldest == 0 => return Ok(()),
-            // An agent crashed during a rotation, and containerd still writes to the renamed file.
+            // The current log file is missing because an agent crashed during a rotation.
+            // containerd still writes to the renamed file.
             Err(_) => oldest,
         };
         let outcome = reopen();
-        // containerd may have created the new file even though the call failed.
+        // containerd may have created the new log file even if the call to reopen the log failed.
         if outcome == Reopen::Done || self.path(0).exists() {
             return self.prune(1, self.allowed_overshoot_bytes());
         }
@@ -71,9 +72,9 @@ impl LogFiles {
         }
     }
 
-    /// Deletes the oldest log files until those from age `newest` on are within their number, and
-    /// within their size plus `overshoot_bytes`. If the file of age `newest` alone is too large,
-    /// its end is kept.
+    /// Deletes the oldest log files until the rest fit the limit on their number, and the size
+    /// limit plus `overshoot_bytes`. Only files of age `newest` or older count, where age 0 is the
+    /// current file. If the file of age `newest` alone is too large, its end is kept.
     fn prune(&self, newest: u32, overshoot_bytes: u64) -> io::Result<()> {
         let limit_bytes = self.size_of(self.max_files.saturating_sub(newest));
         let mut total_bytes = 0;
@@ -85,7 +86,8 @@ impl LogFiles {
             if has_slot && total_bytes <= limit_bytes.saturating_add(overshoot_bytes) {
                 continue;
             }
-            // Keeping the end of a file fails on a full disk. Deleting the file then frees space.
+            // Trimming a log file to its last lines needs a copy, which fails on a full disk.
+            // Delete the file in that case, to free space.
             if !has_slot || age > newest || keep_end(&path, limit_bytes).is_err() {
                 fs::remove_file(path)?;
             }

@@ -14,8 +14,8 @@ use super::log_rotation::{LogFiles, Reopen};
 use crate::os::write_watch::{WatchDescriptor, WriteWatch};
 use crate::os::{clock, thread};
 
-/// The highest rate of container output for which the pause between log size checks is short
-/// enough: 100 MB per second.
+/// The highest rate of container output at which the checks of the log sizes still keep a log
+/// within its limit: 100 MB per second.
 const MAX_LOG_BYTES_PER_MS: u64 = 100_000;
 /// The shortest pause between two checks of the log sizes, which bounds the agent's CPU usage.
 const MIN_PAUSE_MS: u64 = 10;
@@ -105,14 +105,15 @@ impl Watches {
         Ok(())
     }
 
-    /// Returns the time in which no log can exceed its allowed overshoot.
+    /// Returns how long the next check of the log sizes can wait, in milliseconds, before a log
+    /// could exceed its limit by more than is allowed.
     fn pause_ms(&self) -> u64 {
         let bytes = self.logs.lock().values().map(|(_, log)| log.allowed_overshoot_bytes()).min();
         (bytes.unwrap_or(0) / MAX_LOG_BYTES_PER_MS).clamp(MIN_PAUSE_MS, MAX_PAUSE_MS)
     }
 
-    /// Adds the watches that have fired again, and returns their logs with the container IDs. The
-    /// logs must be checked after this call, so that no write is missed.
+    /// Re-adds the one-shot inotify watches that have fired, and returns their logs with the
+    /// container IDs. The log sizes must be checked after this call, so that no write is missed.
     fn renew(&self, fired: &[WatchDescriptor]) -> Vec<(String, LogFiles)> {
         let mut written = Vec::new();
         self.logs.lock().retain(|id, (watch, log)| {

@@ -64,7 +64,8 @@ pub struct Containerd {
     create_gate: CreateGate,
     port_reservations: PortReservations,
     owners: Arc<OwnerCache>,
-    /// Completed once the volumes of containers that an older agent created have been adopted.
+    /// Completed once the `VOLUME` directories of containers that an older agent created have been
+    /// moved to their workloads' volumes.
     volume_adoption: Once,
     events: Mutex<EventSlot>,
     /// The data directory that the engine last reported, or an empty path.

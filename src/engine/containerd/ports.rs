@@ -100,7 +100,8 @@ fn resolve_conflicts(client: &Client, rpc: &Rpc, ports: &[Port]) -> EngineResult
             // the other one has not been started, its pod sandbox is stopped to free the port, and
             // its own start fails later.
             PortHolder::Idle => remove::stop_sandbox(client, &sandbox.id)?,
-            // Ignore errors: the sandbox has usually lost its rules already, in a stop or a reboot.
+            // Stop the dead pod sandbox to delete its port-forwarding firewall rules. Ignore
+            // errors, because an earlier stop or a reboot has usually deleted those rules already.
             PortHolder::Dead => drop(remove::stop_sandbox(client, &sandbox.id)),
         }
     }

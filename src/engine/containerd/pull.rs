@@ -90,9 +90,9 @@ impl Containerd {
         Ok(true)
     }
 
-    /// Deletes the leases of interrupted pulls, and waits until containerd has garbage collected
-    /// their layers. Such a lease would otherwise keep the layers for a day. The leases of pulls
-    /// are those that expire.
+    /// Deletes the containerd leases of interrupted image pulls, and waits until containerd has
+    /// garbage collected their layers. Such a lease would otherwise keep the layers for a day. A
+    /// pull's lease is recognized by its expiration label.
     pub(crate) fn delete_pull_leases(&self) -> EngineResult<()> {
         let rpc = Rpc::read("list leases", "", "/containerd.services.leases.v1.Leases/List");
         let containerd::ListLeasesResponse { leases } = self.client.request(&rpc, &())?;

@@ -33,8 +33,8 @@ fn summary(entry: &RawValue) -> Option<ContainerSummary> {
     })
 }
 
-/// Returns an upper bound on the uptime in a status such as `Up 5 minutes (healthy)`, which is
-/// rounded down. Returns `None` for an hour or more.
+/// Returns an upper bound on a container's uptime from Docker's status text, such as
+/// `Up 5 minutes (healthy)`, which is rounded down. Returns `None` for an hour or more.
 fn max_uptime(status: &str) -> Option<Millis> {
     let words: Vec<&str> = status.strip_prefix("Up ")?.split(' ').collect();
     let (number, unit_seconds) = match words[..] {

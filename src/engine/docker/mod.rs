@@ -145,7 +145,8 @@ impl Docker {
         }
     }
 
-    /// Returns true if a list or an inspect failed because of a damaged Podman container.
+    /// Returns true if a container list or inspect failed because Podman cannot read a container's
+    /// files, typically after a power cut.
     fn is_damage(&self, error: &EngineError) -> bool {
         self.is_podman() && damage::is_damage(error)
     }
@@ -304,8 +305,8 @@ impl Docker {
     }
 
     pub(super) fn remove(&self, name_or_id: &str) -> EngineResult<()> {
-        // Never send `v=1`. With it, Podman deletes an anonymous volume even if the container
-        // mounts it by name.
+        // Never send `v=1` (remove anonymous volumes) with a container removal. Podman would delete
+        // an anonymous volume even if the container mounts it by name.
         let target = format!("{}?force=1", url::container(name_or_id));
         self.transport.delete("remove container", name_or_id, target)
     }

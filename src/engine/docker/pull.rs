@@ -119,7 +119,8 @@ impl Docker {
         }
         let missing = "the engine finished the pull, but the image is missing";
         let id = self.image_id(request.object)?.ok_or_else(|| request.error(Transient, missing))?;
-        // The image's presence proves nothing, because an older image may have the same tag.
+        // Require the engine's confirmation of the pull. Finding the image is not enough, because
+        // an older image may have the same tag.
         if !confirmation.confirms(&id) {
             return Err(request.error(Transient, "the pull ended without a final status"));
         }
@@ -223,7 +224,8 @@ enum Confirmation {
     None,
     /// Docker sent its final `Status:` line.
     FinalStatus,
-    /// The last ID in Podman's stream. A complete stream ends with the ID of the pulled image.
+    /// The last ID in Podman's pull progress stream. A complete stream ends with the ID of the
+    /// pulled image.
     LastId(String),
 }
 

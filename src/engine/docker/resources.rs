@@ -124,8 +124,9 @@ fn update_bodies(limits: &ResourceUpdate, flavor: Flavor, cgroups: Version) -> V
     }
     let mut bodies = vec![podman_limits(&limits)];
     if limits.cpu_quota == Some(quota(NO_CPU_LIMIT_MILLI)) {
-        // A quota of 0 makes crun remove the limit from the cgroup. That alone is not enough: runc
-        // ignores it, and systemd would restore the old quota on its next reload.
+        // Send a second update with a CPU quota of 0, which makes crun remove the limit from the
+        // cgroup. The first update, with a huge quota, is still needed: runc ignores 0, and systemd
+        // would restore the old quota on its next reload.
         bodies.push(json!({"cpu": {"period": PERIOD_US, "quota": 0}}));
     }
     bodies

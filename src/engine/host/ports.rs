@@ -27,7 +27,8 @@ pub fn find_listeners<'a>(ports: impl Iterator<Item = &'a Port>) -> Vec<HostList
         for socket in all {
             let (ip, host_port) = (socket.address.ip(), Some(socket.address.port()));
             let bound = Port { host_ip: Some(ip), host_port, container_port: 0, protocol };
-            // A socket on `::` usually has the IPv4 port too, but only binding that port tells.
+            // A socket that listens on `::` usually occupies the IPv4 port too, but the only way to
+            // find out is to try to bind that port.
             let is_dual_stack = |port: &Port| {
                 ip.is_ipv6()
                     && ip.is_unspecified()

@@ -72,14 +72,16 @@ pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
     Some(Document::Workload(Box::new(WorkloadManifest { key, labels, spec, json: manifest })))
 }
 
-/// Applies the rules that a stored manifest is exempt from. An earlier version of the agent may
-/// have accepted such a manifest, and its workload must still load.
+/// Applies the validation rules that hold only for newly submitted manifests. A stored manifest is
+/// exempt, because an earlier version of the agent may have accepted it and its workload must still
+/// load.
 fn check_new_manifest(root: &Field, labels: &BTreeMap<String, String>, spec: &Spec) -> Option<()> {
     let image = image_ref::validation_error(&spec.image).map(|error| {
         let has_variable = spec.image.contains('$');
         if has_variable { format!("{error}; variables are not substituted") } else { error }
     });
-    // Podman splits a label at its first '=', and trims the name of an environment variable.
+    // Reject names that Podman would alter: it splits a label at its first '=', and trims the name
+    // of an environment variable.
     let label = labels.keys().find(|name| name.contains('='));
     let label = label.map(|name| format!("the label name {} must not contain '='", quoted(name)));
     let mut variables = spec.env.keys().chain(spec.env_files.keys());

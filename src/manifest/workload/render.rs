@@ -67,7 +67,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("maxDelay", restart.max_delay.to_string())
         .with("stuck", enums::name_of(enums::STUCK, &restart.crash_loop_policy));
     let stop = Object::default().with("signal", &stop.signal).with("grace", stop.grace.to_string());
-    // The default strategy is left out, so that an older agent can still read the stored manifest.
+    // Omit the default update strategy, so that an older agent can still read the stored manifest.
     let strategy = Some(&spec.update_strategy).filter(|one| **one != UpdateStrategy::default());
     let update = Object::default()
         .with("strategy", strategy.map(|one| enums::name_of(enums::UPDATE_STRATEGY, one)));

@@ -89,7 +89,7 @@ pub fn decode_quiesce(text: &str) -> Option<Quiesce> {
 }
 
 /// Encodes the images that bargee pulled as a space-separated list of ID prefixes, followed by one
-/// `<prefix>/<until>/<boot ID>` for each staged image.
+/// `<prefix>/<until>/<boot ID>` for each image that is temporarily exempt from pruning.
 fn encode_images(images: &ManagedImages) -> String {
     let staged = images.staged().iter();
     let staged = staged.map(|(id, until)| format!("{id}/{}/{}", until.instant.0, until.boot));

@@ -129,7 +129,8 @@ fn workload_can_be_removed_from_full_disk() {
     device.start();
     device.deploy(&service("a"));
     device.until_running(&["a"]);
-    // A clean shutdown truncates the write-ahead log, so that the next commit needs new space.
+    // Restart the agent first. A clean shutdown truncates the database's write-ahead log, so the
+    // next commit needs new disk space.
     device.sigterm();
     device.start();
     disk.fill();

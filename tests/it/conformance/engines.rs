@@ -50,7 +50,7 @@ impl PullableImage {
     }
 }
 
-/// Returns the socket of the shared private engine. In a test bed guest,
+/// Returns the socket of the engine that the tests start and share. Inside a test VM or container,
 /// `BARGEE_TEST_ENGINE_SOCKET` names the socket of the system's engine instead.
 fn socket(kind: Kind) -> PathBuf {
     env::var_os("BARGEE_TEST_ENGINE_SOCKET").map_or_else(|| shared_of(kind).socket(), PathBuf::from)

@@ -1,4 +1,5 @@
-//! Runs the conformance suite inside a guest, against the engine that systemd manages there.
+//! Runs the engine conformance suite inside a test VM or container, against the engine that systemd
+//! manages there.
 
 use std::env;
 use std::path::Path;
@@ -7,8 +8,8 @@ use std::process::Command;
 use super::guest::{Guest, is_vm};
 use crate::support::engine::Kind;
 
-/// The cases that only the VM can run, because they need cgroup controllers, the host's devices or
-/// a writable `/proc/sys`.
+/// The conformance cases that need a VM instead of a container, because they use cgroup
+/// controllers, the host's devices or a writable `/proc/sys`.
 const NEED_VM: &[&str] = &[
     "exposes_device_with_permissions",
     "privileged_container_has_all_capabilities",
@@ -28,7 +29,8 @@ const NEED_VM: &[&str] = &[
 #[ignore = "test.sh --full systemd vm"]
 fn engine_passes_conformance_suite() {
     let guest = Guest::with_engine();
-    // The test binary finds the scripts by the path at which it was compiled.
+    // Copy `scripts/` to the same path in the guest as on the host, because that path is compiled
+    // into the test binary.
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts");
     guest.copy(&scripts, scripts.to_str().unwrap());
     let stripped = tempfile::NamedTempFile::new().unwrap().into_temp_path();

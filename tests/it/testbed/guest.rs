@@ -1,4 +1,4 @@
-//! A test bed guest, managed by `scripts/testbed.sh`.
+//! A guest: a disposable VM or container with systemd, which `scripts/testbed.sh` manages.
 //!
 //! `BARGEE_TEST_BED` selects `container` (the default) or `vm`, and `BARGEE_TEST_ENGINE` the
 //! engine. `BARGEE_BIN` names a binary to install instead of the debug build.
@@ -23,7 +23,7 @@ use crate::support::pause;
 /// failed update, so a workload that only recovers through that retry fails the test.
 const DEADLINE: Duration = Duration::from_secs(240);
 
-/// A running guest. It is removed when this value is dropped.
+/// A running test VM or container. It is removed when this value is dropped.
 #[derive(Debug)]
 pub struct Guest {
     directory: TempDir,
@@ -124,7 +124,7 @@ impl Guest {
             };
             let waited = Duration::from_millis(clock::boot_ms() - started_ms);
             assert!(waited < DEADLINE, "timed out in {self:?}: {error:#?}");
-            // Each poll takes CPU time from the emulated guest.
+            // Poll a VM less often, because it is emulated and each poll takes CPU time from it.
             pause(Duration::from_millis(if is_vm() { 2_000 } else { 200 }));
         }
     }

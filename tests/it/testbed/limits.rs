@@ -44,7 +44,8 @@ fn limits_are_enforced_and_removed_with_cgroup_v2() {
     let unlimited = kernel_limits(&guest, "unlimited");
     assert_eq!(kernel_limits(&guest, "limited"), unlimited);
     assert_no_drift(&guest);
-    // systemd writes its own record of the limits to the cgroup again when it reloads.
+    // Check the limits again after a systemd reload, which rewrites the cgroup from systemd's own
+    // copy of the limits.
     guest.ok("systemctl daemon-reload");
     assert_eq!(kernel_limits(&guest, "limited"), unlimited);
     let before = guest.until_running("limited");

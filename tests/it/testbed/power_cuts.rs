@@ -1,5 +1,5 @@
-//! Cuts the power of a VM during deploys, updates and pulls. After each boot, every acknowledged
-//! version must run exactly once, without manual help.
+//! Cuts the power of a VM during deploys, updates and pulls. After each boot, every workload must
+//! run exactly once, in the last version that the agent acknowledged, without manual help.
 //!
 //! `BARGEE_POWER_CUTS` sets the number of cuts. `BARGEE_TEST_SEED` repeats the random choices of an
 //! earlier run, but not its timing.
@@ -28,12 +28,12 @@ const LIST_PROCESSES: &str = "for pid in $(pgrep -f '^httpd -f'); do \
 /// One version of a workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Version {
-    /// Unique across all workloads and versions.
+    /// The version number, which is unique across all workloads and versions.
     number: u64,
     image_tag: u64,
 }
 
-/// The changes that the agent has acknowledged.
+/// The deploys and removals that the agent has acknowledged, which must survive a power cut.
 #[derive(Default)]
 struct Acknowledged {
     /// The current version of each workload, by its index.
@@ -71,7 +71,8 @@ impl Acknowledged {
     fn change(&mut self, guest: &Guest, random: &mut Random) {
         let index = random.below(WORKLOADS);
         if random.below(5) == 0 && self.workloads.remove(&index).is_some() {
-            // `bargee rm` would wait for the removal, so no cut could interrupt it.
+            // Call the API directly. `bargee rm` would wait for the removal to finish, so no power
+            // cut could interrupt it.
             guest.ok(&format!(
                 "curl -sf -X DELETE --unix-socket /run/bargee/bargee.sock localhost/v1/ms/w{index}"
             ));
@@ -80,7 +81,8 @@ impl Acknowledged {
         }
     }
 
-    /// Compares the guest with the acknowledged changes, and describes the first difference.
+    /// Compares the workloads in the VM with the deploys and removals that the agent acknowledged,
+    /// and describes the first difference.
     fn check(&self, guest: &Guest) -> Result<(), String> {
         let workloads = guest.workloads().ok_or("the agent does not answer")?;
         let names: BTreeSet<_> = workloads.iter().map(|workload| workload.name.clone()).collect();
@@ -118,8 +120,9 @@ impl Acknowledged {
 fn acknowledged_versions_run_exactly_once_after_each_power_cut() {
     let seed = size_from_env("BARGEE_TEST_SEED", 1) as u64;
     let guest = Guest::with_engine();
-    // Docker can keep ports allocated after a power cut until it is restarted. The cuts follow each
-    // other more quickly than the default rate limit allows.
+    // Let the agent restart the engine, because Docker can keep host ports allocated after a power
+    // cut. Shorten the minimum interval between restarts, because the test cuts the power more
+    // often than the default allows.
     guest.ok(&format!(
         "systemctl enable --now docker-registry; mkdir -p /etc/bargee
          echo 'engineRecovery: {{command: [systemctl, restart, {}], minInterval: 1m}}' \

@@ -11,7 +11,7 @@ use crate::support::wait_past_shutdown_exit_window;
 /// Exits with code 0 on SIGTERM, so that a stop by the engine looks like a finished job.
 const WAIT_FOR_SIGTERM: &str = "trap 'exit 0' TERM; sleep 100000 & wait";
 
-/// The workloads that must be running after every disruption.
+/// The workloads that must be running again after every engine restart or reboot.
 const SERVICES: [&str; 5] = ["db", "web", "on-failure", "long-job", "ignores-sigterm"];
 
 /// Returns a workload that appends its name to `/srv/starts` and then runs `line`.
@@ -38,7 +38,8 @@ fn manifests() -> [Manifest; 6] {
     ]
 }
 
-/// Waits until every service runs and has been started after its status in `before`, if any.
+/// Waits until every service is running, and has been restarted since its status in `before`, if it
+/// has one there.
 fn until_started(guest: &Guest, before: &[Workload]) -> Vec<Workload> {
     let started = SERVICES.map(|name| {
         let previous = before.iter().find(|workload| workload.name == name);
@@ -127,7 +128,8 @@ fn agent_listens_on_privileged_port_and_restarts_no_container() {
     guest.ok("printf '%s\\n' BARGEE_API_LISTEN=127.0.0.1:80 BARGEE_API_PUBLIC=health \
               >>/etc/default/bargee");
     guest.install();
-    // No wait: the installer must not return before the agent listens.
+    // Query the agent without waiting, because the installer must not return before the agent
+    // listens.
     guest.ok("curl -sf 127.0.0.1:80/health/live");
     guest.ok(&deploy_command(&[Manifest::service("web")]));
     let before = guest.until_running("web");
@@ -136,7 +138,8 @@ fn agent_listens_on_privileged_port_and_restarts_no_container() {
     guest.install();
     let after = guest.until_running("web");
     assert_eq!((after.pid, after.restart_count), (before.pid, 0));
-    // Podman is installed in every guest, but only its use may turn the unit's sandbox off.
+    // The installer may turn off the systemd unit's sandboxing only if Podman is the engine in use,
+    // not merely because Podman is installed, as it is in every guest.
     let is_sandboxed = guest.ok("systemctl show --value -p NoNewPrivileges bargee") == "yes";
     assert_eq!(is_sandboxed, guest.engine != Kind::Podman);
 }

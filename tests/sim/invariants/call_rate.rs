@@ -7,14 +7,15 @@ const WINDOW_MS: u64 = 10_000;
 /// The number of engine calls that the agent may make in `WINDOW_MS` on its own.
 const MAX_CALLS: usize = 200;
 
-/// Tracks the times of the engine calls since the last action of the script.
+/// Tracks the times of the engine calls since the simulation script's last action.
 #[derive(Debug, Default)]
 pub struct CallRateChecker {
     calls: VecDeque<u64>,
 }
 
 impl CallRateChecker {
-    /// Restarts the count, because each action of the script may rightly cause a burst of calls.
+    /// Restarts the count of engine calls, because each action of the simulation script may rightly
+    /// cause a burst of calls.
     pub fn on_action(&mut self) {
         self.calls.clear();
     }

@@ -8,7 +8,7 @@ use crate::domain::status::ConditionType;
 
 const MINUTE: u64 = 60_000;
 
-/// Returns a workload that publishes `port`. Its image is named after both, as in `a:80`.
+/// Returns a workload that publishes `port`. Its image is named `<name>:<port>`, as in `a:80`.
 fn server(name: &str, port: u16) -> Arc<WorkloadManifest> {
     workload(name, |spec| {
         spec.image = format!("{name}:{port}");
@@ -16,7 +16,8 @@ fn server(name: &str, port: u16) -> Arc<WorkloadManifest> {
     })
 }
 
-/// Returns a world for each kind of engine, in which `a`, `b` and `c` publish 80, 81 and 82.
+/// Returns a test world for each kind of engine, in which the workloads `a`, `b` and `c` publish
+/// the host ports 80, 81 and 82.
 fn worlds() -> [World; 2] {
     [World::new(), World::with_recreate_on_restart()].map(|mut world| {
         world.apply(&[&server("a", 80), &server("b", 81), &server("c", 82)]);
@@ -87,14 +88,14 @@ fn failed_pull_stops_no_container_and_all_updates_are_retried_together() {
 #[test]
 fn rollback_of_one_workload_takes_back_all_rotated_ports() {
     for mut world in worlds() {
-        // The container of `a` starts 10 s after that of `c`, and crashes after `c` has run for
-        // long enough to be verified.
+        // The new container of workload `a` starts 10 s after that of `c`, and crashes only after
+        // `c` has run for long enough that its update would count as successful.
         world.engine.ignores_sigterm.push("b");
         world.engine.exiting_images.insert("a:81".to_owned(), (25_000, 1));
         rotate(&mut world);
         world.advance(MINUTE);
         assert_running(&world, &["a:80", "b:81", "c:82"]);
-        // Fixing the manifest of `a` also retries the other two updates.
+        // Fixing the manifest of workload `a` also retries the failed updates of `b` and `c`.
         let mut fixed = (*server("a", 81)).clone();
         fixed.spec.image = "a:fixed".to_owned();
         world.apply(&[&Arc::new(fixed)]);

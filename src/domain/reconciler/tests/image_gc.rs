@@ -20,7 +20,7 @@ fn world_with_images() -> World {
     world
 }
 
-/// Returns the candidates of each removal that the reconciler has requested.
+/// Returns the candidate images of each garbage collection step that the reconciler has requested.
 fn removals(world: &World) -> Vec<&str> {
     world.engine.calls.iter().filter_map(|call| call.strip_prefix("remove-image ")).collect()
 }
@@ -114,7 +114,8 @@ fn pull_that_lacks_space_is_retried_once_if_images_were_removed() {
         world.engine.missing_images.push("image:2".to_owned());
         world.apply(&[&workload("a", |spec| "image:2".clone_into(&mut spec.image))]);
         if frees_space {
-            // The thresholds do not apply, because the failed pull has released its space again.
+            // Garbage collection continues even at 10 % disk usage, because that figure excludes
+            // the space that the failed pull needs.
             report_removed(&mut world, "cc", 10);
         }
         assert_eq!(world.call_count("pull"), 1);

@@ -282,7 +282,8 @@ fn random_step(world: &mut World, acknowledged: &mut Acknowledged, random: &mut 
             let health_check = random_health_check(random);
             let name: &str = random.pick::<&str>(&NAMES);
             let manifest = workload(name, |spec| {
-                // Revisions with a tmpfs are recreated for a restart on every engine.
+                // Give some revisions a tmpfs, because every engine then restarts the workload in a
+                // new container.
                 if image.ends_with('1') {
                     add_tmpfs(spec);
                 }

@@ -5,7 +5,8 @@ use crate::domain::spec::UpdateStrategy;
 
 const MINUTE: u64 = 60_000;
 
-/// Returns a world for each kind of engine, in which `web` runs `image:1` and `image:2` is missing.
+/// Returns a test world for each kind of engine, in which the workload `web` runs `image:1` and
+/// `image:2` has not been pulled.
 fn worlds() -> [World; 2] {
     [World::new(), World::with_recreate_on_restart()].map(|mut world| {
         world.apply(&[&workload("web", |_| {})]);

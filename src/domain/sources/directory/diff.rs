@@ -151,8 +151,8 @@ pub fn plan_sync(
     SyncPlan { changes, registries: registries_after_sync(&planner), rejected: planner.rejected }
 }
 
-/// Returns the files that define any of the workloads in `keys`, each marked invalid with `message`
-/// as an error in the manifest field `field`.
+/// Returns the manifest files that define any of the workloads in `keys`, each marked invalid with
+/// `message` as an error in the manifest field `field`.
 pub fn reject_files(
     path: &str,
     listing: &DirectoryListing,

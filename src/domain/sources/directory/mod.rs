@@ -232,8 +232,8 @@ impl DirectorySource {
             for change in mem::take(&mut plan.changes) {
                 add_changes(cx, change, &mut changes);
             }
-            // Reject only the manifest files that cause a problem, then plan the sync again without
-            // them.
+            // Reject only the manifest files that cause a dependency cycle, port conflict or CPU
+            // shortage, then plan the directory's changes again without those files.
             let rejected = find_problem(cx, resources, &changes).map(|problem| {
                 diff::reject_files(path, &listing, &problem.keys, problem.field, &problem.message)
             });
@@ -264,14 +264,14 @@ impl DirectorySource {
 /// A reason to reject the manifest files that define the workloads `keys`.
 struct Problem {
     keys: Vec<WorkloadKey>,
-    /// The manifest field that causes the problem.
+    /// The manifest field to name in the error for the rejected files.
     field: &'static str,
     message: String,
 }
 
 /// Returns the first dependency cycle, host port conflict or shortage of CPUs that `changes` would
-/// cause. Processes that listen on the host are ignored, because no later event would make the
-/// agent accept a file that it rejected for a short-lived process.
+/// cause. Ports in use by host processes are not checked: the agent does not notice when such a
+/// process exits, so the manifest file would stay rejected.
 fn find_problem(
     cx: &Cx,
     resources: &ResourceManager,

@@ -28,9 +28,11 @@ pub struct RolloutState {
     /// The workload generation whose update has passed its preflight check, such as for free host
     /// ports.
     pub(super) preflight_generation: Option<u64>,
-    /// How far the checks of an update with the strategy `remove-first` have come.
+    /// The progress of the checks that an update with the strategy `remove-first` makes before it
+    /// removes the old image.
     remove_first: RemoveFirstStage,
-    /// True once the agent has tried to remove the image that takes the space of the next one.
+    /// True once the agent has tried to remove the image that the workload is leaving, to free disk
+    /// space for the next image.
     is_image_evicted: bool,
     /// True while the update must stay reversible, because it took a host port from a workload
     /// whose own update can still fail.
@@ -41,7 +43,8 @@ pub struct RolloutState {
 }
 
 impl RolloutState {
-    /// Forgets the checks that were made for an attempt to update the workload.
+    /// Forgets the results of the checks that precede an update, so that the next attempt repeats
+    /// them.
     pub(super) fn reset_checks(&mut self) {
         self.preflight_generation = None;
         self.remove_first = RemoveFirstStage::Unchecked;
@@ -99,7 +102,8 @@ impl Workload {
     /// Returns the host ports that an update needs and that the running container does not already
     /// use.
     pub fn ports_to_check(&self) -> Vec<Port> {
-        // A container on the host network may be listening on any port itself.
+        // Skip the check for free host ports if the old container is on the host network, because
+        // it may itself be listening on any of them.
         let current = self.manifest_of(Slot::Current);
         let is_on_host = current.is_some_and(|manifest| manifest.spec.network == Network::Host);
         if !self.needs_update() || is_on_host {
@@ -118,8 +122,8 @@ impl Workload {
         desired.filter(is_new).cloned().collect()
     }
 
-    /// Sets whether the workload keeps its rollback target although its new container has run for
-    /// long enough.
+    /// Sets whether the workload's update must stay reversible even after the new container has run
+    /// for long enough to count as stable.
     pub fn hold_verification(&mut self, is_held: bool) {
         self.rollout.is_verification_held = is_held;
     }

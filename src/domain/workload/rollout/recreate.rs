@@ -2,8 +2,9 @@
 //! container again, such as containerd's CRI, and on other engines if the second start of a
 //! container would differ from its first.
 //!
-//! The new container is never created while the old one runs. So the record keeps the *revision* in
-//! place of a stopped container: a `ContainerRecord` without an ID, which describes what to create.
+//! The old container is stopped and queued for removal before the new one is created. To remember
+//! what to create in the meantime, the workload's record keeps a *revision*: a `ContainerRecord`
+//! without a container ID.
 
 use std::sync::Arc;
 
@@ -88,8 +89,9 @@ impl Workload {
         self.container_id(slot).is_some_and(|id| self.restart.failed_to_start.as_ref() == Some(id))
     }
 
-    /// Returns true if starting the container in `slot` again would not give what a new container
-    /// gives, so that it must be recreated. Returns false if its manifest is no longer known.
+    /// Returns true if the container in `slot` must be recreated, because a second start would
+    /// behave differently from the start of a new container. Returns false if the container's
+    /// manifest is no longer known.
     pub fn restart_would_differ(&self, slot: Slot, context: Context) -> bool {
         let Some((container, manifest)) = self.container(slot).zip(self.manifest_of(slot)) else {
             return false;
@@ -97,11 +99,13 @@ impl Workload {
         let (spec, failed) = (&manifest.spec, self.failed_to_start(slot));
         let has_run = container.run.is_some()
             || self.details(slot).is_some_and(|details| details.started_at_ns != 0);
-        // The first start creates a missing mount point with mode 0755, even if it fails later. On
-        // further starts, runc gives the tmpfs the mode of that mount point.
+        // A tmpfs loses its mode when its container is restarted. The first start creates a missing
+        // mount point with mode 0755, even if that start fails later. On further starts, runc gives
+        // the tmpfs the mode of that mount point.
         let loses_tmpfs_mode = !spec.security_context.tmpfs.is_empty();
-        // A device can have other numbers after it was plugged in again or after a reboot, and
-        // another process can take the host port that the engine picked.
+        // Some engines fix device numbers and auto-assigned host ports when they create a
+        // container. Both can go stale: device numbers change after replugging or a reboot, and
+        // another process can take the port.
         let has_stale_binding = context.engine.binds_host_at_create
             && (!spec.security_context.devices.is_empty()
                 || failed && spec.ports.iter().any(|port| port.host_port.is_none()));
@@ -115,7 +119,7 @@ impl Workload {
         context.engine.recreate_on_restart || self.restart_would_differ(Slot::Current, context)
     }
 
-    /// Returns true if a rollback would create a container instead of starting a kept one.
+    /// Returns true if a rollback would create a new container instead of restarting the old one.
     pub fn recreates_on_rollback(&self, context: Context) -> bool {
         let previous = self.record.previous.as_ref();
         context.engine.recreate_on_restart
@@ -246,7 +250,8 @@ impl WorkloadRecord {
         let keep_manifest = keep_manifest || uses_ports || !security_context.tmpfs.is_empty();
         let old_image = &self.manifest.spec.image;
         let image = (new.spec.image != *old_image).then(|| old_image.clone());
-        // A later manifest may retry the update with the strategy `remove-first`.
+        // Keep the old manifest whenever the image changes. The user may retry the update with the
+        // strategy `remove-first`, whose rollback recreates the old container from that manifest.
         let keep_manifest = keep_manifest || image.is_some();
         let (old, new) = (spec_hash(&self.manifest), spec_hash(new));
         let generation = self.generation;

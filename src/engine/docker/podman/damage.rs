@@ -34,8 +34,8 @@ pub(in crate::engine::docker) fn list(
     Ok(convert::list(reply.json(&request)?))
 }
 
-/// Describes a container whose inspect failed with `error` as damaged. Returns `error` unless the
-/// container is one of bargee's and is not running.
+/// Returns the details of a Podman container in the state `Damaged`, after its inspect failed with
+/// `error`. Returns `error` instead if the container is running or is not bargee's.
 pub(in crate::engine::docker) fn details(
     transport: &Transport,
     name_or_id: &str,
@@ -55,7 +55,7 @@ pub(in crate::engine::docker) fn details(
         labels: Some(summary.labels),
         started_at_ns: 0,
         ended_at_ns: 0,
-        // Docker reports this code for a container that was running at a power cut.
+        // Use the exit code that Docker reports for a container that was running at a power cut.
         exit_code: 255,
         oom_killed: false,
         exit_code_unreliable: true,

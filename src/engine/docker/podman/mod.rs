@@ -242,8 +242,9 @@ pub(super) fn insecure_pull_target(image: &str, platform: Option<&str>) -> Strin
 const INSECURE_PULL: &str = "/libpod/images/pull?tlsVerify=false";
 
 /// Returns request paths that make Podman query the registry of `image` without downloading a
-/// layer, with the TLS settings of the pull request `pull_target`. The first reads the manifest.
-/// Podman 4.3 ignores `tlsVerify` there, so for an insecure registry a second one lists the tags.
+/// layer, with the TLS settings of the pull request `pull_target`. The first path reads the image
+/// manifest. Podman 4.3 ignores `tlsVerify` there, so for an insecure registry a second path lists
+/// the tags.
 pub(super) fn registry_queries(image: &str, pull_target: &str) -> Vec<String> {
     let host = host_of(image);
     let path = image.strip_prefix(&format!("{host}/")).unwrap_or(image);

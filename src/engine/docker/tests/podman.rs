@@ -80,8 +80,8 @@ fn pull_succeeds_only_if_the_stream_ends_with_the_id_of_the_tagged_image() {
 
 #[test]
 fn silent_pull_fails_if_the_registry_is_rate_limiting() {
-    // Podman's native endpoint sends the response headers at once, and the Docker endpoint only
-    // with the first progress.
+    // Podman's native pull endpoint sends the response headers at once, and its Docker-compatible
+    // one only with the first progress message. Test both.
     for sends_headers in [false, true] {
         let (server, _) = podman(Flavor::Podman, move |request, stream| {
             if request.line.contains("/libpod/manifests/docker.io%2Fshop%2Fweb%3A2/json") {

@@ -245,7 +245,8 @@ pub fn exposes_device_with_permissions(engine: &EngineUnderTest) {
     assert_eq!(output_of(engine, &new), "both\n");
 }
 
-/// Uses every special character that the engine support table allows on the engine.
+/// Checks that special characters in a manifest reach the container unchanged, using every one that
+/// the engine supports.
 pub fn special_characters_arrive_unchanged(engine: &EngineUnderTest) {
     let is_podman = engine.kind() == EngineKind::Podman;
     let (name, device) = if is_podman { ("a:b=c d", "a,b") } else { ("a:b=c d,\"e", "a,b:c") };

@@ -1,5 +1,5 @@
-//! Tests that a container is recreated where starting it again would give a different result, on
-//! engines that can do both.
+//! Tests that the agent recreates an exited container, even on engines that could restart it, if a
+//! second start would behave differently from the first.
 
 use super::*;
 use crate::domain::spec::{Device, Port, Protocol};
@@ -16,7 +16,8 @@ fn add_any_host_port(spec: &mut Spec) {
     spec.ports.push(Port { host_ip: None, host_port: None, container_port: 80, protocol });
 }
 
-/// Returns a test world on the engine called `engine`, in which `web` is stable.
+/// Returns a test world on the engine called `engine`, in which the workload `web` has run for long
+/// enough to count as stable.
 fn stable_on(engine: &'static str, change: fn(&mut Spec)) -> World {
     let mut world = World::new();
     world.engine.model.behavior = EngineBehavior { name: engine, ..EngineBehavior::DOCKER };

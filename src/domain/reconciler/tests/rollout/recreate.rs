@@ -310,8 +310,8 @@ fn old_manifest_is_kept_while_engine_capabilities_are_unknown() {
     assert_eq!(running_image(&world), "image:1");
 }
 
-/// On engines that can restart an exited container, the workload's record does not store the old
-/// manifest of a simple update.
+/// On engines that can restart an exited container, a rollback restarts the old container. An
+/// update that only changes `user` therefore does not store the old manifest in the database.
 #[test]
 fn old_manifest_is_not_kept_when_engine_restarts_in_place() {
     let mut world = stable_world(3_000, 1);

@@ -68,7 +68,7 @@ pub struct World {
     /// workload was live.
     pub live_duplicates: Vec<String>,
 
-    /// The rate limit of the engine recovery command for the agents that are started from now on.
+    /// The rate limit of the engine restart command, for agents that the test starts from now on.
     pub engine_recovery: Option<RecoveryRateLimit>,
 
     pub faults: Faults,
