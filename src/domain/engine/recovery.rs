@@ -6,11 +6,12 @@ use std::collections::BTreeSet;
 use crate::domain::ids::Uid;
 use crate::domain::message::Message;
 use crate::domain::protocol::Effect;
+use crate::domain::runtime::{EngineError, EngineErrorKind};
 use crate::domain::state::Cx;
 use crate::domain::status::{ConditionType, Transition, TransitionReason};
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::Workload;
-use crate::limits::TRANSITION_INFO_BYTES;
+use crate::domain::workload::{InFlightKind, Workload};
+use crate::limits::{ENGINE_RESTART_WAIT_MS, TRANSITION_INFO_BYTES};
 
 /// Limits how often the command that restarts the engine may run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,6 +45,28 @@ impl EngineRecovery {
             self.blocked.insert(uid.clone());
         } else if self.blocked.remove(uid) {
             workload.retry_update_now(cx.env.context());
+        }
+    }
+
+    /// Turns a `RestartRequired` error of a workload's `call` into a `Transient` one if the
+    /// workload must not wait for a restart any longer. A permanent fault, such as a missing kernel
+    /// module, can have the same message as stale state.
+    pub fn limit_wait(
+        &mut self,
+        cx: &mut Cx,
+        uid: &Uid,
+        call: InFlightKind,
+        error: &mut EngineError,
+    ) {
+        let interval = self.rate_limit.map_or(0, |limit| limit.min_interval.0);
+        let (max_wait, now) = (Millis(interval.saturating_add(ENGINE_RESTART_WAIT_MS)), cx.now());
+        if error.kind == EngineErrorKind::RestartRequired
+            && let Some(workload) = cx.workloads.get_mut(uid)
+            && !workload.wait_for_engine_restart(call, max_wait, now)
+        {
+            error.kind = EngineErrorKind::Transient;
+            // The fault persists, so `track` must not retry the update that fails now.
+            self.blocked.remove(uid);
         }
     }
 
@@ -93,7 +116,7 @@ impl EngineRecovery {
         for uid in self.running_for.take().unwrap_or_default() {
             emit_event(cx, &uid, &text);
             if result.is_ok() {
-                cx.update_and_mark(&uid, |workload, _| workload.forget_call_failure());
+                cx.update_and_mark(&uid, |workload, _| workload.on_engine_restarted());
             }
         }
         if result.is_ok() { cx.out.info(text) } else { cx.out.warn(text) }

@@ -13,9 +13,9 @@ impl Reconciler {
     pub(super) fn on_operation_done(
         &mut self,
         operation: OperationId,
-        result: Result<OperationResult, EngineError>,
+        mut result: Result<OperationResult, EngineError>,
     ) {
-        let Self { cx, engine, gc, journal, operations, .. } = self;
+        let Self { cx, engine, engine_recovery, gc, journal, operations, .. } = self;
         // Offer the result of an engine operation to each component. Only the component or workload
         // that started the operation acts on it.
         engine.on_operation_done(cx, operation, &result);
@@ -29,6 +29,9 @@ impl Reconciler {
             && let Some(key) = cx.workloads.get(&uid).map(Workload::key).cloned()
         {
             gc.finish_network_removal(cx, &key.application);
+        }
+        if let Err(error) = &mut result {
+            engine_recovery.limit_wait(cx, &uid, in_flight.kind, error);
         }
         cx.update(&uid, |workload, context| {
             workload.count_call_result(in_flight.kind, result.as_ref().err(), context)

@@ -6,6 +6,7 @@
 //! neither inspects nor engine events reset this backoff.
 
 use super::{InFlightKind, Slot, Workload};
+use crate::domain::ids::SpecHash;
 use crate::domain::record::Desired;
 use crate::domain::runtime::{ContainerState, EngineError, EngineErrorKind};
 use crate::domain::time::{BootInstant, Millis};
@@ -33,6 +34,15 @@ impl CallFailure {
         }
         self.count.saturating_sub(limits::TOLERATED_CALL_FAILURES)
     }
+}
+
+/// A revision of a workload that failed to start with `RestartRequired`.
+#[derive(Debug)]
+pub struct EngineRestartWait {
+    revision: SpecHash,
+    since: BootInstant,
+    /// True if the engine has been restarted since the first failure.
+    was_restarted: bool,
 }
 
 /// Returns true if the agent would repeat the engine call `call` after this kind of error, with no
@@ -100,6 +110,41 @@ impl Workload {
         (is_required && !self.restart.shutting_down).then_some(&failure.error)
     }
 
+    /// Records that `call` failed with `RestartRequired`. Returns false if that is an ordinary
+    /// failure, because a restart did not help or because an update has waited for `max_wait`.
+    pub fn wait_for_engine_restart(
+        &mut self,
+        call: InFlightKind,
+        max_wait: Millis,
+        now: BootInstant,
+    ) -> bool {
+        let started =
+            if let InFlightKind::Start(slot) = call { self.container(slot) } else { None };
+        let revision = started.map_or(self.next_hash(), |container| &container.spec_hash).clone();
+        let is_update =
+            self.can_roll_back() || self.needs_update() && revision == self.desired_hash;
+        let waits = &mut self.operation.engine_restart_waits;
+        if let Some(wait) = waits.iter().find(|wait| wait.revision == revision) {
+            let is_overdue = is_update && now.since(wait.since) >= max_wait;
+            return !wait.was_restarted && !is_overdue;
+        }
+        waits.push(EngineRestartWait { revision, since: now, was_restarted: false });
+        true
+    }
+
+    /// Retries the failing engine call without delay after a restart of the engine.
+    pub fn on_engine_restarted(&mut self) {
+        self.operation.engine_restart_waits.iter_mut().for_each(|wait| wait.was_restarted = true);
+        self.forget_call_failure();
+    }
+
+    /// Records that the container in `slot` has started, so that a later `RestartRequired` for its
+    /// revision counts as a new fault of the engine.
+    pub(super) fn end_engine_restart_wait(&mut self, slot: Slot) {
+        let Some(revision) = self.container(slot).map(|own| own.spec_hash.clone()) else { return };
+        self.operation.engine_restart_waits.retain(|wait| wait.revision != revision);
+    }
+
     /// Returns true if the engine call `call` keeps failing and its backoff has not ended yet.
     pub fn is_call_in_backoff(&self, call: InFlightKind, now: BootInstant) -> bool {
         let failure = self.call_failure().filter(|failure| failure.call == call);
@@ -107,7 +152,7 @@ impl Workload {
     }
 
     /// Forgets the failures of an engine call, so that it is retried without delay.
-    pub fn forget_call_failure(&mut self) {
+    pub(super) fn forget_call_failure(&mut self) {
         if self.engine_restart_cause().is_some() {
             // An engine restart stops the workload's dependencies, so wait for them again.
             self.dependencies.revoke_admission();

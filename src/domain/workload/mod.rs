@@ -239,6 +239,7 @@ impl Workload {
         self.operation.reset_retries();
         self.rollout.reset_checks();
         self.forget_call_failure();
+        self.operation.engine_restart_waits.clear();
         self.restart.recent_exits.clear();
     }
 }

@@ -6,7 +6,7 @@ use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::image_volume::VolumeCleanup;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
-use crate::domain::workload::call_failure::CallFailure;
+use crate::domain::workload::call_failure::{CallFailure, EngineRestartWait};
 use crate::domain::workload::{Slot, Workload};
 
 /// The engine operation in flight, and the retry state after operations with unknown results.
@@ -24,6 +24,8 @@ pub(super) struct OperationState {
     last_timeout: LastTimeout,
     /// The engine call that failed last and will be repeated.
     pub(super) failure: Option<CallFailure>,
+    /// The revisions that have not started since a failure that called for an engine restart.
+    pub(super) engine_restart_waits: Vec<EngineRestartWait>,
 }
 
 impl OperationState {
@@ -274,6 +276,6 @@ impl Workload {
     pub fn on_engine_connected(&mut self) {
         self.operation.reset_retries();
         self.operation.last_timeout = LastTimeout::None;
-        self.forget_call_failure();
+        self.on_engine_restarted();
     }
 }

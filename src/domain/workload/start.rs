@@ -204,6 +204,7 @@ impl Workload {
             return self.on_start_failed(slot, &error, context);
         }
         self.blocked_on = None;
+        self.end_engine_restart_wait(slot);
         self.observe(slot, details, context);
         // On engines that recreate containers to restart them, a container gets its resource limits
         // at creation. Later changes are applied while it runs.

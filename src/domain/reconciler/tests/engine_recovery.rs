@@ -118,3 +118,37 @@ fn command_waits_while_reconciliation_is_paused() {
     world.advance(60_000);
     assert_eq!(world.call_count("recover"), 1);
 }
+
+#[test]
+fn error_that_survives_the_engine_restart_rolls_the_update_back() {
+    let mut world = running_world(None);
+    world.fail_next(FaultPoint::Start, &[RestartRequired; 3]);
+    update(&mut world);
+    world.advance(5_000);
+    world.feed(Event::EngineRecoveryDone(Ok(())));
+    assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
+    assert_eq!((world.running_count(), is_restart_required(&world)), (1, false));
+
+    // From now on the old revision fails too. Each revision gets one engine restart.
+    world.fail_next(FaultPoint::Start, &[RestartRequired; 100]);
+    world.advance(3 * MIN_INTERVAL_MS);
+    assert_eq!(world.call_count("recover"), 2);
+    world.feed(Event::EngineRecoveryDone(Ok(())));
+    world.advance(3 * MIN_INTERVAL_MS);
+    assert_eq!((world.call_count("recover"), is_restart_required(&world)), (2, false));
+}
+
+#[test]
+fn update_is_rolled_back_if_the_engine_is_not_restarted() {
+    let mut world = World::new();
+    world.apply(&[&workload("web", |_| {})]);
+    world.advance(31_000);
+    // The starts are 0, 5, 15, 35, 75 and 155 s after the update.
+    world.fail_next(FaultPoint::Start, &[RestartRequired; 6]);
+    update(&mut world);
+    world.advance(150_000);
+    assert_eq!((world.running_count(), is_restart_required(&world)), (0, true));
+    world.advance(6_000);
+    assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
+    assert_eq!((world.running_count(), is_restart_required(&world)), (1, false));
+}
