@@ -42,6 +42,7 @@ mod pull_errors;
 
 #[cfg(feature = "testkit")]
 pub mod fuzzing;
+mod start_errors;
 mod timeouts;
 pub(crate) mod trust;
 
@@ -237,6 +238,7 @@ impl Engine {
             if error.kind == InvalidSpec {
                 error.exit_code = exec::start_failure_exit_code(&error.message);
             }
+            error.is_host_fault = start_errors::is_host_fault(&error.message);
             error
         })
     }

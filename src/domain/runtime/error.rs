@@ -5,8 +5,7 @@ use std::fmt;
 /// A failed call to the container engine, or a failed check before such a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EngineError {
-    /// The kind of engine failure. The agent's decisions depend only on this, never on the message
-    /// text.
+    /// The kind of engine failure. The agent's decisions never depend on the message text.
     pub kind: EngineErrorKind,
     /// The engine call that failed, as a verb phrase such as `create container`.
     pub call: &'static str,
@@ -17,6 +16,9 @@ pub struct EngineError {
     /// If the container's command could not be executed, the exit code that a shell would report,
     /// such as 127. 0 for all other engine errors.
     pub exit_code: i32,
+    /// True if a container did not start because a port, address or device of the host is
+    /// unavailable, which says nothing about the container's files.
+    pub is_host_fault: bool,
 }
 
 /// The kind of a failed engine call, which determines how the agent reacts.
@@ -158,7 +160,7 @@ impl EngineError {
         message: impl Into<String>,
     ) -> Self {
         let (object, message) = (object.into(), message.into());
-        Self { kind, call, object, message, exit_code: 0 }
+        Self { kind, call, object, message, exit_code: 0, is_host_fault: false }
     }
 
     /// Creates the error for a pull of `image` that failed for a known reason.

@@ -82,3 +82,18 @@ fn new_containers_lost_in_a_power_cut_do_not_look_like_a_replaced_engine() {
     world.crash_and_restart();
     names.iter().zip(&old).for_each(|(name, old)| assert_recreated(&world, name, old));
 }
+
+#[test]
+fn container_is_kept_while_its_host_port_is_busy_after_a_reboot() {
+    let mut world = World::new();
+    world.apply(&[&web("image:1")]);
+    world.advance(40_000);
+    let old = world.container_id("web");
+    world.cut_power();
+    world.engine.faults_are_host_faults = true;
+    let failures = [EngineErrorKind::Transient; limits::MAX_REJECTIONS as usize];
+    world.fail_next(FaultPoint::Start, &failures);
+    world.crash_and_restart();
+    world.advance(600_000);
+    assert_eq!((world.state("web"), world.container_id("web")), (State::RunningOk, old));
+}

@@ -85,6 +85,7 @@ impl Workload {
         let replaces = self.restart.may_be_damaged
             && !context.engine.recreate_on_restart
             && matches!(error.kind, EngineErrorKind::Transient | EngineErrorKind::InvalidSpec)
+            && !error.is_host_fault
             && (!container.stable || is_last_attempt)
             // A container from an older manifest cannot be created again.
             && self.is_desired_spec(&container.spec_hash)

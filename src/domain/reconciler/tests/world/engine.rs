@@ -34,6 +34,8 @@ pub struct Engine {
     pub calls: Vec<String>,
     /// Errors that a test has queued for each kind of engine call. Each matching call consumes one.
     pub faults: BTreeMap<FaultPoint, VecDeque<EngineErrorKind>>,
+    /// True if injected errors are about a port, address or device of the host.
+    pub faults_are_host_faults: bool,
     /// Images that are not present on the device and must be pulled first.
     pub missing_images: Vec<String>,
     /// Images for which creating a container fails with `InvalidSpec`.
@@ -149,6 +151,7 @@ impl Engine {
         };
         Some(EngineError {
             exit_code,
+            is_host_fault: self.faults_are_host_faults,
             ..EngineError::new(kind, point.name(), "x", format!("{kind:?}"))
         })
     }
