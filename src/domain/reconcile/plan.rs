@@ -313,7 +313,8 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
         }
         _ if inputs.context.engine.recreate_on_restart => Decision::RetireForRestart,
         Some(Created | Exited) => Decision::Start(Slot::Current),
-        Some(Dead | Damaged | ProcessLost | Removing) => Decision::Retire(Slot::Current),
+        Some(Damaged) => Decision::RetireForRestart,
+        Some(Dead | ProcessLost | Removing) => Decision::Retire(Slot::Current),
         None => Decision::Recreate,
     };
     if_restart_allowed(workload, inputs, restart)

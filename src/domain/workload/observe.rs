@@ -162,10 +162,11 @@ impl Workload {
     pub(super) fn observe(&mut self, slot: Slot, mut details: ContainerDetails, context: Context) {
         use ContainerState::{Damaged, Dead, Exited, ProcessLost, Removing, Running, Stopping};
         if details.state == Damaged {
-            // The engine cannot report a damaged container's start time. Use the recorded one, so
-            // that an exit which was already handled is recognized.
+            // The engine cannot report a damaged container's start time and image. Use the recorded
+            // ones, to recognize an exit that was already handled and to recreate the container.
             let run = self.container(slot).and_then(|container| container.run.as_ref());
             details.started_at_ns = run.map_or(0, |run| run.started_at_ns);
+            details.image_id = run.map(|run| run.image_id.clone()).unwrap_or_default();
         }
         self.add_probe_result(slot, &mut details, context);
         self.operation.reset_retries();

@@ -97,3 +97,23 @@ fn container_is_kept_while_its_host_port_is_busy_after_a_reboot() {
     world.advance(600_000);
     assert_eq!((world.state("web"), world.container_id("web")), (State::RunningOk, old));
 }
+
+#[test]
+fn damaged_container_is_recreated_from_the_revision_that_was_running() {
+    let mut world = World::new();
+    world.apply(&[&web("image:1")]);
+    world.advance(40_000);
+    world.engine.rejected_images.push("image:2".to_owned());
+    world.apply(&[&web("image:2")]);
+    let old = world.container_id("web");
+    world.cut_power();
+    for container in world.engine.all_mut() {
+        (container.state, container.started_at_ns) = (ContainerState::Damaged, 0);
+    }
+    // The image was damaged too, and has been removed.
+    world.engine.missing_images.push("image:1".to_owned());
+    world.crash_and_restart();
+    let new = world.engine.find(world.container_id("web").as_str()).unwrap();
+    assert_eq!((&*new.image, &new.state), ("image:1", &ContainerState::Running));
+    assert!(world.engine.find(old.as_str()).is_none());
+}

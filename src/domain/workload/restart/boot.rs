@@ -92,7 +92,7 @@ impl Workload {
             && !self.is_superseded(slot);
         if replaces {
             self.restart.may_be_damaged = false;
-            self.discard(slot);
+            if slot == Slot::Current { self.retire_current(true) } else { self.discard(slot) }
         }
         replaces
     }

@@ -12,7 +12,7 @@ use crate::domain::ids::{ContainerName, SpecHash};
 use crate::domain::record::{
     AppliedResources, Backoff, ContainerRecord, RollbackTarget, WorkloadRecord,
 };
-use crate::domain::runtime::Observation;
+use crate::domain::runtime::{ContainerState, Observation};
 use crate::domain::spec::hash::{is_comparable, spec_hash};
 use crate::domain::spec::{Network, Resources, Spec, WorkloadManifest};
 use crate::domain::timing::Context;
@@ -158,8 +158,15 @@ impl Workload {
     /// Queues the exited current container for removal, and keeps its spec so that an identical
     /// container can be created.
     pub fn retire_for_restart(&mut self, context: Context) {
+        let is_damaged = self.is_in_state(Slot::Current, &ContainerState::Damaged);
+        self.retire_current(is_damaged || self.recreates_on_restart(context));
+    }
+
+    /// Queues the current container for removal. With `keep_revision`, the next container gets the
+    /// same manifest and image.
+    pub(in crate::domain::workload) fn retire_current(&mut self, keep_revision: bool) {
         let Some(current) = &self.record.current else { return };
-        let revision = self.revision_of(current).filter(|_| self.recreates_on_restart(context));
+        let revision = self.revision_of(current).filter(|_| keep_revision);
         let is_absent = self.is_absent(Slot::Current);
         self.retire_slot(Slot::Current);
         if is_absent && let Some(gone) = self.record.retired.last_mut() {
