@@ -168,6 +168,10 @@ impl Reconciler {
         {
             self.cx.out.emit(Effect::Probe(uid.clone(), workload.probe_target().cloned()));
         }
+        // A job that finishes frees its host ports without a change to the desired state.
+        if self.cx.workloads.get(uid).is_some_and(Workload::has_released_ports) {
+            self.sources.reconsider_rejected();
+        }
         self.publish(uid);
         self.dependencies.notify_dependents(&mut self.cx, uid);
         self.tasks.end_completed(&mut self.cx, uid);

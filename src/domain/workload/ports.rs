@@ -15,6 +15,11 @@ impl Workload {
         if should_run { &self.record.manifest.spec.ports } else { &[] }
     }
 
+    /// Returns true if the manifest has ports that the workload does not claim at the moment.
+    pub fn has_released_ports(&self) -> bool {
+        self.claimed_ports().len() < self.record.manifest.spec.ports.len()
+    }
+
     /// Returns the ports that the container in `slot` publishes when it runs.
     pub fn ports_of(&self, slot: Slot) -> &[Port] {
         self.ports_in(self.container(slot))

@@ -180,3 +180,17 @@ fn directory_rejects_only_the_file_that_needs_too_many_exclusive_cpus() {
     assert_eq!([scan(60, 2), scan(2, 60), scan(10, 59)], [[1, 1], [2, 2], [2, 3]]);
     assert!(world.condition(ConditionType::ManifestsRejected).is_some());
 }
+
+#[test]
+fn directory_accepts_a_file_once_the_job_with_its_port_has_finished() {
+    let mut world = World::new();
+    world.apply(&[&workload("job", |spec| {
+        spec.restart.policy = RestartPolicy::Never;
+        spec.ports = vec![tcp_port(80)];
+    })]);
+    world.scan_files(&[("a.yaml", valid_file(&[&server("a", 80)]))]);
+    assert!(world.condition(ConditionType::ManifestsRejected).is_some());
+    world.exit("job", 0);
+    world.advance(1_000);
+    assert_running(&world, &["a:80"]);
+}
