@@ -144,10 +144,8 @@ impl Port {
     /// whose host port the engine picks overlaps no other.
     pub fn overlaps(&self, other: &Self) -> bool {
         let shares_address = match (self.host_ip, other.host_ip) {
-            (Some(a), Some(b)) if a.is_unspecified() || b.is_unspecified() => {
-                a.is_ipv4() == b.is_ipv4()
-            }
-            (Some(a), Some(b)) => a == b,
+            // Podman and containerd publish both `0.0.0.0` and `::` on every address.
+            (Some(a), Some(b)) => a == b || a.is_unspecified() || b.is_unspecified(),
             _ => true,
         };
         let is_same_port = (self.host_port, self.protocol) == (other.host_port, other.protocol);

@@ -35,7 +35,11 @@ pub fn find_listeners<'a>(ports: impl Iterator<Item = &'a Port>) -> Vec<HostList
                     && Port { host_ip: None, ..bound }.overlaps(port)
                     && check(slice::from_ref(port)).is_err()
             };
-            let same = ports.iter().filter(|port| bound.overlaps(port) || is_dual_stack(port));
+            let is_same_family =
+                |port: &Port| port.host_ip.is_none_or(|own| own.is_ipv4() == ip.is_ipv4());
+            let same = ports
+                .iter()
+                .filter(|port| is_same_family(port) && bound.overlaps(port) || is_dual_stack(port));
             blocked.extend(same.map(|port| (*port, socket.inode)));
         }
     }

@@ -194,3 +194,18 @@ fn directory_accepts_a_file_once_the_job_with_its_port_has_finished() {
     world.advance(1_000);
     assert_running(&world, &["a:80"]);
 }
+
+#[test]
+fn wildcard_addresses_of_both_families_conflict_only_between_workloads() {
+    let mut world = World::new();
+    let on = |name, addresses: &[&str]| {
+        let port = |ip: &&str| Port { host_ip: ip.parse().ok(), ..tcp_port(80) };
+        workload(name, |spec| spec.ports = addresses.iter().map(port).collect())
+    };
+    world.apply(&[&on("a", &["0.0.0.0"])]);
+    let request = world.build_apply(&[&on("b", &["::"])]);
+    assert!(matches!(world.send_request(request), Response::Rejected(Rejection::Conflict(_))));
+    world.request_action("a", WorkloadAction::Stop);
+    world.apply(&[&on("b", &["0.0.0.0", "::"])]);
+    assert_eq!(world.state("b"), State::RunningOk);
+}
