@@ -123,6 +123,12 @@ impl Workload {
             self.on_confirmation_done(image, result.is_ok());
             return self.leave_pull();
         }
+        let disk_full = EngineErrorKind::Pull(PullErrorReason::DiskFull);
+        if result.as_ref().is_err_and(|error| error.kind == disk_full)
+            && self.request_space_for_rollback(image)
+        {
+            return self.leave_pull();
+        }
         let pull = &mut self.pull;
         pull.failed = result.is_err();
         pull.error_reason = result.as_ref().err().and_then(|error| error.kind.pull_error_reason());

@@ -1,6 +1,7 @@
 //! Tests the update strategy `remove-first`. The fake engine's digest of `image:1` is `image:1@d`.
 
 use super::*;
+use crate::domain::runtime::PullErrorReason;
 use crate::domain::spec::UpdateStrategy;
 
 const MINUTE: u64 = 60_000;
@@ -40,8 +41,12 @@ fn rollback_after_an_agent_crash_pulls_the_old_image_by_digest_and_the_retry_suc
         update(&mut world);
         assert_eq!(take_steps(&mut world), expected);
         world.crash_and_restart();
+        world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Pull(PullErrorReason::DiskFull)]);
         world.exit("web", 1);
-        assert_eq!(take_steps(&mut world), ["remove", "evict image:2", "pull image:1@d", "start"]);
+        assert_eq!(
+            take_steps(&mut world),
+            ["pull image:1@d", "remove", "evict image:2", "pull image:1@d", "start"]
+        );
         assert_reason!(world.status_of("web"), StatusReason::RolledBack { .. });
         world.advance(5 * MINUTE);
         assert_eq!(take_steps(&mut world), expected);
@@ -67,5 +72,16 @@ fn strategy_can_be_added_after_the_update_has_failed() {
         world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
         update(&mut world);
         assert_eq!((world.call_count("evict image:1@d"), world.running_count()), (1, 1));
+    }
+}
+
+#[test]
+fn rollback_keeps_the_new_image_while_the_registry_is_unreachable() {
+    for mut world in worlds() {
+        update(&mut world);
+        world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Pull(PullErrorReason::Connect); 99]);
+        world.exit("web", 1);
+        world.advance(10 * MINUTE);
+        assert_eq!((world.call_count("evict image:2"), world.running_count()), (0, 1));
     }
 }

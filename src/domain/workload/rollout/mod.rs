@@ -34,6 +34,8 @@ pub struct RolloutState {
     /// True once the agent has tried to remove the image that the workload is leaving, to free disk
     /// space for the next image.
     is_image_evicted: bool,
+    /// True if a rollback's pull of the old image has failed because the disk is full.
+    rollback_needs_space: bool,
     /// True while the update must stay reversible, because it took a host port from a workload
     /// whose own update can still fail.
     pub(super) is_verification_held: bool,
@@ -49,6 +51,7 @@ impl RolloutState {
         self.preflight_generation = None;
         self.remove_first = RemoveFirstStage::Unchecked;
         self.is_image_evicted = false;
+        self.rollback_needs_space = false;
     }
 }
 

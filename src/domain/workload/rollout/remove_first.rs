@@ -3,7 +3,8 @@
 //!
 //! The agent first pulls the old image by its digest, which downloads nothing but proves that a
 //! rollback could get the image back. It then stores the digest, and removes the old container and
-//! its image before it pulls the new one. A rollback removes the new image and pulls the old one.
+//! its image before it pulls the new one. A rollback pulls the old image, and removes the new one
+//! only if the disk is too full for that pull, so that an offline device keeps one of the two.
 //!
 //! Only the digest is persisted. The other steps are repeated after a crash.
 
@@ -100,17 +101,28 @@ impl Workload {
     }
 
     /// Returns the image to remove before the next container's image is pulled: the old image in an
-    /// update, and the new one in a rollback.
+    /// update, and the new one in a rollback whose pull has run out of space.
     pub fn pending_image_swap(&self) -> Option<ImageSwap> {
         let spec = &self.record.manifest.spec;
         if spec.update_strategy != UpdateStrategy::RemoveFirst || self.rollout.is_image_evicted {
             return None;
         }
         if self.record.current.is_some() {
-            return Some(self.image_swap(&spec.image, &spec.image, &self.pinned_image()?.name));
+            let old = self.pinned_image().filter(|_| self.rollout.rollback_needs_space)?;
+            return Some(self.image_swap(&spec.image, &spec.image, &old.name));
         }
         let old = self.record.previous.as_ref()?.container.repo_digest.as_deref()?;
         Some(self.image_swap(old, old, &spec.image))
+    }
+
+    /// Handles a pull of `image` that ran out of space. Returns true if the pull is a rollback's,
+    /// and is repeated after the failed update's image has been removed.
+    pub(in crate::domain::workload) fn request_space_for_rollback(
+        &mut self,
+        image: &Image,
+    ) -> bool {
+        self.rollout.rollback_needs_space = self.pinned_image().as_ref() == Some(image);
+        self.rollout.rollback_needs_space && self.pending_image_swap().is_some()
     }
 
     /// Records that the image which took the space of the next one was removed, or has to stay.
