@@ -63,8 +63,17 @@ impl Workload {
         let record = &self.record;
         self.is_pulling()
             && record.desired == Desired::Running
-            && record.manifest.spec.pull != PullPolicy::Never
+            && self.may_pull()
             && (self.has_no_container() || self.needs_update())
+    }
+
+    /// Returns true if the pull policy allows pulling [`Self::image_to_pull`]. An older revision
+    /// follows its own policy, and may always get back an image that an update has removed.
+    fn may_pull(&self) -> bool {
+        if self.needs_update() {
+            return self.record.manifest.spec.pull != PullPolicy::Never;
+        }
+        self.pinned_image().is_some() || self.next_manifest().spec.pull != PullPolicy::Never
     }
 
     /// Returns the image to pull: that of the pending update if there is one, and otherwise that of

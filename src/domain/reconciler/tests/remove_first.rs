@@ -85,3 +85,18 @@ fn rollback_keeps_the_new_image_while_the_registry_is_unreachable() {
         assert_eq!((world.call_count("evict image:2"), world.running_count()), (0, 1));
     }
 }
+
+#[test]
+fn removed_image_is_pulled_again_even_if_the_pull_policy_is_now_never() {
+    for mut world in worlds() {
+        update(&mut world);
+        world.faults.hanging_calls.push("pull");
+        world.exit("web", 1);
+        world.faults.hanging_calls.clear();
+        world.engine.missing_images.push("image:1@d".to_owned());
+        world.apply(&[&workload("web", |spec| spec.pull = PullPolicy::Never)]);
+        world.crash_and_restart();
+        world.advance(MINUTE);
+        assert_eq!((world.call_count("cancel"), world.running_count()), (0, 1));
+    }
+}
