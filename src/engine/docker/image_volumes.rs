@@ -17,22 +17,32 @@ use serde_json::json;
 use super::transport::ApiRequest;
 use super::wire::MountPoint;
 use super::{Docker, url};
+use crate::domain::ids::ContainerId;
 use crate::domain::protocol::NewContainer;
 use crate::domain::runtime::EngineErrorKind::{ImageNotFound, InvalidSpec};
 use crate::domain::runtime::container::label;
 use crate::domain::runtime::image_volume::{VolumeOrigin, VolumeOwner, normalize, uncovered_paths};
-use crate::domain::runtime::{EngineError, EngineResult};
+use crate::domain::runtime::{ContainerSummary, EngineError, EngineResult};
 use crate::domain::spec::{Mount, MountSource};
 
-/// The anonymous volumes that container lists have shown, by the name of the image volume that each
-/// one stands in for.
+/// The anonymous volumes that container lists have shown. The maps are keyed by the name of the
+/// image volume that each one stands in for.
 #[derive(Debug, Default)]
-pub(super) struct AnonymousVolumes(Mutex<BTreeMap<String, String>>);
+pub(super) struct AnonymousVolumes {
+    listed: Mutex<BTreeMap<String, String>>,
+    /// The anonymous volumes whose aliases have yet to be written.
+    without_alias: Mutex<BTreeMap<String, String>>,
+    /// The containers that were last listed one by one, because a damaged one broke the list.
+    listed_singly: Mutex<Vec<ContainerId>>,
+}
 
 impl AnonymousVolumes {
-    /// Forgets the anonymous volumes, so that the next container list checks their aliases again.
+    /// Makes the next container list check the aliases of the anonymous volumes again.
     pub fn clear(&self) {
-        self.0.lock().clear();
+        // The container of a volume without an alias may be gone, so no list would show it again.
+        let without_alias = self.without_alias.lock().clone();
+        *self.listed.lock() = without_alias;
+        self.listed_singly.lock().clear();
     }
 }
 
@@ -127,7 +137,7 @@ impl Docker {
 
     /// Returns the name of the volume that holds the data of the image volume `name`.
     fn volume_to_mount(&self, name: String) -> EngineResult<String> {
-        let listed = self.anonymous_volumes.0.lock().get(&name).cloned();
+        let listed = self.anonymous_volumes.listed.lock().get(&name).cloned();
         if let Some(anonymous) = listed {
             // Check the alias again, because `docker volume prune` removes it as unused.
             self.write_alias(&name, &anonymous)?;
@@ -138,9 +148,35 @@ impl Docker {
     }
 
     /// Creates aliases for the anonymous volumes in `list`, the body of a container list response.
-    /// Calls the engine only for a volume that no earlier list has shown.
+    /// Calls the engine only for a volume that has no alias yet.
     pub(super) fn adopt_anonymous_volumes(&self, list: &[u8]) {
-        let mut containers: Vec<ListedMounts> = serde_json::from_slice(list).unwrap_or_default();
+        self.adopt_volumes_of(serde_json::from_slice(list).unwrap_or_default());
+    }
+
+    /// Creates aliases for the anonymous volumes of `containers`, which come from Podman's native
+    /// list and so lack the names of their volumes. A damaged container's volumes stay unknown.
+    pub(super) fn adopt_despite_damage(&self, containers: &[ContainerSummary]) {
+        let mut ids: Vec<_> = containers.iter().map(|container| container.id.clone()).collect();
+        ids.sort();
+        if *self.anonymous_volumes.listed_singly.lock() == ids {
+            return self.write_missing_aliases();
+        }
+        let mut intact = Vec::new();
+        for id in &ids {
+            let filter = url::escape(&json!({"id": [id.as_str()]}).to_string());
+            let target = format!("/containers/json?all=1&filters={filter}");
+            let request = ApiRequest::get("list containers", "", target);
+            match self.transport.get_json::<Vec<ListedMounts>>(&request) {
+                Ok(listed) => intact.extend(listed),
+                Err(error) if self.is_damage(&error) => {}
+                Err(error) => return log::warn!("failed to look for anonymous volumes: {error}"),
+            }
+        }
+        self.adopt_volumes_of(intact);
+        *self.anonymous_volumes.listed_singly.lock() = ids;
+    }
+
+    fn adopt_volumes_of(&self, mut containers: Vec<ListedMounts>) {
         // During an update, each container of a workload has its own anonymous volumes. Prefer
         // those of the running container, and then those of the newest one that has run.
         containers.sort_by_key(|one| (one.state == "running", one.state != "created", one.created));
@@ -155,12 +191,26 @@ impl Docker {
             }
         }
         for (name, anonymous) in found {
-            let known = self.anonymous_volumes.0.lock().insert(name.clone(), anonymous.clone());
-            if known.as_ref() != Some(&anonymous)
-                && let Err(error) = self.write_alias(&name, &anonymous)
-            {
-                // The next create writes the alias, and fails if it cannot.
-                log::warn!("failed to adopt the anonymous volume {anonymous}: {error}");
+            let known =
+                self.anonymous_volumes.listed.lock().insert(name.clone(), anonymous.clone());
+            if known.as_ref() != Some(&anonymous) {
+                self.anonymous_volumes.without_alias.lock().insert(name, anonymous);
+            }
+        }
+        self.write_missing_aliases();
+    }
+
+    /// Writes the aliases that are still missing. A failure is only logged, so that containers can
+    /// be removed on a full disk. The next list, removal or create tries again.
+    pub(super) fn write_missing_aliases(&self) {
+        let without_alias = &self.anonymous_volumes.without_alias;
+        let missing = without_alias.lock().clone();
+        for (name, anonymous) in missing {
+            match self.write_alias(&name, &anonymous) {
+                Ok(()) => without_alias.lock().retain(|_, other| *other != anonymous),
+                Err(error) => {
+                    log::warn!("failed to adopt the anonymous volume {anonymous}: {error}")
+                }
             }
         }
     }
@@ -186,7 +236,8 @@ impl Docker {
         if let Some(anonymous) = self.inspect_volume(name)?.as_ref().and_then(Volume::alias_of) {
             self.delete_volume(anonymous)?;
         }
-        self.anonymous_volumes.0.lock().remove(name);
+        self.anonymous_volumes.listed.lock().remove(name);
+        self.anonymous_volumes.without_alias.lock().remove(name);
         Ok(())
     }
 

@@ -140,7 +140,9 @@ impl Docker {
                 self.adopt_anonymous_volumes(&reply.body);
                 Ok(convert::list(reply.json(&request)?))
             }
-            Err(error) if self.is_damage(&error) => damage::list(&self.transport),
+            Err(error) if self.is_damage(&error) => {
+                damage::list(&self.transport).inspect(|listed| self.adopt_despite_damage(listed))
+            }
             Err(error) => Err(error),
         }
     }
@@ -305,6 +307,8 @@ impl Docker {
     }
 
     pub(super) fn remove(&self, name_or_id: &str) -> EngineResult<()> {
+        // Without an alias, only the container connects an anonymous volume to its workload.
+        self.write_missing_aliases();
         // Never send `v=1` (remove anonymous volumes) with a container removal. Podman would delete
         // an anonymous volume even if the container mounts it by name.
         let target = format!("{}?force=1", url::container(name_or_id));

@@ -319,3 +319,42 @@ fn publishes_wildcard_addresses_as_one_binding_without_an_address() {
     let expected = serde_json::json!({"80/tcp": [{"HostIp": "", "HostPort": "8080"}]});
     assert_eq!(body["HostConfig"]["PortBindings"], expected);
 }
+
+#[test]
+fn anonymous_volume_is_adopted_despite_damage_and_a_failed_alias_is_retried_before_removal() {
+    let creates = AtomicUsize::new(0);
+    let (server, docker) = podman(Flavor::Podman, move |request, stream| {
+        let mut container = serde_json::json!({
+            "Id": "c1", "Names": ["web-1"], "State": "exited",
+            "Labels": {
+                "bargee.uid": "u1", "bargee.application": "shop", "bargee.name": "web",
+                "bargee.instance": "web-1", "bargee.generation": "1", "bargee.spec-hash": "h",
+                "bargee.store": "s1", "bargee.node": "boat",
+            },
+        });
+        let line = request.line.as_str();
+        if line.contains("/libpod/containers/json") {
+            send_response(stream, 200, &format!("[{container}]"))
+        } else if line.contains("%22c1%22") {
+            container["Mounts"] =
+                serde_json::json!([{"Name": "a".repeat(64), "Destination": "/d"}]);
+            send_response(stream, 200, &format!("[{container}]"))
+        } else if line.contains("/containers/json") {
+            send_response(stream, 500, r#"{"message":"getting graph driver info"}"#)
+        } else if line.ends_with("/volumes/create") {
+            let is_first = creates.fetch_add(1, Ordering::SeqCst) == 0;
+            send_response(stream, if is_first { 500 } else { 201 }, "{}")
+        } else {
+            send_response(stream, 404, "{}")
+        }
+    });
+    docker.list().unwrap();
+    docker.remove("c1").unwrap();
+    let mut writes = requests(&server);
+    writes.retain(|line| !line.starts_with("GET"));
+    let create = "POST /v1.41/volumes/create";
+    assert_eq!(writes, [create, create, "DELETE /v1.41/containers/c1?force=1"]);
+    let calls = requests(&server).len();
+    docker.list().unwrap();
+    assert_eq!(requests(&server).len(), calls + 2, "an idle agent should only try both lists");
+}
