@@ -18,7 +18,7 @@ use crate::domain::protocol::{Event, Rejection};
 use crate::domain::record::managed_images::prunable;
 use crate::domain::runtime::inventory::{users_of_image, users_of_volume, volume_name};
 use crate::domain::runtime::{EngineResult, ResourceUser, StoredImage, StoredVolume};
-use crate::domain::status::inventory::workload_usage;
+use crate::domain::status::inventory::{image_volume_usage, workload_usage};
 use crate::limits;
 use crate::os::disk;
 
@@ -37,7 +37,7 @@ impl Inventory for AgentBackend {
     /// visited is reached.
     fn volumes(&self) -> BackendResult<Vec<WithUsers<StoredVolume>>> {
         let volumes = self.context.engine.get()?.volumes()?;
-        let resource_users = list_resource_users(&self.context)?;
+        let resource_users = list_users(&self.context, &volumes)?;
         let mut file_budget = limits::MAX_VOLUME_SCAN_ENTRIES;
         let items = volumes.into_iter().map(|item| {
             let users = users_of_volume(&item.name, &resource_users);
@@ -97,11 +97,12 @@ impl Inventory for AgentBackend {
         let _lock = lock_for_removal(self)?;
         let engine = self.context.engine.get()?;
         let full_name = volume_name(name);
-        if !engine.volumes()?.iter().any(|volume| volume.name == full_name) {
+        let volumes = engine.volumes()?;
+        if !volumes.iter().any(|volume| volume.name == full_name) {
             let text = format!("volume {name} not found among the volumes managed by bargee");
             return Err(Rejection::NotFound(text).into());
         }
-        let users = users_of_volume(&full_name, &list_resource_users(&self.context)?);
+        let users = users_of_volume(&full_name, &list_users(&self.context, &volumes)?);
         reject_if_in_use("volume", name, &users)?;
         engine.remove_volume(&full_name)?;
         log::info!("removed volume {full_name} and its data");
@@ -111,12 +112,20 @@ impl Inventory for AgentBackend {
 
 /// Returns all containers and workloads that use an image or a volume.
 pub fn list_resource_users(context: &AgentContext) -> EngineResult<Vec<ResourceUser>> {
+    list_users(context, &[])
+}
+
+/// Like [`list_resource_users`], but workloads without a container also count as users of their
+/// image volumes among `volumes`.
+fn list_users(context: &AgentContext, volumes: &[StoredVolume]) -> EngineResult<Vec<ResourceUser>> {
     // List containers before workloads. A container created in between then belongs to one of the
     // listed workloads, so its image and volumes are not missed.
     let engine = context.engine.get()?;
-    let mut resource_users = engine.resource_users()?;
+    let containers = engine.resource_users()?;
+    let mut resource_users = containers.clone();
     let mut ids: BTreeMap<String, String> = BTreeMap::new();
     for status in context.status_cache.workloads() {
+        resource_users.push(image_volume_usage(&status, &containers, volumes));
         resource_users.extend(workload_usage(&status, |image| -> EngineResult<String> {
             if !ids.contains_key(image) {
                 ids.insert(image.to_owned(), engine.image_id(image)?.unwrap_or_default());

@@ -1,7 +1,8 @@
 //! Derives the images and volumes that a workload uses from its status.
 
-use crate::domain::runtime::ResourceUser;
+use crate::domain::runtime::image_volume::VolumeOwner;
 use crate::domain::runtime::inventory::volume_prefix;
+use crate::domain::runtime::{ResourceUser, StoredVolume};
 use crate::domain::spec::MountSource;
 use crate::domain::status::workload::WorkloadStatus;
 
@@ -30,4 +31,21 @@ pub fn workload_usage<E>(
         volumes: Vec::new(),
     }));
     Ok(all_users)
+}
+
+/// Returns the image volumes among `volumes` that a workload needs although none of `containers`
+/// may mount them, because its container or its rollback target has to be created first.
+pub fn image_volume_usage(
+    status: &WorkloadStatus,
+    containers: &[ResourceUser],
+    volumes: &[StoredVolume],
+) -> ResourceUser {
+    let key = &status.manifest.key;
+    let name = key.to_string();
+    let has_container = containers.iter().any(|container| container.name == name);
+    let will_create = !has_container || !status.rollout.kept_images.is_empty();
+    let owners = [VolumeOwner::new(key, None), VolumeOwner::new(key, Some(&status.uid))];
+    let names = volumes.iter().map(|volume| &volume.name);
+    let needed = names.filter(|name| will_create && owners.iter().any(|owner| owner.owns(name)));
+    ResourceUser { name, image: String::new(), volumes: needed.cloned().collect() }
 }
