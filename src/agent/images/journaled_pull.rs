@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::agent::AgentContext;
 use crate::agent::credentials::registry_auth;
 use crate::domain::images::pull_journal::{PullEntry, PullJournal, PullState};
-use crate::domain::runtime::EngineErrorKind::{Conflict, ImageNotFound, Transient};
+use crate::domain::runtime::EngineErrorKind::{Conflict, ImageNotFound, Transient, Unreachable};
 use crate::domain::runtime::{EngineError, EngineResult};
 use crate::domain::spec::Image;
 use crate::domain::status::PullProgress;
@@ -36,9 +36,19 @@ pub struct PullJournals {
 struct JournalFile {
     path: PathBuf,
     journal: Mutex<PullJournal>,
-    /// The pulls of an earlier agent process that have yet to be synced to disk. Locked for the
-    /// whole of a recovery or repair, because a concurrent pull could keep a damaged layer in use.
-    inherited: Mutex<Vec<PullEntry>>,
+    /// Locked for the whole of a recovery or repair, because a concurrent pull could keep a damaged
+    /// layer in use.
+    recovery: Mutex<Recovery>,
+}
+
+/// The state of the cleanup after unfinished pulls.
+#[derive(Debug)]
+struct Recovery {
+    /// The pulls that have ended, but have yet to be synced to disk.
+    unsynced: Vec<PullEntry>,
+    /// The pulls whose damaged image the engine failed to remove. Only a pull of the same image
+    /// tries again.
+    unremovable: Vec<PullEntry>,
 }
 
 /// Pulls images onto one engine.
@@ -81,7 +91,8 @@ impl JournalFile {
             PullJournal::default()
         });
         journal.enter_boot(boot);
-        Self { path, inherited: Mutex::new(journal.unsynced()), journal: Mutex::new(journal) }
+        let recovery = Recovery { unsynced: journal.unsynced(), unremovable: Vec::new() };
+        Self { path, recovery: Mutex::new(recovery), journal: Mutex::new(journal) }
     }
 
     /// Changes the journal and syncs it to disk. A failed write is only logged, because a full or
@@ -114,10 +125,10 @@ impl<'a> Puller<'a> {
 
     /// Removes the images that a power cut may have damaged, and syncs those whose pull an earlier
     /// agent process left unfinished. Makes no engine call if there are none, and needs no network.
-    /// A failure is logged, and the next call tries again.
+    /// A failure is logged, and the next call tries again unless the engine refused a removal.
     pub fn recover(&self) {
-        let Some(mut inherited) = self.file.inherited.try_lock() else { return };
-        if let Err(error) = self.recover_locked(&mut inherited) {
+        let Some(mut recovery) = self.file.recovery.try_lock() else { return };
+        if let Err(error) = self.recover_locked(&mut recovery, None) {
             log::warn!("failed to clean up after an interrupted pull: {error}");
         }
     }
@@ -214,22 +225,43 @@ impl<'a> Puller<'a> {
         (result.map(drop), has_written)
     }
 
-    fn recover_locked(&self, inherited: &mut Vec<PullEntry>) -> EngineResult<()> {
-        if !inherited.is_empty() {
+    /// Syncs and removes what unfinished pulls have left. A damaged image that cannot be removed is
+    /// an error only if it is `wanted`, the image that is about to be pulled.
+    fn recover_locked(&self, recovery: &mut Recovery, wanted: Option<&str>) -> EngineResult<()> {
+        let Recovery { unsynced, unremovable } = recovery;
+        if !unsynced.is_empty() {
             self.engine.sync_images()?;
-            self.file.update(|journal| inherited.drain(..).for_each(|e| journal.remove(&e)));
+            self.file.update(|journal| unsynced.drain(..).for_each(|e| journal.remove(&e)));
         }
         let damaged = self.file.journal.lock().damaged();
+        unremovable.retain(|entry| damaged.contains(entry));
+        let mut result = Ok(());
         for entry in damaged {
+            let is_wanted = wanted.is_some_and(|image| entry.is_for(image));
+            let is_retry = unremovable.contains(&entry);
+            if is_retry && !is_wanted {
+                continue;
+            }
             log::info!("the device went down during the pull of {}; discarding it", entry.image);
-            let was_removed = self.discard(&entry)?;
-            if self.engine.remove_orphaned_layers()? || was_removed {
-                self.file.update(|journal| journal.remove(&entry));
-            } else {
-                self.file.update(|journal| journal.mark_orphaned(&entry));
+            let discarded = self.discard(&entry);
+            // Other pulls may be running by the time of a retry, and their layers must stay.
+            let has_no_orphans = !is_retry && self.engine.remove_orphaned_layers()?;
+            match discarded {
+                Ok(was_removed) if was_removed || has_no_orphans => {
+                    self.file.update(|journal| journal.remove(&entry))
+                }
+                Ok(_) => self.file.update(|journal| journal.mark_orphaned(&entry)),
+                Err(error) if error.kind == Unreachable => return Err(error),
+                Err(error) => {
+                    log::warn!("failed to remove the damaged image {}: {error}", entry.image);
+                    unremovable.extend((!is_retry).then_some(entry));
+                    if is_wanted {
+                        result = Err(error);
+                    }
+                }
             }
         }
-        Ok(())
+        result
     }
 
     /// Removes all damaged images and layers that a pull of `image` could reuse.
@@ -240,8 +272,8 @@ impl<'a> Puller<'a> {
         report: &mut dyn FnMut(Report),
     ) -> EngineResult<()> {
         let interval = Duration::from_millis(limits::PULL_PROGRESS_MS);
-        let mut inherited = loop {
-            match self.file.inherited.try_lock_for(interval) {
+        let mut recovery = loop {
+            match self.file.recovery.try_lock_for(interval) {
                 Some(guard) => break guard,
                 None if cancel.is_cancelled() => {
                     let text = "the pull was canceled";
@@ -251,7 +283,7 @@ impl<'a> Puller<'a> {
                 None => report(Report::Progress(PullProgress::default())),
             }
         };
-        self.recover_locked(&mut inherited)?;
+        self.recover_locked(&mut recovery, Some(&*image.name))?;
         let Some(others) = self.file.journal.lock().plan_repair(&image.name) else { return Ok(()) };
         // The requested image goes first, so that no repair is deferred just because the device is
         // offline.

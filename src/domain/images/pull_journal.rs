@@ -53,7 +53,8 @@ impl PullEntry {
         Self { image: image.name.to_string(), platform, previous_id, state }
     }
 
-    fn is_for(&self, image: &str) -> bool {
+    /// Returns true if the entry is a pull of `image`, however its reference is spelled.
+    pub fn is_for(&self, image: &str) -> bool {
         normalize(&self.image) == normalize(image)
     }
 

@@ -51,3 +51,17 @@ fn layers_without_an_image_are_removed_by_completing_the_image() {
 fn agent_restart_costs_no_download() {
     assert_eq!(calls_after_interruption(AFTER_LAST_LAYER, &boot_id()), []);
 }
+
+#[test]
+fn damaged_image_that_cannot_be_removed_blocks_no_other_pull() {
+    let mut device = Device::started();
+    device.kill9();
+    let journal = format!(r#"[{{"image":"{IMAGE}","state":"damaged"}}]"#);
+    write_file(&device.data("pulls-docker.json"), journal.as_bytes());
+    device.engine.inject(Route::RemoveImage, InjectedFault::Status(500));
+    device.engine.publish("shop/web:2");
+    device.start();
+    device.deploy(&service("web").replace(IMAGE, "shop/web:2").replace("never", "missing"));
+    device.until_running(&["web"]);
+    assert_eq!(device.engine.count(Route::RemoveImage), 1);
+}
