@@ -119,9 +119,9 @@ impl PendingMigration {
             );
             return Err(EngineError::new(EngineErrorKind::ImageNotFound, "find image", "", text));
         }
-        let id = ImageId::new(puller.pull(image, &Cancel::default(), &mut |_| {})?.id);
-        context.send(Event::Migration(MigrationProgress::ImagePulled(id)));
-        Ok(())
+        let pulled = puller.pull(image, &Cancel::default(), &mut |_| {})?;
+        context.send(Event::Migration(MigrationProgress::ImagePulled(ImageId::new(pulled.id))));
+        pulled.synced
     }
 }
 

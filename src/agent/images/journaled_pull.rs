@@ -67,12 +67,15 @@ pub enum Report {
     Syncing,
 }
 
-/// The image that a successful pull resolved to.
+/// The image that a completed download resolved to.
 #[derive(Debug)]
 pub struct Pulled {
     pub id: String,
     /// True if the reference resolved to another image, or to none, before the pull.
     pub is_new: bool,
+    /// The result of syncing the image to disk. After an error, the image exists but is not usable
+    /// until a later sync succeeds.
+    pub synced: EngineResult<()>,
 }
 
 impl PullJournals {
@@ -178,7 +181,7 @@ impl<'a> Puller<'a> {
         let pulled = downloaded.and_then(|()| {
             let missing = || EngineError::new(Transient, "pull", &*image.name, "the image is gone");
             let id = self.engine.image_id(&image.name)?.ok_or_else(missing)?;
-            Ok(Pulled { is_new: entry.previous_id.as_ref() != Some(&id), id })
+            Ok(Pulled { is_new: entry.previous_id.as_ref() != Some(&id), id, synced: Ok(()) })
         });
         let mut synced = Ok(());
         // A failed pull is synced too, because the next attempt reuses its layers.
@@ -195,8 +198,12 @@ impl<'a> Puller<'a> {
             let elapsed_ms = clock::boot_ms().saturating_sub(started_at);
             log::debug!("pulled {}; syncing it to disk took {elapsed_ms} ms", image.name);
         }
-        self.file.update(|journal| journal.remove(&entry));
-        pulled.and_then(|pulled| synced.map(|()| pulled))
+        if synced.is_ok() {
+            self.file.update(|journal| journal.remove(&entry));
+        } else {
+            self.file.recovery.lock().unsynced.push(entry);
+        }
+        pulled.map(|pulled| Pulled { synced, ..pulled })
     }
 
     /// Journals a pull that is about to start.

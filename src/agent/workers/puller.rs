@@ -48,5 +48,5 @@ fn pull_image(context: &AgentContext, job: &PullJob) -> EngineResult<()> {
     let pulled = puller.pull(&job.image, &job.cancel, &mut report)?;
     let event = if pulled.is_new { Event::ImagePulled } else { Event::ImageUpToDate };
     context.send(event(job.pull, ImageId::new(pulled.id)));
-    Ok(())
+    pulled.synced
 }
