@@ -33,7 +33,7 @@ mod uncertain;
 mod verify_commit;
 
 pub use open::open;
-pub(crate) use reserve::RemovalReserve;
+pub(crate) use reserve::{RemovalReserve, Requester};
 
 use database::{WriteError, Writer, put_meta};
 use error::StoreError;

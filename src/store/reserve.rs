@@ -108,6 +108,15 @@ pub struct RemovalReserve {
     lock: Mutex<()>,
 }
 
+/// Who asked for a removal, which decides how much of the [`RemovalReserve`] it may use.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Requester {
+    /// The user's removals may use the whole reserve.
+    User,
+    /// The agent's own removals leave half of the reserve to the user.
+    Agent,
+}
+
 impl RemovalReserve {
     pub fn new(data_dir: &Path) -> Self {
         Self { directory: data_dir.to_owned(), lock: Mutex::new(()) }
@@ -136,13 +145,22 @@ impl RemovalReserve {
 
     /// Releases a part of the reserved disk space if the disk is full. Call this right before
     /// removing a workload, image or volume.
-    pub fn make_room(&self) {
+    pub fn make_room(&self, requester: Requester) {
         let _guard = self.lock.lock();
-        if self.len() > 0 && self.is_disk_full() {
+        if self.has_space_for(requester) && self.is_disk_full() {
             let file = self.path();
             match self.release_step() {
                 Ok(()) => log::warn!("the disk is full: released space in {}", file.display()),
                 Err(error) => log::warn!("failed to release space in {}: {error}", file.display()),
+            }
+        }
+    }
+
+    fn has_space_for(&self, requester: Requester) -> bool {
+        match requester {
+            Requester::User => self.len() > 0,
+            Requester::Agent => {
+                self.len() >= REMOVAL_RESERVE_BYTES / 2 + REMOVAL_RESERVE_STEP_BYTES
             }
         }
     }
@@ -230,12 +248,24 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let reserve = RemovalReserve::new(dir.path());
         reserve.replenish();
-        reserve.make_room();
+        reserve.make_room(Requester::User);
         assert!(fs::metadata(reserve.path()).unwrap().blocks() * 512 >= REMOVAL_RESERVE_BYTES);
         reserve.release_step().unwrap();
         assert_eq!(reserve.len(), REMOVAL_RESERVE_BYTES - REMOVAL_RESERVE_STEP_BYTES);
         reserve.replenish();
         assert_eq!(reserve.len(), REMOVAL_RESERVE_BYTES);
+    }
+
+    #[test]
+    fn automatic_removals_leave_half_of_the_removal_reserve() {
+        let dir = tempfile::tempdir().unwrap();
+        let reserve = RemovalReserve::new(dir.path());
+        reserve.replenish();
+        while reserve.has_space_for(Requester::Agent) {
+            reserve.release_step().unwrap();
+        }
+        assert_eq!(reserve.len(), REMOVAL_RESERVE_BYTES / 2);
+        assert!(reserve.has_space_for(Requester::User));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::domain::record::managed_images::prunable;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
 use crate::engine::Engine;
 use crate::os::disk;
+use crate::store::Requester;
 
 /// Tells the reconciler how full the engine's disk is, if the agent can see that disk. Makes no
 /// engine call.
@@ -34,10 +35,19 @@ pub fn start_step(context: &AgentContext, candidates: Vec<String>) {
 
 fn remove_first_unused(context: &AgentContext, candidates: &[String]) -> EngineResult<ImageGcStep> {
     let engine = context.engine.get()?;
-    context.removal_reserve.make_room();
-    let unused = prunable(engine.images()?, candidates, &list_resource_users(context)?);
+    let list_unused = || -> EngineResult<_> {
+        Ok(prunable(engine.images()?, candidates, &list_resource_users(context)?))
+    };
+    let unused = list_unused().or_else(|error| {
+        if error.kind.is_result_unknown() {
+            return Err(error);
+        }
+        // Podman needs disk space even to list images.
+        context.removal_reserve.make_room(Requester::Agent);
+        list_unused()
+    })?;
     let Some(image) = unused.first() else { return Ok(ImageGcStep::NothingUnused) };
-    if let Err(error) = remove(context, image) {
+    if let Err(error) = remove(context, image, Requester::Agent) {
         return Ok(ImageGcStep::RemovalFailed(ImageId::new(&*image.id), error));
     }
     Ok(ImageGcStep::Removed)

@@ -22,6 +22,7 @@ use crate::engine::Engine;
 use crate::limits;
 use crate::os::cancel::Cancel;
 use crate::os::{atomic_file, clock};
+use crate::store::Requester;
 
 /// The pull journals of all engines.
 #[derive(Debug)]
@@ -347,7 +348,7 @@ impl<'a> Puller<'a> {
         if !entry.image.contains('@') && kept.any(|kept| Some(kept) == id.as_ref()) {
             return Ok(false);
         }
-        self.context.removal_reserve.make_room();
+        self.context.removal_reserve.make_room(Requester::Agent);
         match self.engine.remove_unused_image(&entry.image) {
             Err(error) if error.kind == Conflict => return Ok(false),
             result => result?,

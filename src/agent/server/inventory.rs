@@ -21,6 +21,7 @@ use crate::domain::runtime::{EngineResult, ResourceUser, StoredImage, StoredVolu
 use crate::domain::status::inventory::{image_volume_usage, workload_usage};
 use crate::limits;
 use crate::os::disk;
+use crate::store::Requester;
 
 impl Inventory for AgentBackend {
     fn images(&self) -> BackendResult<Vec<WithUsers<StoredImage>>> {
@@ -55,7 +56,7 @@ impl Inventory for AgentBackend {
         let image = image.ok_or_else(|| Rejection::NotFound(format!("image {name} not found")))?;
         let users = users_of_image(&image.id, &list_resource_users(&self.context)?);
         reject_if_in_use("image", name, &users)?;
-        Ok(remove(&self.context, &image)?)
+        Ok(remove(&self.context, &image, Requester::User)?)
     }
 
     fn prune_images(&self, dry_run: bool) -> BackendResult<PruneResult> {
@@ -143,7 +144,7 @@ fn lock_for_removal(backend: &AgentBackend) -> Result<MutexGuard<'_, ()>, Reject
     check_not_quiesced(&backend.context, "removed")?;
     // If the disk is full, release reserved space now, because Podman needs free space even to list
     // images.
-    backend.context.removal_reserve.make_room();
+    backend.context.removal_reserve.make_room(Requester::User);
     let text = "another image or volume is being removed; retry when that has finished";
     backend.removal_lock.try_lock().ok_or_else(|| Rejection::Busy(text.to_owned()))
 }
@@ -163,15 +164,19 @@ fn check_not_quiesced(context: &AgentContext, past_participle: &str) -> Result<(
 fn remove_unused(context: &AgentContext, image: &StoredImage) -> EngineResult<bool> {
     let is_unused = users_of_image(&image.id, &list_resource_users(context)?).is_empty();
     if is_unused {
-        remove(context, image)?;
+        remove(context, image, Requester::User)?;
     }
     Ok(is_unused)
 }
 
 /// Removes an image, and tells the reconciler about the removal and the new disk usage.
-pub fn remove(context: &AgentContext, image: &StoredImage) -> EngineResult<()> {
+pub fn remove(
+    context: &AgentContext,
+    image: &StoredImage,
+    requester: Requester,
+) -> EngineResult<()> {
     let engine = context.engine.get()?;
-    context.removal_reserve.make_room();
+    context.removal_reserve.make_room(requester);
     engine.remove_image(image)?;
     log::info!("removed image {} ({})", image.tags.join(", "), image.id);
     // Telling the reconciler that an image was removed fails only during shutdown. The removed

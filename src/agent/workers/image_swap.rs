@@ -6,6 +6,7 @@ use crate::domain::protocol::ImageSwap;
 use crate::domain::runtime::inventory::users_of_image;
 use crate::domain::runtime::{EngineResult, StoredImage};
 use crate::domain::spec::image_ref::{host_of, path_of};
+use crate::store::Requester;
 
 /// Returns the image that `swap` would remove to free disk space, and its reference by digest.
 /// Returns `None` if the image must not be removed.
@@ -35,5 +36,6 @@ pub fn find_removable(
 /// Removes the image that `swap` replaces in order to free disk space, unless the image must be
 /// kept.
 pub fn evict(context: &AgentContext, swap: &ImageSwap) -> EngineResult<()> {
-    find_removable(context, swap)?.map_or(Ok(()), |(image, _)| remove(context, &image))
+    find_removable(context, swap)?
+        .map_or(Ok(()), |(image, _)| remove(context, &image, Requester::Agent))
 }

@@ -12,11 +12,13 @@ use crate::agent::images::gc;
 use crate::agent::images::journaled_pull::Puller;
 use crate::domain::ids::{ListId, StoreId};
 use crate::domain::protocol::{Event, Operation, OperationKind, OperationResult, StartLimits};
+use crate::domain::record::Desired;
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::{Port, Spec, engine_support};
 use crate::engine::Engine;
 use crate::engine::host::ports;
 use crate::os::{clock, liveness, log_context};
+use crate::store::Requester;
 
 /// A unit of work for a worker thread.
 #[derive(Debug)]
@@ -37,7 +39,7 @@ pub fn run(context: &AgentContext, job: Job) -> Event {
                 let engine = context.engine.get()?;
                 check_image_is_synced(context, engine, &kind)?;
                 if matches!(kind, OperationKind::Remove(..) | OperationKind::RemoveNetwork(_)) {
-                    context.removal_reserve.make_room();
+                    context.removal_reserve.make_room(removal_requester(context));
                 }
                 execute(context, &kind)
             });
@@ -51,6 +53,13 @@ pub fn run(context: &AgentContext, job: Job) -> Event {
     let elapsed_micros = clock::boot_us().saturating_sub(started_at);
     context.status_cache.update_counters(|counters| counters.engine_calls.add(elapsed_micros));
     event
+}
+
+/// Attributes container and network removals to the user while any workload is being deleted.
+fn removal_requester(context: &AgentContext) -> Requester {
+    let workloads = context.status_cache.workloads();
+    let is_deleting = workloads.iter().any(|status| status.desired == Desired::Deleted);
+    if is_deleting { Requester::User } else { Requester::Agent }
 }
 
 fn redact_secrets(context: &AgentContext, mut outcome: OperationResult) -> OperationResult {

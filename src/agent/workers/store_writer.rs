@@ -11,8 +11,8 @@ use crate::agent::AgentContext;
 use crate::domain::ids::Uid;
 use crate::domain::protocol::{Commit, CommitError, Event};
 use crate::os::clock;
-use crate::store::Store;
 use crate::store::error::StoreError;
+use crate::store::{Requester, Store};
 
 /// A request to check the store for damaged rows: the channel that receives the affected workload
 /// UIDs, or the error.
@@ -86,7 +86,7 @@ impl Writer {
     fn write(&mut self, batch: &[Commit]) -> bool {
         self.buffer_transitions();
         if batch.iter().any(Commit::is_part_of_removal) {
-            self.context.removal_reserve.make_room();
+            self.context.removal_reserve.make_room(Requester::User);
         }
         let results = commit(&mut self.store, batch);
         self.flush_deadline_ms =
