@@ -60,12 +60,15 @@ pub(crate) fn new_container(
         Network::Named(name) => Some(AppNetwork { name: name.clone(), labels: None, aliases }),
         Network::Host | Network::None => None,
     };
+    let mut former_tag = None;
     if let Some(digest) = &container.repo_digest {
+        former_tag = Some(manifest.spec.image.clone()).filter(|image| !image.contains('@'));
         Arc::make_mut(&mut manifest).spec.image.clone_from(digest);
     }
     NewContainer {
         name: container.name,
         image_id: container.image_id.map(ImageId::new),
+        former_tag,
         labels,
         env: variables,
         network,

@@ -152,6 +152,9 @@ pub struct NewContainer {
     /// created from this image if it still exists, and otherwise, or with `None`, from the
     /// manifest's image reference.
     pub image_id: Option<ImageId>,
+    /// The tag that the image had before an update removed it. Docker and Podman give it back to
+    /// the image, unless another image has it.
+    pub former_tag: Option<String>,
     /// The container's labels, both the agent's and the user's.
     pub labels: BTreeMap<String, String>,
     /// The container's environment, including the variables that the agent injects.

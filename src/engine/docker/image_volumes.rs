@@ -93,6 +93,11 @@ impl Docker {
     /// mounts of its image volumes. The result names all volumes by their names on the engine.
     pub(crate) fn resolve_image(&self, new: &NewContainer) -> EngineResult<NewContainer> {
         let (reference, image) = self.find_image(new)?;
+        if let Some(tag) = &new.former_tag
+            && let Err(error) = self.tag_unless_taken(&image.id, tag)
+        {
+            log::warn!("failed to restore the tag of an older image: {error}");
+        }
         let mut resolved = NewContainer { volume_prefix: String::new(), ..new.clone() };
         let spec = &mut Arc::make_mut(&mut resolved.manifest).spec;
         spec.image = reference;
@@ -126,6 +131,10 @@ impl Docker {
             EngineError::new(ImageNotFound, "create container", new.name.as_str(), message)
         })?;
         Ok((reference.clone(), image))
+    }
+
+    fn tag_unless_taken(&self, id: &str, tag: &str) -> EngineResult<()> {
+        if self.image_id(tag)?.is_some() { Ok(()) } else { self.tag_image(id, tag) }
     }
 
     fn inspect_image(&self, image: &str) -> EngineResult<Option<Image>> {

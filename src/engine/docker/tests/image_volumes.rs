@@ -25,6 +25,8 @@ fn engine_with(containers: Value) -> (HttpStub, Docker) {
         let (line, mut volume) = (request.line.as_str(), volume.lock());
         let response = if line.contains("/images/old/") {
             json!({"Id": "old", "Config": {"Volumes": {"/old": {}}}})
+        } else if line.contains("/images/gone") {
+            Value::Null
         } else if line.contains("/images/") {
             json!({"Id": "new", "Config": {"Volumes": {"/data/": {}, "/tmp": {}, "/var/db/": {}}}})
         } else if line.contains("/containers/json") {
@@ -90,4 +92,16 @@ fn recreated_container_keeps_its_image_after_the_tag_has_moved() {
         let new = NewContainer { image_id: Some(ImageId::new(id)), ..owned_container() };
         assert_eq!(docker.resolve_image(&new).unwrap().manifest.spec.image, reference);
     }
+}
+
+#[test]
+fn restored_image_gets_its_tag_back_unless_another_image_has_it() {
+    let (server, docker) = engine_with(json!([]));
+    for tag in ["old", "gone:1"] {
+        let new = NewContainer { former_tag: Some(tag.into()), ..owned_container() };
+        docker.resolve_image(&new).unwrap();
+    }
+    let mut writes = requests(&server);
+    writes.retain(|line| line.starts_with("POST"));
+    assert_eq!(writes, ["POST /v1.41/images/new/tag?repo=gone&tag=1"]);
 }

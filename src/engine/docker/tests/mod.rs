@@ -233,6 +233,7 @@ fn full_container() -> NewContainer {
             json: "{}".into(),
         }),
         image_id: None,
+        former_tag: None,
         labels: labels(&[
             ("bargee.application", "shop"),
             ("bargee.node", "boat"),
