@@ -23,7 +23,7 @@ use crate::domain::runtime::EngineErrorKind::{ImageNotFound, InvalidSpec};
 use crate::domain::runtime::container::label;
 use crate::domain::runtime::image_volume::{VolumeOrigin, VolumeOwner, normalize, uncovered_paths};
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineResult};
-use crate::domain::spec::{Mount, MountSource};
+use crate::domain::spec::{Mount, MountSource, image_ref};
 
 /// The anonymous volumes that container lists have shown. The maps are keyed by the name of the
 /// image volume that each one stands in for.
@@ -119,6 +119,15 @@ impl Docker {
     /// is the manifest's reference, unless it has moved away from the image that must be reused.
     fn find_image(&self, new: &NewContainer) -> EngineResult<(String, Image)> {
         let reference = &new.manifest.spec.image;
+        // Docker redirects or misroutes an inspect whose URL contains an invalid reference.
+        if let Some(problem) = image_ref::validation_error(reference) {
+            return Err(EngineError::new(
+                InvalidSpec,
+                "create container",
+                new.name.as_str(),
+                problem,
+            ));
+        }
         let tagged = self.inspect_image(reference)?;
         if let Some(id) = &new.image_id
             && tagged.as_ref().is_none_or(|image| image.id != id.as_str())
