@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::conformance::engines::EngineUnderTest;
 use crate::conformance::helpers::{
-    DEADLINE, container, inspect_existing, on_network, read_log, run_to_exit, shell, with_spec,
+    DEADLINE, container, on_network, read_log, run_to_exit, shell, with_spec,
 };
 
 fn mount(source: MountSource, target: &str, read_only: bool) -> Mount {
@@ -114,9 +114,9 @@ pub fn rejects_missing_host_path_without_creating_it(engine: &EngineUnderTest) {
     assert!(!absent.exists());
 }
 
-/// The engine interface cannot request an anonymous volume, so this case builds an image that
-/// declares one.
-pub fn removes_anonymous_volumes_with_container(engine: &EngineUnderTest) {
+/// Data at a path that the image declares with `VOLUME` outlives the container, and the workload's
+/// next container sees it.
+pub fn image_volumes_outlive_their_containers(engine: &EngineUnderTest) {
     let agent = unix::agent(engine.socket(), DEADLINE);
     let base = run_to_exit(engine, &container("layer", &["true"]));
     let commit = format!(
@@ -125,20 +125,15 @@ pub fn removes_anonymous_volumes_with_container(engine: &EngineUnderTest) {
     );
     let commit = agent.post(commit).content_type("application/json");
     assert_eq!(commit.send("{}").unwrap().status(), 201);
-    let volumes = || {
-        let mut response = agent.get("http://engine/volumes").call().unwrap();
-        let body = response.body_mut().read_to_string().unwrap();
-        let body: serde_json::Value = serde_json::from_str(&body).unwrap();
-        let names = body["Volumes"].as_array().into_iter().flatten();
-        names.map(|volume| volume["Name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
-    };
-    let new = with_spec(shell("anonymous", "grep ' /v ' /proc/self/mountinfo"), |spec| {
-        spec.image = "localtest/volume:1".into();
+    let outputs = ["volume-first", "volume-second"].map(|name| {
+        let mut new = with_spec(shell(name, "echo run >>/v/runs; cat /v/runs"), |spec| {
+            spec.image = "localtest/volume:1".into();
+        });
+        new.labels.insert(label::NAME.into(), "volume".into());
+        let id = run_to_exit(engine, &new).id;
+        let output = read_log(engine, &id, None);
+        engine.remove(id.as_str()).unwrap();
+        output
     });
-    let details = run_to_exit(engine, &new);
-    assert_eq!(details.exit_code, 0);
-    let text = read_log(engine, &details.id, None);
-    let anonymous = volumes().into_iter().find(|name| text.contains(name.as_str())).unwrap();
-    engine.remove(inspect_existing(engine, &details.id).id.as_str()).unwrap();
-    assert!(!volumes().contains(&anonymous));
+    assert_eq!(outputs, ["run\n", "run\nrun\n"]);
 }
