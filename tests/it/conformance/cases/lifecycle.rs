@@ -165,7 +165,9 @@ pub fn start_rejects_missing_command(engine: &EngineUnderTest) {
 }
 
 fn memory_hog(name: &str, then: &str) -> NewContainer {
-    with_spec(shell(name, &format!("tail /dev/zero; {then}")), |spec| {
+    // containerd watches for OOM kills only after the process has started, so it would miss an
+    // immediate one.
+    with_spec(shell(name, &format!("sleep 1; tail /dev/zero; {then}")), |spec| {
         spec.resources.memory_bytes = Some(16 << 20);
     })
 }
