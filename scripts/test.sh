@@ -18,6 +18,7 @@
 #   docker, podman, containerd
 #                 all end-to-end tests on that engine, including repeated kill -9 of the agent
 #   real-time     the agent on the fake engine, and its API under connection floods
+#   crash-pairs   the crash matrix with two crashes, or two requests, in each run
 #   seeds         the simulator and the property tests, from a new seed
 #   fuzz          one minute of each fuzz target, from a new seed
 #   schemathesis  generated requests against the OpenAPI description
@@ -35,12 +36,12 @@ cd "$TOP"
 
 DEFAULT_PARTS=(lint unit system crash conformance smoke)
 FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm scripts
-    systemd vm)
+    crash-pairs systemd vm)
 ENGINES=(docker podman containerd)
 
 # The parts that select ignored tests by their attribute.
 MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm
-    systemd vm)
+    crash-pairs systemd vm)
 
 # A step that hangs is killed after this time and reported in the summary.
 STEP_TIMEOUT_S=${BARGEE_TEST_STEP_TIMEOUT_S:-1800}
@@ -212,7 +213,7 @@ need_lint_tools() {
 
 # set_up PART : installs what PART needs and the machine lacks.
 set_up() {
-    contains "$1" lint unit seeds fuzz || [ "$(id -u)" = 0 ] \
+    contains "$1" lint unit seeds fuzz crash-pairs || [ "$(id -u)" = 0 ] \
         || die "the part $1 needs root; without root, run: cargo test"
     case $1 in
         lint) need_lint_tools ;;
@@ -251,6 +252,7 @@ run_part() {
         unit) step unit "$CARGO" test --locked --no-fail-fast ;;
         system) run_marked system 8 system ;;
         crash) run_marked crash 3 crash ;;
+        crash-pairs) run_marked crash-pairs 2 crash-pairs ;;
         conformance) run_marked conformance 6 conformance ;;
         smoke)
             for kind in "${ENGINES[@]}"; do

@@ -99,7 +99,7 @@ fn converges_after_crash_at_any_point() {
 /// Sends a test scenario's second API request at every point while the first is in progress, and
 /// crashes the agent at every store commit and engine call.
 #[test]
-#[ignore = "test.sh crash"]
+#[ignore = "test.sh --full crash-pairs"]
 fn converges_after_crash_during_overlapping_requests() {
     for scenario in OVERLAPPING_SCENARIOS {
         for interleaving in INTERLEAVINGS {
@@ -120,7 +120,7 @@ fn converges_after_crash_during_overlapping_requests() {
 /// Crashes the agent at every store commit and engine call, then also crashes the restarted agent
 /// at every point of its recovery.
 #[test]
-#[ignore = "test.sh crash"]
+#[ignore = "test.sh --full crash-pairs"]
 fn converges_after_second_crash_during_recovery() {
     for scenario in SCENARIOS {
         for_each_crash_point(&Trial::new(scenario), &ONE_COMPLETION, |trial| {
