@@ -332,7 +332,7 @@ fn validates_volumes() {
             "a:/b:ro,rw",
             "; the mount options \"ro,rw\" are not a valid combination of ro, rw and mounted",
         ),
-        ("a:/b:mounted", "; the option mounted is only allowed for host paths"),
+        ("a:/b:mounted", "; the 'mounted' option is only allowed for host paths"),
         ("./a:/b", "; a mount source must be an absolute path or a volume name"),
         (
             "a/b:/c",
@@ -369,7 +369,7 @@ fn long_form_of_volumes_and_devices_equals_the_short_form() {
         ("  volumes: [{source: data}]\n", "7: spec.volumes[0].target: is missing"),
         (
             "  volumes: [{source: data, target: /d, mounted: true}]\n",
-            "7: spec.volumes[0].source: the option mounted is only allowed for host paths",
+            "7: spec.volumes[0].source: the 'mounted' option is only allowed for host paths",
         ),
         (
             "  devices: [{source: /dev/a, target: b}]\n",

@@ -108,7 +108,7 @@ fn mount_source(source: &str, mounted: bool) -> Result<MountSource, String> {
         return Ok(MountSource::Host { path: source.to_owned(), mounted });
     }
     if mounted {
-        return Err("the option mounted is only allowed for host paths".into());
+        return Err("the 'mounted' option is only allowed for host paths".into());
     }
     if source.starts_with(['.', '~']) {
         return Err("a mount source must be an absolute path or a volume name".into());
