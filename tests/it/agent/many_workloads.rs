@@ -62,7 +62,8 @@ fn check_restart(device: &mut Device) {
     let requests: Vec<Route> =
         device.engine.requests().into_iter().map(|(route, _)| route).collect();
     let handshake = [Route::Ping, Route::Version];
-    let rest = [Route::Events, Route::Info, Route::List];
+    // The ping after the event stream has opened reads the start time of the engine's daemon.
+    let rest = [Route::Events, Route::Ping, Route::Info, Route::List];
     assert_eq!(requests, [&handshake[..], &handshake, &rest].concat());
 }
 

@@ -105,7 +105,7 @@ impl Guest {
     pub fn until_workload(&self, name: &str, predicate: impl Fn(&Workload) -> bool) -> Workload {
         self.until(|| match self.get(&format!("/v1/ms/{name}")) {
             Some(workload) if predicate(&workload) => Ok(workload),
-            other => Err(other),
+            other => Err(other.map(Box::new)),
         })
     }
 
