@@ -1,5 +1,6 @@
-//! Pulls images under a write-ahead journal, and repairs the pulls that a power cut interrupted.
-//! [`PullJournal`] explains the repair.
+//! Pulls images, and records each pull in a journal file until its layers are synced to disk. After
+//! a power cut, the journal tells which images may be damaged. [`PullJournal`] explains how they
+//! are repaired.
 //!
 //! The journal is a file in the data directory, one per kind of engine. The file exists only while
 //! it has entries.
@@ -24,12 +25,12 @@ use crate::os::cancel::Cancel;
 use crate::os::{atomic_file, clock};
 use crate::store::Requester;
 
-/// The pull journals of all engines.
+/// The journals of unfinished image pulls, one per kind of engine.
 #[derive(Debug)]
 pub struct PullJournals {
     data_dir: PathBuf,
     boot: String,
-    /// The journal of each kind of engine, loaded on first use.
+    /// The journal of unfinished image pulls for each kind of engine, loaded on first use.
     files: [OnceLock<JournalFile>; 3],
 }
 
@@ -62,7 +63,7 @@ pub struct Puller<'a> {
 /// A report from a running pull.
 #[derive(Clone, Copy, Debug)]
 pub enum Report {
-    /// The pull made progress, or is waiting for a repair.
+    /// The image pull made progress, or is waiting while another pull removes damaged layers.
     Progress(PullProgress),
     /// The image is downloaded and is being synced to disk.
     Syncing,
@@ -72,7 +73,8 @@ pub enum Report {
 #[derive(Debug)]
 pub struct Pulled {
     pub id: String,
-    /// True if the reference resolved to another image, or to none, before the pull.
+    /// True if the pull changed which image the reference points to, or the image was missing
+    /// before.
     pub is_new: bool,
     /// The result of syncing the image to disk. After an error, the image exists but is not usable
     /// until a later sync succeeds.
@@ -99,8 +101,8 @@ impl JournalFile {
         Self { path, recovery: Mutex::new(recovery), journal: Mutex::new(journal) }
     }
 
-    /// Changes the journal and syncs it to disk. A failed write is only logged, because a full or
-    /// failing data directory must not keep a workload down.
+    /// Changes the journal of unfinished image pulls and syncs it to disk. A failed write is only
+    /// logged, because a full or failing data directory must not keep a workload down.
     fn update(&self, change: impl FnOnce(&mut PullJournal)) {
         let mut journal = self.journal.lock();
         change(&mut journal);
@@ -185,10 +187,11 @@ impl<'a> Puller<'a> {
             Ok(Pulled { is_new: entry.previous_id.as_ref() != Some(&id), id, synced: Ok(()) })
         });
         let mut synced = Ok(());
-        // A failed pull is synced too, because the next attempt reuses its layers.
+        // Sync the layers to disk even if the pull failed, because the next attempt reuses them.
         if has_written || pulled.as_ref().is_ok_and(|pulled| pulled.is_new) {
             if self.context.status_cache.is_stopping() {
-                // A sync could delay the shutdown, so leave it to the next agent process.
+                // Syncing the pulled layers to disk could delay the agent's shutdown. The pull
+                // stays in the journal, so the next agent process syncs them.
                 return pulled;
             }
             if pulled.is_ok() {
@@ -207,7 +210,7 @@ impl<'a> Puller<'a> {
         pulled.map(|pulled| Pulled { synced, ..pulled })
     }
 
-    /// Journals a pull that is about to start.
+    /// Records an image pull in the journal of unfinished pulls, before the pull starts.
     fn begin(&self, image: &Image, state: PullState) -> EngineResult<PullEntry> {
         let entry = PullEntry::new(image, self.engine.image_id(&image.name)?, state);
         self.file.update(|journal| journal.add(entry.clone()));
@@ -287,14 +290,15 @@ impl<'a> Puller<'a> {
                     let text = "the pull was canceled";
                     return Err(EngineError::new(Transient, "pull", &*image.name, text));
                 }
-                // Waiting for the repair by another pull must not count as a stall.
+                // Report progress while another pull is removing damaged layers, so that this pull
+                // is not treated as stalled.
                 None => report(Report::Progress(PullProgress::default())),
             }
         };
         self.recover_locked(&mut recovery, Some(&*image.name))?;
         let Some(others) = self.file.journal.lock().plan_repair(&image.name) else { return Ok(()) };
-        // The requested image goes first, so that no repair is deferred just because the device is
-        // offline.
+        // Repair the requested image first. If the device is offline, that pull fails here, before
+        // the other images' repairs can fail and be marked as deferred.
         self.pull_and_discard(image, cancel, report)?;
         for other in others {
             if let Err(error) = self.pull_and_discard(&other, cancel, report) {
@@ -305,7 +309,8 @@ impl<'a> Puller<'a> {
         Ok(())
     }
 
-    /// Pulls an image only to remove it again, which removes the orphaned layers that it reuses.
+    /// Pulls an image and removes it again, to delete the damaged layers that an interrupted pull
+    /// of it left. Docker and Podman only delete a layer together with an image that uses it.
     fn pull_and_discard(
         &self,
         image: &Image,
@@ -332,8 +337,8 @@ impl<'a> Puller<'a> {
         if is_repaired { Ok(()) } else { result }
     }
 
-    /// Removes the image that the pull of `entry` created, and returns true if there was one. An
-    /// image that a container uses or a workload may return to is older than the pull, and stays.
+    /// Removes the image that the pull of `entry` created, and returns true if there was one. Keeps
+    /// an image that a container uses or that a rollback needs, because it predates the pull.
     fn discard(&self, entry: &PullEntry) -> EngineResult<bool> {
         let id = match self.engine.image_id(&entry.image) {
             // An engine may fail to inspect a damaged image, and still be able to remove it.
@@ -344,7 +349,8 @@ impl<'a> Puller<'a> {
         };
         let workloads = self.context.status_cache.workloads();
         let mut kept = workloads.iter().flat_map(|status| &status.rollout.kept_images);
-        // A rollback pulls by digest because the image that it returns to was removed.
+        // Keep an image that a workload needs for a rollback, unless it was pulled by digest. A
+        // rollback pulls by digest only after the intact copy was removed.
         if !entry.image.contains('@') && kept.any(|kept| Some(kept) == id.as_ref()) {
             return Ok(false);
         }
@@ -353,7 +359,8 @@ impl<'a> Puller<'a> {
             Err(error) if error.kind == Conflict => return Ok(false),
             result => result?,
         }
-        // Give the tag back to the older image, so that containers can be created while offline.
+        // Point the tag back at the image that it named before the pull, so that containers can be
+        // created while the device is offline.
         if let Some(previous) = &entry.previous_id
             && let Err(error) = self.engine.restore_tag(previous, &entry.image)
         {

@@ -1,5 +1,5 @@
 //! Raises the `EngineRestartRequired` condition while workloads cannot start until the engine is
-//! restarted, and decides when to run the configured recovery command.
+//! restarted, and decides when to run the configured command that restarts it.
 
 use std::collections::BTreeSet;
 
@@ -16,19 +16,21 @@ use crate::limits::{ENGINE_RESTART_WAIT_MS, TRANSITION_INFO_BYTES};
 /// Limits how often the command that restarts the engine may run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecoveryRateLimit {
-    /// The minimum time between two runs of the command.
+    /// The minimum time between two runs of the command that restarts the engine.
     pub min_interval: Millis,
-    /// When this or an earlier agent process last ran the command in this boot.
+    /// When this or an earlier agent process last ran the engine restart command in this boot.
     pub last_run: Option<BootInstant>,
 }
 
-/// The workloads that wait for an engine restart, and the state of the recovery command.
+/// Tracks the workloads that cannot start until the container engine is restarted, and when the
+/// configured restart command may run.
 #[derive(Debug, Default)]
 pub(crate) struct EngineRecovery {
-    /// `None` if no recovery command is configured.
+    /// The rate limit of the command that restarts the engine, or `None` if none is configured.
     rate_limit: Option<RecoveryRateLimit>,
     blocked: BTreeSet<Uid>,
-    /// While the recovery command runs, the workloads for which it was started.
+    /// The workloads for which the engine restart command was started, or `None` if the command is
+    /// not running.
     running_for: Option<BTreeSet<Uid>>,
 }
 
@@ -37,8 +39,9 @@ impl EngineRecovery {
         Self { rate_limit, ..Self::default() }
     }
 
-    /// Records whether a workload waits for an engine restart. When it stops waiting, its failed
-    /// update is retried, because the engine's state may have caused that failure too.
+    /// Records whether a workload cannot start until the engine is restarted. Once that ends, a
+    /// failed update of the workload is retried, because the broken engine may have caused that
+    /// failure too.
     pub fn track(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
         if workload.engine_restart_cause().is_some() {
@@ -77,7 +80,8 @@ impl EngineRecovery {
         Some(limit.last_run.map_or(BootInstant(0), |at| at + limit.min_interval))
     }
 
-    /// Updates the node condition, and starts the recovery command if it is due and `may_run`.
+    /// Updates the `EngineRestartRequired` node condition, and starts the command that restarts the
+    /// engine if it is due and `may_run` is true.
     pub fn advance(&mut self, cx: &mut Cx, may_run: bool) {
         self.blocked
             .retain(|uid| cx.workloads.get(uid).and_then(Workload::engine_restart_cause).is_some());
@@ -106,8 +110,8 @@ impl EngineRecovery {
         }
     }
 
-    /// Reports the result of the recovery command in the log and as an event of each workload that
-    /// waited for it. After a success, those workloads are retried at once.
+    /// Reports the result of the engine restart command in the log and as an event of each workload
+    /// that waited for it. After a success, those workloads are retried at once.
     pub fn on_command_done(&mut self, cx: &mut Cx, result: &Result<(), String>) {
         let text = match result {
             Ok(()) => "engineRecovery.command succeeded".to_owned(),

@@ -56,7 +56,8 @@ pub(super) struct Volume {
 }
 
 impl Volume {
-    /// Returns the name of the anonymous volume that holds the data, if this volume is an alias.
+    /// Returns the name of the anonymous volume that holds the data, if this volume is only an
+    /// empty alias that points to it.
     pub fn alias_of(&self) -> Option<&str> {
         self.labels.as_ref()?.get(label::ALIAS_OF).map(String::as_str)
     }
@@ -116,7 +117,8 @@ impl Docker {
     }
 
     /// Returns the image for a new container, and the reference to create the container with. That
-    /// is the manifest's reference, unless it has moved away from the image that must be reused.
+    /// is the manifest's reference, unless the container must reuse an earlier image and the tag
+    /// now points to another one.
     fn find_image(&self, new: &NewContainer) -> EngineResult<(String, Image)> {
         let reference = &new.manifest.spec.image;
         // Docker redirects or misroutes an inspect whose URL contains an invalid reference.
@@ -157,7 +159,8 @@ impl Docker {
     fn volume_to_mount(&self, name: String) -> EngineResult<String> {
         let listed = self.anonymous_volumes.listed.lock().get(&name).cloned();
         if let Some(anonymous) = listed {
-            // Check the alias again, because `docker volume prune` removes it as unused.
+            // Make sure that the empty alias volume which points to the anonymous volume still
+            // exists, because `docker volume prune` removes it as unused.
             self.write_alias(&name, &anonymous)?;
             return Ok(anonymous);
         }
@@ -200,8 +203,9 @@ impl Docker {
         containers.sort_by_key(|one| (one.state == "running", one.state != "created", one.created));
         let mut found = BTreeMap::new();
         for ListedMounts { names, labels, mounts, .. } in containers {
-            // A container with another name may have inherited bargee's labels from an image that
-            // `docker commit` made, and its volumes are not the workload's.
+            // Skip a container whose name differs from its instance label. It may have inherited
+            // bargee's labels from an image that `docker commit` made, and its volumes are not the
+            // workload's.
             let labels = labels.unwrap_or_default();
             let instance = labels.get(label::INSTANCE).map(String::as_str);
             if names.iter().flatten().any(|name| Some(name.trim_start_matches('/')) == instance) {
@@ -233,7 +237,8 @@ impl Docker {
         }
     }
 
-    /// Makes `name` an alias of the volume `anonymous`. Never replaces a volume that holds data.
+    /// Creates `name` as an empty volume whose label points to the volume `anonymous`. Never
+    /// replaces a volume that holds data.
     fn write_alias(&self, name: &str, anonymous: &str) -> EngineResult<()> {
         if let Some(existing) = self.inspect_volume(name)? {
             if existing.alias_of().is_none_or(|current| current == anonymous) {

@@ -26,7 +26,8 @@ struct ListedPort {
 }
 
 impl Docker {
-    /// Reclassifies the error of a create or start as `RestartRequired` if stale state caused it.
+    /// Reclassifies the error of a container create or start as `RestartRequired` if a leaked port
+    /// allocation or a missing iptables chain in the Docker daemon caused it.
     pub(super) fn detect_stale_state(&self, error: EngineError) -> EngineError {
         let text = error.message.as_str();
         let is_stale = !self.is_podman()

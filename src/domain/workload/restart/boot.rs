@@ -61,8 +61,9 @@ impl Workload {
         }
     }
 
-    /// Returns true if the current container is from an earlier boot and never became stable.
-    /// Engines do not sync the files of a new container, so a power cut may have destroyed it.
+    /// Returns true if the current container is from an earlier boot and had not run for long
+    /// enough to count as stable. Engines do not sync a new container's files to disk, so a power
+    /// cut may have destroyed it.
     pub fn was_new_at_reboot(&self, context: Context) -> bool {
         let current = self.record.current.as_ref();
         self.has_rebooted(context) && current.is_some_and(|current| !current.stable)
@@ -87,7 +88,8 @@ impl Workload {
             && matches!(error.kind, EngineErrorKind::Transient | EngineErrorKind::InvalidSpec)
             && !error.is_host_fault
             && (!container.stable || is_last_attempt)
-            // A container from an older manifest cannot be created again.
+            // Keep a container that was created from an older manifest, because the agent could not
+            // create it again.
             && self.is_desired_spec(&container.spec_hash)
             && !self.is_superseded(slot);
         if replaces {

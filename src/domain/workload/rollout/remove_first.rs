@@ -12,7 +12,7 @@ use crate::domain::protocol::ImageSwap;
 use crate::domain::spec::{Image, UpdateStrategy};
 use crate::domain::workload::Workload;
 
-/// How far the checks have come that precede the removal of a workload's old image.
+/// The progress of the checks that an update makes before it removes the workload's old image.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum RemoveFirstStage {
     /// The old image's digest has not been looked up.
@@ -20,15 +20,16 @@ pub enum RemoveFirstStage {
     Unchecked,
     /// The old image is being pulled by this reference, to confirm that the registry still has it.
     Confirming(Image),
-    /// The old image can be pulled again, so it may be removed.
+    /// The registry still has the old image, so the update may remove the local copy.
     Confirmed,
-    /// Removing the old image is unsafe or would not help, so the update pulls first.
+    /// Removing the old image is unsafe or would not help, so the update keeps it while pulling the
+    /// new image.
     Declined,
 }
 
 impl Workload {
-    /// Returns the stage of the pending update, or `None` if the strategy `remove-first` does not
-    /// apply to it.
+    /// Returns the progress of the checks before the old image is removed, or `None` if the pending
+    /// update does not use the strategy `remove-first`.
     pub fn remove_first_stage(&self) -> Option<&RemoveFirstStage> {
         let applies = self.record.manifest.spec.update_strategy == UpdateStrategy::RemoveFirst
             && self.old_image().is_some()
@@ -61,8 +62,8 @@ impl Workload {
         ImageSwap { workload: self.key().clone(), unneeded, repository, needed }
     }
 
-    /// Handles the lookup of the old image's digest for the update to `generation`. `digest` is
-    /// `None` if the image must stay.
+    /// Handles the result of looking up the old image's digest for the update to `generation`.
+    /// `digest` is `None` if the old image must not be removed.
     pub fn on_repo_digest_found(&mut self, generation: u64, digest: Option<String>) {
         if generation != self.record.generation {
             return;
@@ -83,7 +84,8 @@ impl Workload {
         }
     }
 
-    /// Handles the result of pulling the old image by its digest.
+    /// Handles the result of pulling the old image by its digest, which tests whether a rollback
+    /// could get that image back from the registry.
     pub(in crate::domain::workload) fn on_confirmation_done(&mut self, image: &Image, is_ok: bool) {
         self.rollout.remove_first = RemoveFirstStage::Declined;
         if let Some(current) = self.record.current.as_mut().filter(|_| is_ok) {
