@@ -108,7 +108,7 @@ pub struct RemovalReserve {
     lock: Mutex<()>,
 }
 
-/// Who asked for a removal, which decides how much of the [`RemovalReserve`] it may use.
+/// The origin of a removal, which decides how much of the [`RemovalReserve`] it may use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Requester {
     /// The user's removals may use the whole reserve.
