@@ -43,10 +43,11 @@ fn rollback_after_an_agent_crash_pulls_the_old_image_by_digest_and_the_retry_suc
         world.crash_and_restart();
         world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Pull(PullErrorReason::DiskFull)]);
         world.exit("web", 1);
-        assert_eq!(
-            take_steps(&mut world),
-            ["pull image:1@d", "remove", "evict image:2", "pull image:1@d", "start"]
-        );
+        let mut steps = take_steps(&mut world);
+        // The failed container is removed before the first pull on containerd, and after it on
+        // Docker. Both must happen before its image is evicted.
+        steps[..2].sort();
+        assert_eq!(steps, ["pull image:1@d", "remove", "evict image:2", "pull image:1@d", "start"]);
         assert_reason!(world.status_of("web"), StatusReason::RolledBack { .. });
         world.advance(5 * MINUTE);
         assert_eq!(take_steps(&mut world), expected);
