@@ -121,8 +121,8 @@ impl Mutation {
         mutated
     }
 
-    /// Returns the extra effects that a bug planted for mutation testing causes in response to
-    /// `event`.
+    /// Returns the engine calls that a deliberately injected bug makes in response to `event`, in
+    /// addition to those of the reconciler. The simulator's invariants must detect them.
     pub fn react_to(&mut self, event: &Event) -> Vec<Effect> {
         let has_failed = matches!(event, Event::OperationDone(_, Err(_)));
         let retries = has_failed && self.bug == PlantedBug::RetriesWithoutDelay;

@@ -217,7 +217,8 @@ impl<'a> Puller<'a> {
         Ok(entry)
     }
 
-    /// Has the engine pull an image. Also returns true if the engine may have written layers.
+    /// Pulls an image. Returns the result, and whether the engine may have written image layers
+    /// that are not synced to disk yet.
     fn download(
         &self,
         image: &Image,

@@ -231,7 +231,10 @@ impl Docker {
             match self.write_alias(&name, &anonymous) {
                 Ok(()) => without_alias.lock().retain(|_, other| *other != anonymous),
                 Err(error) => {
-                    log::warn!("failed to adopt the anonymous volume {anonymous}: {error}")
+                    log::warn!(
+                        "failed to record that volume {anonymous} holds the data of {name}; \
+                         the data is kept, and the write is retried: {error}"
+                    )
                 }
             }
         }

@@ -143,7 +143,8 @@ fn update_is_rolled_back_if_the_engine_is_not_restarted() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);
     world.advance(31_000);
-    // The starts are 0, 5, 15, 35, 75 and 155 s after the update.
+    // With its backoff, the agent tries to start the new container 0, 5, 15, 35, 75 and 155 s after
+    // the update. The last attempt is the first one after the wait for an engine restart has ended.
     world.fail_next(FaultPoint::Start, &[RestartRequired; 6]);
     update(&mut world);
     world.advance(150_000);
