@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bargee::domain::ids::{ContainerId, ContainerName, DnsLabel, WorkloadKey};
 use bargee::domain::protocol::{AppNetwork, ContainerAction, ContainerEvent, NewContainer};
-use bargee::domain::runtime::ContainerDetails;
 use bargee::domain::runtime::container::label;
+use bargee::domain::runtime::{ContainerDetails, EngineResult};
 use bargee::domain::spec::{LogSpec, Network, PullPolicy, RestartPolicy, Spec, WorkloadManifest};
 use bargee::domain::time::Millis;
 
@@ -130,7 +130,7 @@ pub fn read_log(engine: &EngineUnderTest, id: &ContainerId, tail: Option<u64>) -
 /// of hanging it.
 pub struct EventWatcher<'a> {
     engine: &'a EngineUnderTest,
-    events: Receiver<ContainerEvent>,
+    events: Receiver<EngineResult<ContainerEvent>>,
 }
 
 impl<'a> EventWatcher<'a> {
@@ -139,10 +139,13 @@ impl<'a> EventWatcher<'a> {
         let mut stream = engine.events().unwrap();
         let (sender, events) = channel();
         let forward = move || {
-            while let Ok(event) = stream.next() {
-                // Ignore send errors, because the `EventWatcher` that receives the events may have
-                // been dropped.
-                let _ = sender.send(event);
+            loop {
+                let event = stream.next();
+                let has_ended = event.is_err();
+                // Sending fails if the `EventWatcher` that receives the events has been dropped.
+                if sender.send(event).is_err() || has_ended {
+                    return;
+                }
             }
         };
         thread::Builder::new().spawn(forward).unwrap();
@@ -154,7 +157,11 @@ impl<'a> EventWatcher<'a> {
     pub fn wait_for(&self, id: &ContainerId, action: ContainerAction) -> Vec<ContainerAction> {
         let mut before = Vec::new();
         loop {
-            let event = self.events.recv_timeout(self.engine.timeout).unwrap();
+            let Ok(event) = self.events.recv_timeout(self.engine.timeout) else {
+                let details = self.engine.inspect(id.as_str());
+                panic!("no {action:?} event after {before:?} for {details:?}");
+            };
+            let event = event.unwrap();
             if event.id != *id {
                 continue;
             }
