@@ -83,6 +83,11 @@ impl EngineMonitor {
             let text = format!("container engine is unreachable, retrying every {retry}: {error}");
             cx.out.warn(text);
         }
+        // A daemon that is shutting down can still answer the ping that follows the end of its
+        // event stream. A later call that cannot reach it is then the only sign of the outage.
+        self.missed_events |= !self.stream_up
+            && error.kind == EngineErrorKind::Unreachable
+            && !self.info.capabilities.live_restore;
         self.identity.invalidate();
         self.up = false;
         self.error.clone_from(&error.message);
