@@ -381,7 +381,15 @@ impl Follower {
                 matches!(change, Change::Removed(name) if self.temp_name.as_ref() == Some(name));
             self.unread_files += i64::from(was_replaced);
         }
-        if changes.iter().any(|change| matches!(change, Change::Closed(_))) {
+        // The directory watch reports a rename as `Removed` followed by `Closed`. A log file that
+        // rotation has renamed is still open, and the engine may append to it.
+        let is_rotation = |index: usize| {
+            let previous = index.checked_sub(1).map(|index| &changes[index]);
+            matches!(previous, Some(Change::Removed(name)) if self.temp_name.as_ref() != Some(name))
+        };
+        let is_close =
+            |(index, change)| matches!(change, &Change::Closed(_)) && !is_rotation(index);
+        if changes.iter().enumerate().any(is_close) {
             self.fast_poll_until_ms = clock::boot_ms() + ENGINE_STATE_LAG_MS;
         }
     }
