@@ -1,6 +1,7 @@
 //! Floods the agent's API server with hostile clients. Its threads, memory and open files must stay
 //! bounded, and the CLI must keep working. Response times are printed but not asserted.
 
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::fd::OwnedFd;
@@ -146,25 +147,21 @@ fn withstands_ten_thousand_requests_followed_by_reset() {
 #[test]
 fn returns_503_when_out_of_descriptors_and_recovers() {
     let device = Device::running(&["web"]);
-    let set_open_file_limit = |max: u64| {
-        let args = [format!("--pid={}", device.pid()), format!("--nofile={max}:")];
-        assert!(Command::new("prlimit").args(args).status().unwrap().success());
-    };
-    let mut rejections = 0;
-    // A request needs several file descriptors, so try a range of limits to make each allocation
+    // Keep the limit above the agent's open descriptors. It could not reopen a descriptor above the
+    // limit, such as the spare one that it needs to send the 503.
+    let limit = open_fd_count(device.pid()) + 16;
+    let args = [format!("--pid={}", device.pid()), format!("--nofile={limit}:")];
+    assert!(Command::new("prlimit").args(args).status().unwrap().success());
+
+    let idle: Vec<_> = (0..limit).map(|_| UnixStream::connect(device.socket()).unwrap()).collect();
+    let mut statuses = BTreeSet::new();
+    // A request needs several file descriptors, so free them one at a time to make each allocation
     // fail in turn.
-    for spare in 0..8 {
-        set_open_file_limit(open_fd_count(device.pid()) + spare - 2);
-        for _ in 0..3 {
-            let (status, body) = device.get("/v1/ms").unwrap();
-            assert!(
-                status == 200 || status == 503 && body.contains("UNAVAILABLE"),
-                "{status} {body}"
-            );
-            rejections += usize::from(status == 503);
-        }
-        set_open_file_limit(1_024);
-        until("the agent to respond", || (device.cli(&["ps"]).code == 0).then_some(()));
+    for connection in idle {
+        let (status, body) = device.get("/v1/ms").unwrap();
+        assert!(status == 200 || body.contains("UNAVAILABLE"), "{status} {body}");
+        statuses.insert(status);
+        drop(connection);
     }
-    assert!(rejections > 0);
+    assert_eq!(statuses, [200, 503].into());
 }
