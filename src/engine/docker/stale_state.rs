@@ -30,11 +30,15 @@ impl Docker {
     /// allocation or a missing iptables chain in the Docker daemon caused it.
     pub(super) fn detect_stale_state(&self, error: EngineError) -> EngineError {
         let text = error.message.as_str();
-        let is_stale = !self.is_podman()
-            && (text.contains("endpoint with name") && text.contains("already exists in network")
-                || text.contains(" DOCKER") && text.contains("No chain/target/match by that name")
-                || allocated_port(text).is_some_and(|port| self.is_unpublished(port)));
-        if is_stale { restart_required(error) } else { error }
+        if self.is_podman() {
+            error
+        } else if text.contains("endpoint with name") && text.contains("already exists in network")
+            || text.contains(" DOCKER") && text.contains("No chain/target/match by that name")
+        {
+            restart_required(error)
+        } else {
+            self.detect_leaked_port(allocated_port(text).as_slice(), error)
+        }
     }
 
     /// Reclassifies a failed check of host `ports` as `RestartRequired` if one of them is held by a
@@ -46,21 +50,31 @@ impl Docker {
     ) -> EngineError {
         let daemon = if self.is_podman() { None } else { self.transport.server_pid() };
         let children = daemon.map(process::command_lines_of_children).unwrap_or_default();
-        let is_stale = ports.iter().filter_map(|port| port.host_port).any(|port| {
+        let proxied = ports.iter().filter_map(|port| port.host_port).filter(|port| {
             let argument = format!(" -host-port {port} ");
-            children.iter().any(|line| line.contains(&argument)) && self.is_unpublished(port)
+            children.iter().any(|line| line.contains(&argument))
         });
-        if is_stale { restart_required(error) } else { error }
+        self.detect_leaked_port(&proxied.collect::<Vec<_>>(), error)
     }
 
-    /// Returns true if it is certain that no running container publishes the host port, whether or
-    /// not bargee manages that container.
-    fn is_unpublished(&self, port: u16) -> bool {
+    /// Reclassifies `error` as `RestartRequired` if the daemon holds one of the host ports `held`
+    /// although no running container publishes it, whether or not bargee manages that container.
+    fn detect_leaked_port(&self, held: &[u16], error: EngineError) -> EngineError {
+        if held.is_empty() {
+            return error;
+        }
         let request = ApiRequest::get("list containers", "", "/containers/json");
-        self.transport.get_json::<Vec<ListedPorts>>(&request).is_ok_and(|containers| {
-            let mut published = containers.into_iter().filter_map(|listed| listed.ports).flatten();
-            published.all(|other| other.host_port != Some(port))
-        })
+        let containers = match self.transport.get_json::<Vec<ListedPorts>>(&request) {
+            Ok(containers) => containers,
+            // The daemon may already be restarting to release its leaked ports. Report the outage,
+            // so that the agent repeats the call instead of rolling back an update.
+            Err(outage) if outage.kind.is_result_unknown() => return outage,
+            Err(_) => return error,
+        };
+        let ports = containers.into_iter().filter_map(|listed| listed.ports).flatten();
+        let published: Vec<_> = ports.filter_map(|port| port.host_port).collect();
+        let is_leaked = held.iter().any(|port| !published.contains(port));
+        if is_leaked { restart_required(error) } else { error }
     }
 }
 

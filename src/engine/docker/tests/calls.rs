@@ -385,6 +385,21 @@ fn only_stale_daemon_state_requires_a_restart() {
 }
 
 #[test]
+fn port_conflict_has_unknown_result_if_the_daemon_goes_down() {
+    let (_server, docker) = engine(LONG_TIMEOUTS, |request, stream| {
+        if request.line.ends_with("/containers/json") {
+            return AfterResponse::Close;
+        }
+        send_response(
+            stream,
+            500,
+            r#"{"message":"Bind for :80 failed: port is already allocated"}"#,
+        )
+    });
+    assert!(docker.start(&ContainerId::new("c1")).unwrap_err().kind.is_result_unknown());
+}
+
+#[test]
 fn reports_the_start_time_of_the_responding_process() {
     let (_server, docker) = engine(LONG_TIMEOUTS, |_, _| AfterResponse::Close);
     let started_at_ms = crate::os::process::started_at_ms(std::process::id()).unwrap();
