@@ -97,6 +97,11 @@ impl Workload {
         context: Context,
     ) -> bool {
         let is_running = summary.is_some_and(|summary| summary.state == ContainerState::Running);
+        if self.is_stale(slot) {
+            // The container may have run since it was last inspected, for example if a start timed
+            // out, so the engine's outage may have stopped it even if its state looks unchanged.
+            self.observed.missed_events |= missed_events && !is_running && slot.may_run();
+        }
         let seen = self.details(slot).map(|details| &details.state);
         match (seen, summary) {
             (_, None) if self.is_absent(slot) => return false,

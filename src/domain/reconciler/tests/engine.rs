@@ -163,6 +163,26 @@ fn exit_inspected_before_the_outage_is_known_is_an_interruption() {
     assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 0));
 }
 
+/// An engine that shuts down finishes a start that is in progress, and then stops the container.
+#[test]
+fn exit_after_start_that_timed_out_in_engine_restart_is_an_interruption() {
+    let mut world = World::new();
+    world.apply(&[&workload_with_policy("web", RestartPolicy::Always)]);
+    world.advance(60_000);
+    world.faults.hanging_calls.push("start");
+    world.exit("web", 1);
+    world.faults.hanging_calls.clear();
+    let start = world.reconciler.cx.workloads.iter().find_map(|web| web.in_flight()).unwrap().id;
+    kill_engine(&mut world);
+    let timeout = EngineError::new(EngineErrorKind::Timeout, "start container", "", "no response");
+    world.feed(Event::OperationDone(start, Err(timeout)));
+    revive_engine(&mut world);
+    world.advance(10_000);
+    let status = world.status_of("web");
+    assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 1));
+    assert_eq!(status.failures.last_error, "exitCode=1 oomKilled=false");
+}
+
 #[test]
 fn engine_restart_while_no_agent_runs_is_an_interruption() {
     for (daemon_age_ms, expected) in [(1_000, State::RunningOk), (60_000, State::SucceededOk)] {
