@@ -294,6 +294,7 @@ run_part() {
         vm)
             # A debug build is too slow under emulation.
             step "build x86_64" scripts/build.sh x86_64
+            local STEP_TIMEOUT_S=$((2 * STEP_TIMEOUT_S))
             for kind in "${ENGINES[@]}"; do
                 BARGEE_TEST_BED=vm BARGEE_BIN=$TOP/target/dist/bargee-x86_64 \
                     BARGEE_TEST_SEED=$SEED BARGEE_TEST_ENGINE=$kind run_marked "vm $kind" 2 vm
