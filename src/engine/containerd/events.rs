@@ -1,7 +1,7 @@
 //! Reads container events from containerd. Uses containerd's native event service, because the CRI
 //! only has an event stream since containerd 1.7.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::client::{Client, Rpc, decode};
@@ -28,7 +28,7 @@ const PUBLISH: &str = "/containerd.services.events.v1.Events/Publish";
 const HELLO_TOPIC: &str = "/bargee/hello";
 /// The filters of the event subscription. containerd delivers an event if any one filter matches.
 const FILTERS: [&str; 3] = [
-    r#"namespace=="k8s.io",topic~="^/tasks/(start|exit|oom|paused|resumed)$""#,
+    r#"namespace=="k8s.io",topic~="^/tasks/(start|exit|delete|oom|paused|resumed)$""#,
     r#"namespace=="k8s.io",topic=="/containers/delete""#,
     r#"namespace=="k8s.io",topic=="/bargee/hello""#,
 ];
@@ -39,6 +39,7 @@ pub(super) struct Events {
     client: Arc<Client>,
     owners: Arc<OwnerCache>,
     stream: Stream,
+    parser: EventParser,
     /// containerd events that arrived while waiting for the subscription or an exit to be
     /// confirmed, and have not been processed yet.
     buffered: VecDeque<containerd::Envelope>,
@@ -63,6 +64,7 @@ impl Containerd {
             client: Arc::clone(&self.client),
             owners: Arc::clone(&self.owners),
             stream: self.client.stream(connection, &rpc, &request)?,
+            parser: EventParser::default(),
             buffered: VecDeque::new(),
             unconfirmed_exits: VecDeque::new(),
         };
@@ -179,7 +181,7 @@ impl EventStream for Events {
                 self.buffered.extend(received);
                 continue;
             };
-            let Some((id, action)) = parse_event(&envelope) else { continue };
+            let Some((id, action)) = self.parser.parse(&envelope) else { continue };
             let uid = self.owner_uid(&id)?;
             if action == ContainerAction::Removed {
                 self.owners.0.lock().remove(&id);
@@ -194,29 +196,48 @@ impl EventStream for Events {
     }
 }
 
-/// Extracts the container ID and the action from a containerd event. Returns `None` for irrelevant
-/// or malformed events.
-fn parse_event(envelope: &containerd::Envelope) -> Option<(String, ContainerAction)> {
-    use prost::Message;
-    let value = envelope.event.as_ref()?.value.clone();
-    if envelope.topic == "/containers/delete" {
-        let id = Id::decode(value).ok()?.id;
-        return Some((id, ContainerAction::Removed));
+/// Converts containerd's events to container actions, and makes up for lost exit events.
+///
+/// When one subscriber disconnects, containerd can skip another subscriber for one event
+/// (`Broadcaster.run` in docker/go-events). The CRI deletes a container's task after it exits, so
+/// the event for that deletion is a second chance to learn of the exit.
+#[derive(Debug, Default)]
+struct EventParser {
+    /// The IDs of the containers whose exit has been reported, until their task is deleted.
+    reported_exits: BTreeSet<String>,
+}
+
+impl EventParser {
+    /// Extracts the container ID and the action from a containerd event. Returns `None` for
+    /// irrelevant or malformed events.
+    fn parse(&mut self, envelope: &containerd::Envelope) -> Option<(String, ContainerAction)> {
+        use prost::Message;
+        let value = envelope.event.as_ref()?.value.clone();
+        let action = match envelope.topic.as_str() {
+            "/containers/delete" => ContainerAction::Removed,
+            "/tasks/start" => ContainerAction::Started,
+            "/tasks/exit" => {
+                let containerd::TaskExit { container_id, id } = Message::decode(value).ok()?;
+                // Only report the exit of the container's main process. In the exit event of an
+                // exec process, the process ID differs from the container ID.
+                if id != container_id {
+                    return None;
+                }
+                self.reported_exits.insert(id);
+                return Some((container_id, ContainerAction::Died));
+            }
+            "/tasks/delete" => {
+                let containerd::TaskDelete { container_id, id } = Message::decode(value).ok()?;
+                let is_main_process = id.is_empty() || id == container_id;
+                let was_missed = is_main_process && !self.reported_exits.remove(&container_id);
+                return was_missed.then_some((container_id, ContainerAction::Died));
+            }
+            "/tasks/oom" => ContainerAction::OutOfMemory,
+            "/tasks/paused" | "/tasks/resumed" => ContainerAction::Changed,
+            _ => return None,
+        };
+        Some((Id::decode(value).ok()?.id, action))
     }
-    let action = match envelope.topic.as_str() {
-        "/tasks/start" => ContainerAction::Started,
-        "/tasks/exit" => {
-            let exit = containerd::TaskExit::decode(value).ok()?;
-            // Only report the exit of the container's main process. In the exit event of an exec
-            // process, the process ID differs from the container ID.
-            let is_main_process = exit.id == exit.container_id;
-            return is_main_process.then_some((exit.container_id, ContainerAction::Died));
-        }
-        "/tasks/oom" => ContainerAction::OutOfMemory,
-        "/tasks/paused" | "/tasks/resumed" => ContainerAction::Changed,
-        _ => return None,
-    };
-    Some((Id::decode(value).ok()?.id, action))
 }
 
 #[cfg(test)]
@@ -240,6 +261,30 @@ mod tests {
         )
     }
 
+    /// Parses `envelope` as the first event of a subscription.
+    fn parse_event(envelope: &containerd::Envelope) -> Option<(String, ContainerAction)> {
+        EventParser::default().parse(envelope)
+    }
+
+    #[test]
+    fn task_deletion_reports_an_exit_only_if_the_exit_event_was_lost() {
+        let deleted = |container_id: &str, id: &str| {
+            let event = containerd::TaskDelete { container_id: container_id.into(), id: id.into() };
+            envelope("/tasks/delete", event)
+        };
+        let mut parser = EventParser::default();
+        let events = [
+            exit("seen", "seen"),
+            exit("lost", "probe-1"),
+            deleted("running", "probe-2"),
+            deleted("seen", ""),
+            deleted("lost", ""),
+        ];
+        let parsed: Vec<_> = events.iter().filter_map(|event| parser.parse(event)).collect();
+        assert_eq!(parsed, ["seen", "lost"].map(|id| (id.to_owned(), ContainerAction::Died)));
+        assert!(parser.reported_exits.is_empty());
+    }
+
     #[test]
     fn parses_task_and_delete_events() {
         for (topic, action) in [
@@ -261,7 +306,7 @@ mod tests {
         assert_eq!(parse_event(&exit("c", "probe-1")), None);
         assert_eq!(parse_event(&envelope(HELLO_TOPIC, ())), None);
         let invalid = containerd::Any { type_url: String::new(), value: vec![0xff; 9].into() };
-        for topic in ["/tasks/exit", "/tasks/start", "/containers/delete", "/x"] {
+        for topic in ["/tasks/exit", "/tasks/delete", "/tasks/start", "/containers/delete", "/x"] {
             let event = Some(invalid.clone());
             assert_eq!(
                 parse_event(&containerd::Envelope { topic: topic.into(), event }),

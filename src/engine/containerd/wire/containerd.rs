@@ -59,6 +59,16 @@ pub struct TaskExit {
     pub id: String,
 }
 
+/// containerd's event for a process that was deleted after its exit. The process is the container's
+/// main process if `id` is empty or equals `container_id`.
+#[derive(Clone, PartialEq, Message)]
+pub struct TaskDelete {
+    #[prost(string, tag = "1")]
+    pub container_id: String,
+    #[prost(string, tag = "5")]
+    pub id: String,
+}
+
 /// The identity of a containerd installation (`services.introspection.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct ServerResponse {
