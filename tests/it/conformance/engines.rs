@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bargee::domain::ids::EngineKind;
 use bargee::engine::{Engine, Timeouts};
+use parking_lot::{Mutex, MutexGuard};
 use tempfile::TempDir;
 
 use crate::support::DEADLINE;
@@ -114,6 +115,13 @@ impl EngineUnderTest {
     /// bargee's client.
     pub fn api(&self) -> DockerApi {
         DockerApi::new(&self.socket)
+    }
+
+    /// On containerd, keeps other conformance cases from closing an event stream until the guard is
+    /// dropped. containerd can lose or repeat an event for one subscriber when another disconnects.
+    pub fn lock_event_streams(&self) -> Option<MutexGuard<'static, ()>> {
+        static LOCK: Mutex<()> = Mutex::new(());
+        (self.client.kind() == EngineKind::Containerd).then(|| LOCK.lock())
     }
 
     /// Returns the in-memory engine, and panics if this is a real engine.

@@ -12,6 +12,7 @@ use bargee::domain::runtime::container::label;
 use bargee::domain::runtime::{ContainerDetails, EngineResult};
 use bargee::domain::spec::{LogSpec, Network, PullPolicy, RestartPolicy, Spec, WorkloadManifest};
 use bargee::domain::time::Millis;
+use parking_lot::MutexGuard;
 
 use crate::conformance::engines::EngineUnderTest;
 use crate::support::engine::IMAGE;
@@ -131,6 +132,7 @@ pub fn read_log(engine: &EngineUnderTest, id: &ContainerId, tail: Option<u64>) -
 pub struct EventWatcher<'a> {
     engine: &'a EngineUnderTest,
     events: Receiver<EngineResult<ContainerEvent>>,
+    streams_lock: Option<MutexGuard<'static, ()>>,
 }
 
 impl<'a> EventWatcher<'a> {
@@ -149,7 +151,15 @@ impl<'a> EventWatcher<'a> {
             }
         };
         thread::Builder::new().spawn(forward).unwrap();
-        Self { engine, events }
+        Self { engine, events, streams_lock: None }
+    }
+
+    /// Like [`EventWatcher::new`], for a conformance case that expects events other than exits.
+    /// containerd delivers those reliably only while no other case closes its event stream.
+    pub fn exclusive(engine: &'a EngineUnderTest) -> Self {
+        let mut watcher = Self::new(engine);
+        watcher.streams_lock = engine.lock_event_streams();
+        watcher
     }
 
     /// Waits for the event `action` of container `id`, and returns the container's events that came
@@ -175,6 +185,7 @@ impl<'a> EventWatcher<'a> {
 
 impl Drop for EventWatcher<'_> {
     fn drop(&mut self) {
+        let _lock = self.streams_lock.take().or_else(|| self.engine.lock_event_streams());
         self.engine.close_events();
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 
+use bargee::domain::ids::ContainerId;
 use bargee::domain::protocol::{ContainerAction, NewContainer};
 use bargee::domain::runtime::{ContainerState, EngineErrorKind};
 use bargee::engine::LogOptions;
@@ -100,16 +101,26 @@ pub fn restarts_exited_container_in_place(engine: &EngineUnderTest) {
     assert!(second.started_at_ns > first.started_at_ns);
 }
 
-pub fn delivers_signal_to_main_process(engine: &EngineUnderTest) {
-    let line = "trap 'exit 5' USR1; echo ready; while :; do sleep 0.05; done";
-    let watcher = EventWatcher::new(engine);
-    let new = shell("signal", line);
-    let id = run(engine, &new);
+/// Returns a container that runs the shell command `handler` when it receives SIGUSR1.
+fn with_signal_handler(name: &str, handler: &str) -> NewContainer {
+    shell(name, &format!("trap '{handler}' USR1; echo ready; while :; do sleep 0.05; done"))
+}
+
+/// Starts a container from [`with_signal_handler`], and sends SIGUSR1 once the handler is set up.
+fn run_and_signal(engine: &EngineUnderTest, new: &NewContainer) -> ContainerId {
+    let id = run(engine, new);
     let log = engine.logs(&id, LogOptions { follow: true, tail: None }).unwrap();
     let mut ready = String::new();
     BufReader::new(log).read_line(&mut ready).unwrap();
     assert_eq!(ready, "ready\n");
     engine.signal(&id, "SIGUSR1").unwrap();
+    id
+}
+
+pub fn delivers_signal_to_main_process(engine: &EngineUnderTest) {
+    let watcher = EventWatcher::new(engine);
+    let new = with_signal_handler("signal", "exit 5");
+    let id = run_and_signal(engine, &new);
     watcher.wait_for(&id, ContainerAction::Died);
     assert_eq!(inspect_existing(engine, &id).exit_code, 5);
     assert_eq!(engine.signal(&id, "SIGTERM").unwrap_err().kind, EngineErrorKind::Conflict);
@@ -164,23 +175,22 @@ pub fn start_rejects_missing_command(engine: &EngineUnderTest) {
     assert_eq!((details.state, details.pid), (phase, 0));
 }
 
-fn memory_hog(name: &str, then: &str) -> NewContainer {
-    // containerd watches for OOM kills only after the process has started, so it would miss an
-    // immediate one.
-    with_spec(shell(name, &format!("sleep 1; tail /dev/zero; {then}")), |spec| {
-        spec.resources.memory_bytes = Some(16 << 20);
-    })
+fn with_memory_limit(new: NewContainer) -> NewContainer {
+    with_spec(new, |spec| spec.resources.memory_bytes = Some(16 << 20))
 }
 
 pub fn exceeding_memory_limit_kills_process(engine: &EngineUnderTest) {
-    assert_eq!(run_to_exit(engine, &memory_hog("bounded", "exit $?")).exit_code, 137);
+    let new = with_memory_limit(shell("bounded", "tail /dev/zero; exit $?"));
+    assert_eq!(run_to_exit(engine, &new).exit_code, 137);
 }
 
 pub fn reports_oom_kill(engine: &EngineUnderTest) {
-    let watcher = EventWatcher::new(engine);
-    // Keep the container running after the OOM kill, because engines miss the kill if the cgroup is
-    // removed before they read it.
-    let id = run(engine, &memory_hog("greedy", "sleep 1000"));
+    let watcher = EventWatcher::exclusive(engine);
+    // Exhaust the memory only after the start call has returned, because containerd 1.x begins to
+    // watch for OOM kills after it has started the process. Keep the container running afterward,
+    // because engines miss the kill if the cgroup is removed before they read it.
+    let new = with_memory_limit(with_signal_handler("greedy", "tail /dev/zero"));
+    let id = run_and_signal(engine, &new);
     watcher.wait_for(&id, ContainerAction::OutOfMemory);
     // Ignore an error from SIGKILL, because the in-memory engine has already killed the whole
     // container for running out of memory.

@@ -16,7 +16,7 @@ use crate::support::registry::LAYER_BYTES;
 const FOLLOW: LogOptions = LogOptions { follow: true, tail: None };
 
 pub fn delivers_events_in_order(engine: &EngineUnderTest) {
-    let watcher = EventWatcher::new(engine);
+    let watcher = EventWatcher::exclusive(engine);
     let new = shell("eventful", "exit 3");
     let id = run(engine, &new);
     assert_eq!(watcher.wait_for(&id, Died), [Started]);
@@ -28,8 +28,10 @@ pub fn delivers_events_in_order(engine: &EngineUnderTest) {
 pub fn closing_event_stream_unblocks_reader(engine: &EngineUnderTest) {
     let mut stream = engine.events().unwrap();
     let reader = spawn_blocking(move || while stream.next().is_ok() {});
+    let lock = engine.lock_event_streams();
     engine.close_events();
     reader.join();
+    drop(lock);
     // A new event stream can be opened after the previous one was closed.
     let watcher = EventWatcher::new(engine);
     let id = run(engine, &shell("reopened", "exit 0"));
@@ -78,6 +80,7 @@ pub fn shutdown_unblocks_event_and_log_readers(engine: &EngineUnderTest) {
     let events = spawn_blocking(move || while stream.next().is_ok() {});
     let mut quiet = engine.logs(&id, FOLLOW).unwrap();
     let log = spawn_blocking(move || quiet.read(&mut [0; 16]).is_err());
+    let _lock = engine.lock_event_streams();
     engine.shutdown();
     events.join();
     assert!(log.join());

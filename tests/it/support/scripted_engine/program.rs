@@ -88,7 +88,8 @@ impl Program {
             Some(args) => {
                 let run = self.run(&statements(&args[1]), volumes);
                 let exits = statements(&args[1]).iter().any(|args| args[0] == "exit");
-                RunResult { end: run.end.filter(|_| exits), ..run }
+                let end = run.end.filter(|end| exits || *end == Termination::OutOfMemory);
+                RunResult { end, ..run }
             }
             None => RunResult::default(),
         }
