@@ -183,6 +183,26 @@ fn exit_after_start_that_timed_out_in_engine_restart_is_an_interruption() {
     assert_eq!(status.failures.last_error, "exitCode=1 oomKilled=false");
 }
 
+/// A daemon that is shutting down can still answer the ping that follows the end of its event
+/// stream. The stream then only seems broken, and the next list is the first call that fails.
+#[test]
+fn outage_that_only_a_failed_list_reveals_is_an_interruption() {
+    use EngineErrorKind::{Transient, Unreachable};
+    for (list_error, restart_count) in [(Unreachable, 0), (Transient, 1)] {
+        let mut world = World::new();
+        world.apply(&[&workload("web", |_| {})]);
+        world.advance(31_000);
+        world.exit_silently("web", 137);
+        world.fail_next(FaultPoint::List, &[list_error]);
+        world.feed(Event::StreamLost);
+        world.feed(Event::StreamDown(EngineError { kind: Transient, ..unreachable_error() }));
+        revive_engine(&mut world);
+        let status = world.status_of("web");
+        let expected = (State::RunningOk, restart_count);
+        assert_eq!((status.state, status.failures.restart_count), expected, "{list_error:?}");
+    }
+}
+
 #[test]
 fn engine_restart_while_no_agent_runs_is_an_interruption() {
     for (daemon_age_ms, expected) in [(1_000, State::RunningOk), (60_000, State::SucceededOk)] {
