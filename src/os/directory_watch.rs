@@ -16,7 +16,6 @@ use super::clock;
 const MANIFEST_CHANGE_READS: usize = 64;
 
 const NEW_ENTRY: AddWatchFlags = AddWatchFlags::IN_CREATE.union(AddWatchFlags::IN_MOVED_TO);
-const CLOSED: AddWatchFlags = AddWatchFlags::IN_CLOSE_WRITE.union(AddWatchFlags::IN_MOVED_TO);
 const REMOVED: AddWatchFlags = AddWatchFlags::IN_DELETE.union(AddWatchFlags::IN_MOVED_FROM);
 
 /// An inotify watch on one directory at a time, which can also report changes to the mount table.
@@ -48,9 +47,10 @@ pub enum WakeReason {
 pub enum Change {
     /// A process wrote to a file in the watched directory and may still be writing.
     Written(String),
-    /// A process closed a file in the watched directory that it had open for writing, or another
-    /// file was renamed to that file's name.
+    /// A process closed a file in the watched directory that it had open for writing.
     Closed(String),
+    /// A file was renamed to this name in the watched directory. It may still be open for writing.
+    RenamedTo(String),
     /// A file in the watched directory was deleted or renamed to another name.
     Removed(String),
     /// A file in the watched directory was created, or its attributes changed.
@@ -82,8 +82,9 @@ impl DirectoryWatch {
     /// Watches the open `directory` for all file changes, replacing any previous watch. Costs one
     /// system call if the directory is already watched.
     pub fn watch(&mut self, directory: &File) {
-        let contents = AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_ATTRIB;
-        self.watch_for(directory, NEW_ENTRY | contents | CLOSED | REMOVED);
+        let contents =
+            AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_ATTRIB | AddWatchFlags::IN_CLOSE_WRITE;
+        self.watch_for(directory, NEW_ENTRY | contents | REMOVED);
     }
 
     /// Watches `directory` only for newly created or moved-in entries, replacing any previous
@@ -178,7 +179,9 @@ impl DirectoryWatch {
         };
         Some(if mask.intersects(REMOVED) {
             Change::Removed(name)
-        } else if mask.intersects(CLOSED) {
+        } else if mask.contains(AddWatchFlags::IN_MOVED_TO) {
+            Change::RenamedTo(name)
+        } else if mask.contains(AddWatchFlags::IN_CLOSE_WRITE) {
             Change::Closed(name)
         } else if mask.contains(AddWatchFlags::IN_MODIFY) {
             Change::Written(name)
@@ -207,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn distinguishes_write_from_close() {
+    fn distinguishes_write_close_and_rename() {
         let directory = tempfile::tempdir().unwrap();
         let (mut watch, _stop) = DirectoryWatch::new().unwrap();
         watch.watch(&File::open(directory.path()).unwrap());
@@ -218,7 +221,10 @@ mod tests {
         drop(file);
         assert_eq!(collect_changes(&watch), [Change::Closed(a())]);
         std::fs::rename(directory.path().join("a"), directory.path().join("b")).unwrap();
-        assert_eq!(collect_changes(&watch), [Change::Removed(a()), Change::Closed("b".to_owned())]);
+        assert_eq!(
+            collect_changes(&watch),
+            [Change::Removed(a()), Change::RenamedTo("b".to_owned())]
+        );
     }
 
     #[test]

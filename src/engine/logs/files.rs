@@ -381,15 +381,7 @@ impl Follower {
                 matches!(change, Change::Removed(name) if self.temp_name.as_ref() == Some(name));
             self.unread_files += i64::from(was_replaced);
         }
-        // The directory watch reports a rename as `Removed` followed by `Closed`. A log file that
-        // rotation has renamed is still open, and the engine may append to it.
-        let is_rotation = |index: usize| {
-            let previous = index.checked_sub(1).map(|index| &changes[index]);
-            matches!(previous, Some(Change::Removed(name)) if self.temp_name.as_ref() != Some(name))
-        };
-        let is_close =
-            |(index, change)| matches!(change, &Change::Closed(_)) && !is_rotation(index);
-        if changes.iter().enumerate().any(is_close) {
+        if changes.iter().any(|change| matches!(change, Change::Closed(_))) {
             self.fast_poll_until_ms = clock::boot_ms() + ENGINE_STATE_LAG_MS;
         }
     }
@@ -452,6 +444,25 @@ mod tests {
             let all = std::iter::from_fn(|| log.read_frame(99).unwrap()).flat_map(|(_, text)| text);
             assert_eq!(all.collect::<Vec<_>>(), expected.as_bytes());
         }
+    }
+
+    /// containerd keeps writing to a renamed log file until it has opened the next one.
+    #[test]
+    fn follower_does_not_take_the_rename_of_a_log_for_its_close() {
+        let dir = tempfile::tempdir().unwrap();
+        let writer = File::create(dir.path().join("new")).unwrap();
+        let (cancel_set, cancel) = (CancelSet::default(), &Cancel::default());
+        let mut follower =
+            Follower::new(dir.path(), &cancel_set, cancel, Box::new(|| Ok(false))).unwrap();
+        let mut sees_close = || {
+            follower.wait_ms = 60_000;
+            assert!(follower.wait().unwrap());
+            follower.fast_poll_until_ms > 0
+        };
+        std::fs::rename(dir.path().join("new"), dir.path().join("old")).unwrap();
+        assert!(!sees_close());
+        drop(writer);
+        assert!(sees_close());
     }
 
     #[test]

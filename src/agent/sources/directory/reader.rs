@@ -92,13 +92,16 @@ impl Reader {
         for change in changes {
             match change {
                 Change::Written(name) => drop(self.writing.insert(name.clone(), now)),
-                Change::Closed(name) | Change::Removed(name) => drop(self.writing.remove(name)),
+                Change::Closed(name) | Change::RenamedTo(name) | Change::Removed(name) => {
+                    self.writing.remove(name);
+                }
                 Change::Other(_) => {}
                 Change::Unknown => self.writing.clear(),
             }
             match change {
                 Change::Written(name)
                 | Change::Closed(name)
+                | Change::RenamedTo(name)
                 | Change::Removed(name)
                 | Change::Other(name) => drop(self.changed.insert(name.clone(), now)),
                 Change::Unknown => {
