@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::support::agent::write_file;
 use crate::support::device::{Device, service};
 use crate::support::scripted_engine::{IMAGE, InjectedFault, Route};
+use crate::support::strace::Strace;
 use crate::support::until;
 
 fn boot_id() -> String {
@@ -64,4 +65,27 @@ fn damaged_image_that_cannot_be_removed_blocks_no_other_pull() {
     device.deploy(&service("web").replace(IMAGE, "shop/web:2").replace("never", "missing"));
     device.until_running(&["web"]);
     assert_eq!(device.engine.count(Route::RemoveImage), 1);
+}
+
+#[test]
+#[ignore = "test.sh crash"]
+fn pull_is_unfinished_until_its_sync_succeeds() {
+    let device = Device::started();
+    // The agent syncs the engine's data directory only if it has Docker's layout.
+    fs::create_dir_all(device.path("docker/containers")).unwrap();
+    device.engine.set_data_root(&device.path("docker"));
+    device.engine.publish("shop/web:2");
+    let journal = device.data("pulls-docker.json");
+    let fail_syncs = ["-e", "trace=syncfs", "-e", "inject=syncfs:error=EIO"];
+    let strace = Strace::attach(device.pid(), &fail_syncs, &device.path("strace"));
+    let pull = device.cli(&["image", "pull", "shop/web:2"]);
+    assert!(pull.code != 0 && strace.count("syncfs") > 0 && journal.exists(), "{pull:?}");
+    device.deploy(&service("web").replace(IMAGE, "shop/web:2"));
+    device.until("web", |workload| !workload.last_error.is_empty());
+    assert_eq!(device.engine.count(Route::Create), 0);
+
+    drop(strace);
+    assert_eq!(device.cli(&["image", "pull", "shop/web:2"]).code, 0);
+    assert!(!journal.exists());
+    device.until_running(&["web"]);
 }

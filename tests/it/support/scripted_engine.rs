@@ -361,6 +361,11 @@ impl ScriptedEngine {
         lock(&self.shared.state).registry.insert(image.to_owned());
     }
 
+    /// Makes the fake engine report `path` as its data directory.
+    pub fn set_data_root(&self, path: &Path) {
+        lock(&self.shared.state).data_root = path.display().to_string();
+    }
+
     /// Adds an image whose containers emulate their command, using a small set of shell commands.
     pub fn add_shell_image(&self, image: &str) {
         self.change(|state| {
