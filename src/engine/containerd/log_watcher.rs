@@ -14,8 +14,8 @@ use super::log_rotation::{LogFiles, Reopen};
 use crate::os::write_watch::{WatchDescriptor, WriteWatch};
 use crate::os::{clock, thread};
 
-/// The highest rate of container output at which the checks of the log sizes still keep a log
-/// within its limit: 100 MB per second.
+/// The rate of container output that is assumed when computing the pause between two checks of the
+/// log sizes: 100 MB per second.
 const MAX_LOG_BYTES_PER_MS: u64 = 100_000;
 /// The shortest pause between two checks of the log sizes, which bounds the agent's CPU usage.
 const MIN_PAUSE_MS: u64 = 10;
