@@ -41,7 +41,8 @@ impl CallFailure {
 pub struct EngineRestartWait {
     revision: SpecHash,
     since: BootInstant,
-    /// True if the engine has been restarted since the first failure.
+    /// True if the container engine has been restarted since this revision of the workload first
+    /// failed to start. If the start still fails, the agent does not wait for another restart.
     was_restarted: bool,
 }
 
