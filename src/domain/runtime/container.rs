@@ -236,6 +236,28 @@ pub struct ContainerDetails {
 }
 
 impl ContainerDetails {
+    /// Returns the details of a container of which only the ID and the state are known.
+    pub fn new(id: ContainerId, state: ContainerState) -> Self {
+        Self {
+            id,
+            state,
+            labels: None,
+            started_at_ns: 0,
+            ended_at_ns: 0,
+            exit_code: 0,
+            oom_killed: false,
+            exit_code_unreliable: false,
+            error: String::new(),
+            pid: 0,
+            ip: None,
+            ports: Vec::new(),
+            image_id: String::new(),
+            stop_signal: None,
+            health: None,
+            image_volumes: Vec::new(),
+        }
+    }
+
     /// Returns true if the engine has only partly created the container, for example a CRI pod
     /// sandbox that has no container in it yet. If a create call that the agent gave up on is still
     /// running, the container may appear even after its sandbox was removed.

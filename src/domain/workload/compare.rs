@@ -6,7 +6,6 @@ use crate::domain::runtime::{
     ContainerDetails, ContainerState, ContainerSummary, Health, HealthResult,
 };
 use crate::domain::timing::Context;
-use crate::domain::workload::observe::assumed_details;
 use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
@@ -168,7 +167,7 @@ impl Workload {
             image_id: run.image_id,
             stop_signal: run.stop_signal,
             health,
-            ..assumed_details(listed.id.clone(), ContainerState::Running)
+            ..ContainerDetails::new(listed.id.clone(), ContainerState::Running)
         };
         self.observe(Slot::Current, details, context);
         self.inspect_if_health_differs(Slot::Current, listed, context);

@@ -330,25 +330,3 @@ impl Workload {
         }
     }
 }
-
-/// Returns the details of a container that was not inspected and is assumed to be in `state`.
-pub(super) fn assumed_details(id: ContainerId, state: ContainerState) -> ContainerDetails {
-    ContainerDetails {
-        id,
-        state,
-        labels: None,
-        started_at_ns: 0,
-        ended_at_ns: 0,
-        exit_code: 0,
-        oom_killed: false,
-        exit_code_unreliable: false,
-        error: String::new(),
-        pid: 0,
-        ip: None,
-        ports: Vec::new(),
-        image_id: String::new(),
-        stop_signal: None,
-        health: None,
-        image_volumes: Vec::new(),
-    }
-}

@@ -11,7 +11,6 @@ use crate::domain::runtime::{
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::time::Millis;
 use crate::domain::timing::Context;
-use crate::domain::workload::observe::assumed_details;
 use crate::domain::workload::{Slot, Workload};
 use crate::limits;
 
@@ -104,7 +103,7 @@ impl Workload {
         self.pull.failed = false;
         self.blocked_on = None;
         self.persist.dirty = true;
-        let details = assumed_details(id, ContainerState::Created);
+        let details = ContainerDetails::new(id, ContainerState::Created);
         self.set_observation(Slot::Next, Observation::Present(Box::new(details)));
         self.promote_if_created();
     }

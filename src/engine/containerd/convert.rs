@@ -155,22 +155,9 @@ pub(super) fn container_details(
 /// Describes a pod sandbox that has no container as a dead container.
 pub(super) fn empty_sandbox_details(sandbox: cri::PodSandboxStatus) -> ContainerDetails {
     ContainerDetails {
-        id: ContainerId::new(sandbox.id),
-        state: ContainerState::Dead,
         labels: parse_owner_labels(&sandbox.labels),
-        started_at_ns: 0,
-        ended_at_ns: 0,
-        exit_code: 0,
-        oom_killed: false,
-        exit_code_unreliable: false,
         error: "the pod sandbox has no container".into(),
-        pid: 0,
-        ip: None,
-        ports: Vec::new(),
-        image_id: String::new(),
-        stop_signal: None,
-        health: None,
-        image_volumes: Vec::new(),
+        ..ContainerDetails::new(ContainerId::new(sandbox.id), ContainerState::Dead)
     }
 }
 

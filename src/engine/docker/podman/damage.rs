@@ -50,22 +50,11 @@ pub(in crate::engine::docker) fn details(
     let Some(summary) = found else { return Err(error) };
     log::warn!("{}: the container's files are damaged: {error}", summary.labels.key);
     Ok(ContainerDetails {
-        id: summary.id,
-        state: ContainerState::Damaged,
         labels: Some(summary.labels),
-        started_at_ns: 0,
-        ended_at_ns: 0,
         // Use the exit code that Docker reports for a container that was running at a power cut.
         exit_code: 255,
-        oom_killed: false,
         exit_code_unreliable: true,
         error: error.message,
-        pid: 0,
-        ip: None,
-        ports: Vec::new(),
-        image_id: String::new(),
-        stop_signal: None,
-        health: None,
-        image_volumes: Vec::new(),
+        ..ContainerDetails::new(summary.id, ContainerState::Damaged)
     })
 }
