@@ -2080,8 +2080,8 @@ components:
         application: {type: string, description: "The application that owns the volume."}
         name: {type: string, description: "The volume's name in manifests, or a generated name."}
         engineName: {type: string, description: "The volume's name in the container engine."}
-        workload: {type: string, description: "The workload that an image volume was created for."}
-        path: {type: string, description: "The `VOLUME` path that an image volume was created for."}
+        workload: {type: string, description: "The workload that an anonymous volume was created for."}
+        path: {type: string, description: "The `VOLUME` path that an anonymous volume was created for."}
         size:
           type: integer
           description: Disk usage in bytes. Omitted if the volume has too many files to measure.

@@ -458,6 +458,6 @@ fn container_details(listed: &ContainerSummary, phase: ContainerState) -> Contai
         image_id: format!("sha256:{:064x}", workload_index(listed.id.as_str()).unwrap_or(0)),
         stop_signal: None,
         health: None,
-        image_volumes: Vec::new(),
+        anonymous_volumes: Vec::new(),
     }
 }

@@ -207,7 +207,7 @@ impl Engine {
     }
 
     /// Creates a container, after creating its network if that is missing. Each `VOLUME` path of
-    /// the image at which the manifest mounts nothing gets the workload's image volume.
+    /// the image at which the manifest mounts nothing gets the workload's anonymous volume.
     ///
     /// # Errors
     /// `ImageNotFound`, `NameConflict`, `InvalidSpec`, `Transient` or `RestartRequired`.

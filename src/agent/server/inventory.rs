@@ -18,7 +18,7 @@ use crate::domain::protocol::{Event, Rejection};
 use crate::domain::record::managed_images::prunable;
 use crate::domain::runtime::inventory::{users_of_image, users_of_volume, volume_name};
 use crate::domain::runtime::{EngineResult, ResourceUser, StoredImage, StoredVolume};
-use crate::domain::status::inventory::{image_volume_usage, workload_usage};
+use crate::domain::status::inventory::{anonymous_volume_usage, workload_usage};
 use crate::limits;
 use crate::os::disk;
 use crate::store::Requester;
@@ -117,7 +117,7 @@ pub fn list_resource_users(context: &AgentContext) -> EngineResult<Vec<ResourceU
 }
 
 /// Like [`list_resource_users`], but workloads without a container also count as users of their
-/// image volumes among `volumes`.
+/// anonymous volumes among `volumes`.
 fn list_users(context: &AgentContext, volumes: &[StoredVolume]) -> EngineResult<Vec<ResourceUser>> {
     // List containers before workloads. A container created in between then belongs to one of the
     // listed workloads, so its image and volumes are not missed.
@@ -126,7 +126,7 @@ fn list_users(context: &AgentContext, volumes: &[StoredVolume]) -> EngineResult<
     let mut resource_users = containers.clone();
     let mut ids: BTreeMap<String, String> = BTreeMap::new();
     for status in context.status_cache.workloads() {
-        resource_users.push(image_volume_usage(&status, &containers, volumes));
+        resource_users.push(anonymous_volume_usage(&status, &containers, volumes));
         resource_users.extend(workload_usage(&status, |image| -> EngineResult<String> {
             if !ids.contains_key(image) {
                 ids.insert(image.to_owned(), engine.image_id(image)?.unwrap_or_default());

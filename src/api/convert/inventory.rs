@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::api::backend::WithUsers;
 use crate::api::wire;
-use crate::domain::runtime::image_volume::VolumeOrigin;
+use crate::domain::runtime::anonymous_volume::VolumeOrigin;
 use crate::domain::runtime::inventory::volume_parts;
 use crate::domain::runtime::{StoredImage, StoredVolume};
 

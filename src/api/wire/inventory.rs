@@ -33,20 +33,20 @@ pub struct PrunedImages {
     pub failed: Vec<String>,
 }
 
-/// A named volume or an image volume.
+/// A named volume or an anonymous volume.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Volume {
     /// The application that owns the volume.
     pub application: String,
-    /// The volume's name as used in manifests. An image volume has a generated name.
+    /// The volume's name as used in manifests. An anonymous volume has a generated name.
     pub name: String,
     /// The volume's name in the container engine.
     pub engine_name: String,
     /// The name of the workload for which this volume backs one of the image's `VOLUME` paths.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub workload: Option<String>,
-    /// The image's `VOLUME` path that an image volume was created for.
+    /// The image's `VOLUME` path that an anonymous volume was created for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// Disk usage in bytes. Omitted if the volume has too many files to measure.

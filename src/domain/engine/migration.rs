@@ -177,8 +177,8 @@ fn describe_volumes(status: &WorkloadStatus) -> Option<String> {
         MountSource::Volume(name) => Some(name.as_str()),
         MountSource::Host { .. } => None,
     });
-    let image_volumes = status.container.image_volumes.iter().map(String::as_str);
-    let names: Vec<&str> = names.chain(image_volumes).collect();
+    let anonymous_volumes = status.container.anonymous_volumes.iter().map(String::as_str);
+    let names: Vec<&str> = names.chain(anonymous_volumes).collect();
     let is_left_behind = status.desired != Desired::Deleted && !names.is_empty();
     is_left_behind.then(|| format!("{} ({})", status.manifest.key, names.join(", ")))
 }

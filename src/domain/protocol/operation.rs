@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, ImageId, OperationId, WorkloadKey};
 use crate::domain::record::ResourceUpdate;
-use crate::domain::runtime::image_volume::{VolumeCleanup, VolumeOwner};
+use crate::domain::runtime::anonymous_volume::{VolumeCleanup, VolumeOwner};
 use crate::domain::runtime::{ContainerDetails, EngineError};
 use crate::domain::spec::{Port, WorkloadManifest};
 
@@ -51,7 +51,7 @@ pub enum OperationKind {
     ReadOutput(ContainerId, Arc<WorkloadManifest>),
     /// Force-remove a container, but none of its volumes. Succeeds if the container does not exist.
     Remove(ContainerRef),
-    /// Delete image volumes of a workload whose containers have been removed.
+    /// Delete anonymous volumes of a workload whose containers have been removed.
     RemoveVolumes(VolumeOwner, VolumeCleanup),
     /// Remove a network that the agent created. Succeeds if the network does not exist, and leaves
     /// it alone if it is in use.

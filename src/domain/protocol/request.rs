@@ -102,7 +102,7 @@ pub enum WorkloadAction {
     Remove,
     /// Remove the workload without waiting for its dependents.
     RemoveNow,
-    /// Remove the workload, its containers and its image volumes.
+    /// Remove the workload, its containers and its anonymous volumes.
     RemoveWithVolumes {
         /// If true, remove the workload without waiting for the workloads that depend on it.
         force: bool,

@@ -62,7 +62,7 @@ pub enum Decision {
     Recreate,
     /// Mark a requested restart as completed, because there is no running container to stop.
     RestartDone,
-    /// Delete image volumes of the workload that is being removed.
+    /// Delete anonymous volumes of the workload that is being removed.
     RemoveVolumes,
     /// Remove the application's network.
     RemoveNetwork,

@@ -118,7 +118,7 @@ fn container_status(workload: &Workload, context: Context) -> ContainerStatus {
         ports: live.map(|details| details.ports.clone()).unwrap_or_default(),
         image: record.current.as_ref().and_then(|current| current.image.clone()),
         image_id: run.map(|run| run.image_id.clone()).unwrap_or_default(),
-        image_volumes: record.image_volumes.iter().cloned().collect(),
+        anonymous_volumes: record.anonymous_volumes.iter().cloned().collect(),
         exit_code: exit.and_then(Exit::code).filter(|_| live.is_none()),
         exit_error: exit.map_or("", Exit::error).to_owned(),
     }

@@ -79,11 +79,11 @@ pub struct WorkloadRecord {
     /// True if the workload's removal no longer waits for its dependents, because it has already
     /// begun or was forced.
     pub removal_unblocked: bool,
-    /// True if the user asked to delete the workload's image volumes along with the workload.
+    /// True if the user asked to delete the workload's anonymous volumes along with the workload.
     pub remove_volumes: bool,
-    /// The paths at which the workload's containers have had image volumes. A path stays here when
-    /// a new image no longer declares it, because its volume stays too.
-    pub image_volumes: BTreeSet<String>,
+    /// The paths at which the workload's containers have had anonymous volumes. A path stays here
+    /// when a new image no longer declares it, because its volume stays too.
+    pub anonymous_volumes: BTreeSet<String>,
     /// When the workload was first accepted, in Unix milliseconds.
     pub created_at_ms: u64,
 
@@ -149,7 +149,7 @@ impl WorkloadRecord {
             desired: Desired::Running,
             removal_unblocked: false,
             remove_volumes: false,
-            image_volumes: BTreeSet::new(),
+            anonymous_volumes: BTreeSet::new(),
             created_at_ms,
             current: None,
             next: None,

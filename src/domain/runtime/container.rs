@@ -143,7 +143,7 @@ pub mod label {
     pub const SECRETS: &str = "bargee.secrets";
     /// Container label that is present if the workload is a `bargee run --rm` job.
     pub const AUTO_REMOVE: &str = "bargee.auto-remove";
-    /// Label on an empty volume that names the anonymous volume which holds the data in its place.
+    /// Label on an empty volume that names the legacy volume which holds the data in its place.
     pub const ALIAS_OF: &str = "bargee.alias-of";
     /// The prefix of all the agent's labels. Manifests may not use it.
     pub const PREFIX: &str = "bargee.";
@@ -232,7 +232,7 @@ pub struct ContainerDetails {
     /// has exited.
     pub health: Option<HealthResult>,
     /// The image's `VOLUME` paths at which the manifest mounts nothing.
-    pub image_volumes: Vec<String>,
+    pub anonymous_volumes: Vec<String>,
 }
 
 impl ContainerDetails {
@@ -254,7 +254,7 @@ impl ContainerDetails {
             image_id: String::new(),
             stop_signal: None,
             health: None,
-            image_volumes: Vec::new(),
+            anonymous_volumes: Vec::new(),
         }
     }
 

@@ -36,7 +36,7 @@ impl Default for ImageGcThresholds {
     }
 }
 
-/// A named volume or an image volume that the agent created.
+/// A named volume or an anonymous volume that the agent created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoredVolume {
     /// The volume's name on the engine.

@@ -1,11 +1,11 @@
 //! Observed state: what a container engine reports about containers, images and its own errors.
 
+pub mod anonymous_volume;
 mod capabilities;
 pub mod container;
 pub mod detect;
 pub mod error;
 pub mod health;
-pub mod image_volume;
 pub mod inventory;
 mod probe;
 pub mod redact;

@@ -1,6 +1,6 @@
 //! Derives the images and volumes that a workload uses from its status.
 
-use crate::domain::runtime::image_volume::VolumeOwner;
+use crate::domain::runtime::anonymous_volume::VolumeOwner;
 use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::{ResourceUser, StoredVolume};
 use crate::domain::spec::MountSource;
@@ -33,9 +33,10 @@ pub fn workload_usage<E>(
     Ok(all_users)
 }
 
-/// Returns the image volumes among `volumes` that a workload needs although none of `containers`
-/// may mount them, because its container or its rollback target has to be created first.
-pub fn image_volume_usage(
+/// Returns the anonymous volumes among `volumes` that a workload needs although none of
+/// `containers` may mount them, because its container or its rollback target has to be created
+/// first.
+pub fn anonymous_volume_usage(
     status: &WorkloadStatus,
     containers: &[ResourceUser],
     volumes: &[StoredVolume],

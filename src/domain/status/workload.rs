@@ -87,8 +87,8 @@ pub struct ContainerStatus {
     pub image: Option<String>,
     /// The engine's ID of the image that the container runs. Empty if unknown.
     pub image_id: String,
-    /// The paths at which the workload's containers have had image volumes.
-    pub image_volumes: Vec<String>,
+    /// The paths at which the workload's containers have had anonymous volumes.
+    pub anonymous_volumes: Vec<String>,
     /// The exit code with which the container last exited.
     pub exit_code: Option<i32>,
     /// The error message of the container's last exit, if any.

@@ -27,14 +27,14 @@ impl Workload {
         may_recreate.then_some(since.instant + Millis(limits::ENGINE_REPLACED_MS))
     }
 
-    /// Returns the names of the workload's named volumes, and the paths of its image volumes.
+    /// Returns the names of the workload's named volumes, and the paths of its anonymous volumes.
     pub fn volumes(&self) -> impl Iterator<Item = &str> {
         let mounts = self.record.manifest.spec.mounts.iter();
         let named = mounts.filter_map(|mount| match &mount.source {
             MountSource::Volume(name) => Some(name.as_str()),
             MountSource::Host { .. } => None,
         });
-        named.chain(self.record.image_volumes.iter().map(String::as_str))
+        named.chain(self.record.anonymous_volumes.iter().map(String::as_str))
     }
 
     /// Records that a different container engine is responding, and discards everything that was

@@ -8,6 +8,7 @@
 //! reports what happened through those methods, and `reconcile::plan` decides what happens next.
 
 mod adopt;
+mod anonymous_volumes;
 mod call_failure;
 mod compare;
 pub mod dependency_state;
@@ -15,7 +16,6 @@ mod engine_lost;
 mod events;
 mod failure_log;
 pub mod health;
-mod image_volumes;
 mod names;
 mod observe;
 mod one_off;

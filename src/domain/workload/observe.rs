@@ -171,7 +171,7 @@ impl Workload {
         self.add_probe_result(slot, &mut details, context);
         self.operation.reset_retries();
         self.record_id(slot, &details);
-        self.record_image_volumes(&details);
+        self.record_anonymous_volumes(&details);
         let state = details.state.clone();
         let ran = details.started_at_ns != 0;
         let health = self.known_health(slot, &details);

@@ -3,7 +3,7 @@
 
 use crate::domain::ids::{CommitId, OperationId, TaskId};
 use crate::domain::record::ResourceUpdate;
-use crate::domain::runtime::image_volume::VolumeCleanup;
+use crate::domain::runtime::anonymous_volume::VolumeCleanup;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::call_failure::{CallFailure, EngineRestartWait};
@@ -90,7 +90,7 @@ pub enum InFlightKind {
     ReadOutput(BootInstant),
     /// Removes the first of the containers that are queued for removal.
     Remove,
-    /// Deletes image volumes of the workload, because it is being removed.
+    /// Deletes anonymous volumes of the workload, because it is being removed.
     RemoveVolumes(VolumeCleanup),
     /// Removes the image that the workload is leaving, to free disk space for the one it needs
     /// next.

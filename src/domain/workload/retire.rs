@@ -6,7 +6,7 @@ use super::{Slot, Workload};
 use crate::domain::ids::ContainerName;
 use crate::domain::record::ContainerRecord;
 use crate::domain::runtime::Observation;
-use crate::domain::runtime::image_volume::VolumeCleanup;
+use crate::domain::runtime::anonymous_volume::VolumeCleanup;
 use crate::domain::time::BootInstant;
 
 /// Progress in removing a workload's old containers and its network.

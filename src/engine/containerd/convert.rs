@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::annotations::{self, Annotations};
-use super::image_volumes::OciMounts;
+use super::anonymous_volumes::OciMounts;
 use super::wire::{containerd, cri};
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
@@ -113,7 +113,7 @@ pub(super) fn container_details(
     sandbox: Option<cri::PodSandboxStatus>,
 ) -> Result<ContainerDetails, String> {
     let info = info(&response);
-    let image_volumes = info.runtime_spec.image_volume_paths();
+    let anonymous_volumes = info.runtime_spec.anonymous_volume_paths();
     let status = response.status.ok_or("containerd's response has no container status")?;
     let started_at_ns = u64::try_from(status.started_at)
         .map_err(|_| format!("invalid start time {}", status.started_at))?;
@@ -147,7 +147,7 @@ pub(super) fn container_details(
         image_id: annotations.image_id.unwrap_or(status.image_ref),
         stop_signal: annotations.stop_signal,
         health: None,
-        image_volumes,
+        anonymous_volumes,
         state: container_state,
     })
 }

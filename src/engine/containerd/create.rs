@@ -5,10 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::annotations::Annotations;
+use super::anonymous_volumes::VolumeContent;
 use super::client::{Client, Rpc};
 use super::config::{self, CreateInputs};
 use super::grpc::{Code, Status};
-use super::image_volumes::VolumeContent;
 use super::state_dirs::StateDirs;
 use super::wire::{Id, cri};
 use super::{Containerd, convert, ports, remove, runtime_spec};
@@ -48,7 +48,7 @@ impl Containerd {
             let message = format!("image {} is not present on the device", spec.image);
             return Err(rpc.error(ImageNotFound, message));
         };
-        let image_volumes = self.existing_image_volumes(&rpc, new, &image.volumes)?;
+        let anonymous_volumes = self.existing_anonymous_volumes(&rpc, new, &image.volumes)?;
         // Ask for the cgroup driver on every create, because containerd can be restarted with a
         // different one while the agent runs.
         let cgroup_driver = self.client.settings()?.cgroup_driver();
@@ -57,7 +57,7 @@ impl Containerd {
             rpc.error(Transient, message)
         })?;
         let (sandbox, mut container) = config::build_configs(new, inputs);
-        container.mounts.extend(image_volumes);
+        container.mounts.extend(anonymous_volumes);
         let created = self.create_gate.run(
             self.client.timeouts.read,
             || create_sandbox_and_container(&self.client, &rpc, sandbox.clone(), container.clone()),

@@ -72,9 +72,9 @@ impl Containerd {
             };
             images.iter().find(has_name).map(|image| image.id.clone()).unwrap_or_default()
         };
-        let image_volumes = self.image_volume_dirs()?;
+        let anonymous_volumes = self.anonymous_volume_dirs()?;
         let volume_at = |source: &String| {
-            self.dirs.volume_at(source).or_else(|| image_volumes.as_ref()?.volume_at(source))
+            self.dirs.volume_at(source).or_else(|| anonymous_volumes.as_ref()?.volume_at(source))
         };
         let mut users = Vec::new();
         for container in all.containers {

@@ -6,6 +6,7 @@
 //! container.
 
 mod annotations;
+mod anonymous_volumes;
 mod client;
 mod cni_cache;
 mod config;
@@ -15,7 +16,6 @@ mod create_gate;
 mod events;
 mod exec;
 mod grpc;
-mod image_volumes;
 mod inventory;
 mod load;
 mod log_rotation;
@@ -49,7 +49,7 @@ use super::exec::Exec;
 use super::timeouts::Timeouts;
 use super::trust::{self, Trust, TrustFile};
 use crate::domain::ids::{ContainerId, EngineId, Uid};
-use crate::domain::runtime::image_volume::VolumeOrigin;
+use crate::domain::runtime::anonymous_volume::VolumeOrigin;
 use crate::domain::runtime::{
     Attach, Capabilities, ContainerDetails, ContainerSummary, EngineInfo, EngineResult,
     StoredVolume,
@@ -155,7 +155,7 @@ impl Containerd {
 
     pub(super) fn volumes(&self) -> EngineResult<Vec<StoredVolume>> {
         let mut volumes = self.dirs.volumes()?;
-        if let Some(dirs) = self.image_volume_dirs()? {
+        if let Some(dirs) = self.anonymous_volume_dirs()? {
             volumes.extend(dirs.volumes()?);
         }
         Ok(volumes)
@@ -165,7 +165,7 @@ impl Containerd {
         if VolumeOrigin::parse(name).is_none() {
             return self.dirs.remove_volume(name);
         }
-        self.image_volume_dirs()?.map_or(Ok(()), |dirs| dirs.remove_volume(name))
+        self.anonymous_volume_dirs()?.map_or(Ok(()), |dirs| dirs.remove_volume(name))
     }
 
     pub(super) fn exec(

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use super::anonymous_volumes::VolumeContent;
 use super::client::{Client, Rpc};
 use super::grpc::{Code, Status};
-use super::image_volumes::VolumeContent;
 use super::queries::is_full_id;
 use super::wire::{containerd, cri};
 use super::{Containerd, cni_cache};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::value::RawValue;
 
-use super::{health, image_volumes, podman, wire};
+use super::{anonymous_volumes, health, podman, wire};
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
 use crate::domain::time::Millis;
@@ -88,7 +88,7 @@ pub(super) fn container_details(container: wire::Container) -> Result<ContainerD
         image_id: container.image,
         stop_signal: stop_signal.map(podman::signal_name),
         health: state.health.as_ref().and_then(health::health_result),
-        image_volumes: image_volumes::paths(&container.mounts),
+        anonymous_volumes: anonymous_volumes::paths(&container.mounts),
     })
 }
 

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use super::image_volumes::{self, Volume};
+use super::anonymous_volumes::{self, Volume};
 use super::transport::ApiRequest;
 use super::wire::{MountPoint, PullLine};
 use super::{Docker, url};
@@ -210,7 +210,7 @@ fn to_resource_user(container: Container) -> ResourceUser {
         }
     };
     let mounts = container.mounts.unwrap_or_default();
-    let aliases = image_volumes::anonymous_mounts(&labels, &mounts).into_keys();
+    let aliases = anonymous_volumes::legacy_mounts(&labels, &mounts).into_keys();
     let volumes = mounts.into_iter().map(|mount| mount.name).filter(|name| !name.is_empty());
     ResourceUser { name, image: container.image_id, volumes: volumes.chain(aliases).collect() }
 }

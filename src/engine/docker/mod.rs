@@ -1,12 +1,12 @@
 //! The client for Docker 20.10 and later, and for Podman's Docker-compatible API, over a Unix
 //! socket. Podman's differences are collected in the `podman` module.
 
+mod anonymous_volumes;
 mod convert;
 mod create;
 mod events;
 mod exec;
 mod health;
-mod image_volumes;
 mod inventory;
 mod json_file;
 mod lines;
@@ -34,8 +34,8 @@ use podman::{conmon, damage};
 
 pub(super) use podman::Flavor;
 
+use self::anonymous_volumes::LegacyVolumes;
 use self::events::Events;
-use self::image_volumes::AnonymousVolumes;
 use self::lines::Lines;
 use self::logs::Log;
 use self::networks::Networks;
@@ -68,7 +68,7 @@ const PODMAN_CLEANUP_MS: u64 = 5_000;
 pub struct Docker {
     transport: Arc<Transport>,
     networks: Networks,
-    anonymous_volumes: AnonymousVolumes,
+    legacy_volumes: LegacyVolumes,
     events: Mutex<EventSlot>,
     cancel_set: CancelSet,
     /// The data directory that the engine last reported, or an empty path.
@@ -81,7 +81,7 @@ impl Docker {
         Self {
             transport: Arc::new(Transport::new(flavor, socket.to_owned(), timeouts)),
             networks: Networks::default(),
-            anonymous_volumes: AnonymousVolumes::default(),
+            legacy_volumes: LegacyVolumes::default(),
             events: Mutex::default(),
             cancel_set: CancelSet::default(),
             data_root: Mutex::default(),
@@ -109,7 +109,7 @@ impl Docker {
 
     pub(super) fn identity(&self) -> EngineResult<Option<EngineId>> {
         self.networks.clear_cache();
-        self.anonymous_volumes.clear();
+        self.legacy_volumes.clear();
         let request = ApiRequest::get("get engine identity", "", "/info");
         match self.transport.call(&request) {
             Ok(reply) if reply.status == 200 => {
@@ -137,7 +137,7 @@ impl Docker {
         let request = ApiRequest::get("list containers", "", url::own_containers());
         match self.transport.call(&request)?.check(&request, &[200], &[]) {
             Ok(reply) => {
-                self.adopt_anonymous_volumes(&reply.body);
+                self.adopt_legacy_volumes(&reply.body);
                 Ok(convert::list(reply.json(&request)?))
             }
             Err(error) if self.is_damage(&error) => {
@@ -307,7 +307,7 @@ impl Docker {
     }
 
     pub(super) fn remove(&self, name_or_id: &str) -> EngineResult<()> {
-        // Without an alias, only the container connects an anonymous volume to its workload.
+        // Without an alias, only the container connects a legacy volume to its workload.
         self.write_missing_aliases();
         // Never send `v=1` (remove anonymous volumes) with a container removal. Podman would delete
         // an anonymous volume even if the container mounts it by name.

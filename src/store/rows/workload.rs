@@ -80,8 +80,8 @@ struct RecordRow<'a> {
     removal_unblocked: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     remove_volumes: bool,
-    #[serde(default, skip_serializing_if = "is_default")]
-    image_volumes: Vec<String>,
+    #[serde(rename = "imageVolumes", default, skip_serializing_if = "is_default")]
+    anonymous_volumes: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     observed_generation: u64,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -295,7 +295,7 @@ impl<'a> RecordRow<'a> {
             desired: record.desired.as_str().into(),
             removal_unblocked: record.removal_unblocked,
             remove_volumes: record.remove_volumes,
-            image_volumes: record.image_volumes.iter().cloned().collect(),
+            anonymous_volumes: record.anonymous_volumes.iter().cloned().collect(),
             observed_generation: record.observed_generation,
             created_at_ms: record.created_at_ms,
             current: record.current.as_ref().map(ContainerRow::from_domain).transpose()?,
@@ -358,7 +358,7 @@ impl<'a> RecordRow<'a> {
             desired: common::parse_desired(&self.desired)?,
             removal_unblocked: self.removal_unblocked,
             remove_volumes: self.remove_volumes,
-            image_volumes: self.image_volumes.into_iter().collect(),
+            anonymous_volumes: self.anonymous_volumes.into_iter().collect(),
             created_at_ms: self.created_at_ms,
             current: self.current.map(|row| row.into_domain(parse)),
             next: self.next.map(|row| row.into_domain(parse)),

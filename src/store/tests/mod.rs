@@ -201,7 +201,7 @@ fn full_record(number: u64) -> WorkloadRecord {
         generation: 3,
         observed_generation: 2,
         remove_volumes: true,
-        image_volumes: ["/data".to_owned()].into(),
+        anonymous_volumes: ["/data".to_owned()].into(),
         current: Some(ContainerRecord {
             resources: AppliedResources {
                 limits: resources(),

@@ -50,8 +50,8 @@ pub struct FakeContainer {
     /// Whether the container's process is gone although the engine has not noticed and still
     /// reports `state`.
     pub process_lost: bool,
-    /// The paths at which the container has image volumes.
-    pub image_volumes: Vec<String>,
+    /// The paths at which the container has anonymous volumes.
+    pub anonymous_volumes: Vec<String>,
 }
 
 impl FakeContainer {
@@ -75,7 +75,7 @@ impl FakeContainer {
             initial_limits: Resources::default(),
             sandbox_stopped: false,
             process_lost: false,
-            image_volumes: Vec::new(),
+            anonymous_volumes: Vec::new(),
         }
     }
 
@@ -149,7 +149,7 @@ impl FakeContainer {
             image_id: String::new(),
             stop_signal: None,
             health: self.health_result().filter(|_| !self.agent_runs_check),
-            image_volumes: self.image_volumes.clone(),
+            anonymous_volumes: self.anonymous_volumes.clone(),
         }
     }
 

@@ -10,7 +10,7 @@ use bargee::domain::runtime::{
     EngineError, EngineErrorKind, PullErrorReason, StoredImage, StoredVolume,
 };
 use bargee::domain::spec::{Mount, MountSource};
-use bargee::domain::status::inventory::{image_volume_usage, workload_usage};
+use bargee::domain::status::inventory::{anonymous_volume_usage, workload_usage};
 use bargee::domain::status::{PullProgress, Task, TaskAction, TaskState};
 use insta::assert_snapshot;
 use serde_json::json;
@@ -226,12 +226,12 @@ fn rollback_target_keeps_its_image_and_volumes_in_use() {
 }
 
 #[test]
-fn workload_without_a_container_keeps_its_image_volumes_in_use() {
+fn workload_without_a_container_keeps_its_anonymous_volumes_in_use() {
     let web = view("shop", "web", WEB);
     let volumes = ["bargee-shop._web_data", "bargee-shop._db_data"]
         .map(|name| StoredVolume { name: name.into(), path: String::new() });
-    let usage = image_volume_usage(&web, &[], &volumes);
+    let usage = anonymous_volume_usage(&web, &[], &volumes);
     assert_eq!(usage.volumes, ["bargee-shop._web_data"]);
     // A volume that the workload's container does not mount is left over from an older image.
-    assert!(image_volume_usage(&web, &[usage], &volumes).volumes.is_empty());
+    assert!(anonymous_volume_usage(&web, &[usage], &volumes).volumes.is_empty());
 }

@@ -3,6 +3,7 @@
 
 pub mod adoption;
 mod agent_shutdown;
+mod anonymous_volumes;
 mod containerd;
 pub mod convergence;
 mod create;
@@ -17,7 +18,6 @@ mod health;
 mod health_parity;
 mod host_resources;
 mod image_pull;
-mod image_volumes;
 mod images_and_volumes;
 mod lifecycle;
 mod logs;

@@ -531,10 +531,10 @@ fn engine_kind_is_persisted() {
 }
 
 #[test]
-fn workload_with_image_volume_is_not_recreated_without_confirmation() {
+fn workload_with_anonymous_volume_is_not_recreated_without_confirmation() {
     let mut world = populated_world();
     let id = world.container_id("web");
-    world.engine.find_mut(id.as_str()).image_volumes = vec!["/data".into()];
+    world.engine.find_mut(id.as_str()).anonymous_volumes = vec!["/data".into()];
     world.request_action("web", WorkloadAction::Restart);
     swap_data_root(&mut world, empty_data_root("B"));
     reconnect(&mut world);

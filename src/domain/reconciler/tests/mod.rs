@@ -23,6 +23,7 @@ use crate::domain::status::{
 };
 use crate::domain::time::{BootInstant, Millis};
 
+mod anonymous_volumes;
 mod boot;
 mod capacity;
 mod clock;
@@ -43,7 +44,6 @@ mod health;
 mod host_ports;
 mod idle;
 mod image_gc;
-mod image_volumes;
 mod images;
 mod interactions;
 mod journal;

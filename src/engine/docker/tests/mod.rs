@@ -1,9 +1,9 @@
 //! Tests the Docker client against a scripted HTTP server. This module holds the shared helpers and
 //! fixtures.
 
+mod anonymous_volumes;
 mod calls;
 mod failures;
-mod image_volumes;
 mod podman;
 mod streams;
 

@@ -321,7 +321,7 @@ fn publishes_wildcard_addresses_as_one_binding_without_an_address() {
 }
 
 #[test]
-fn anonymous_volume_is_adopted_despite_damage_and_a_failed_alias_is_retried_before_removal() {
+fn legacy_volume_is_adopted_despite_damage_and_a_failed_alias_is_retried_before_removal() {
     let creates = AtomicUsize::new(0);
     let (server, docker) = podman(Flavor::Podman, move |request, stream| {
         let mut container = serde_json::json!({

@@ -116,7 +116,7 @@ pub fn rejects_missing_host_path_without_creating_it(engine: &EngineUnderTest) {
 
 /// Data at a path that the image declares with `VOLUME` outlives the container, and the workload's
 /// next container sees it.
-pub fn image_volumes_outlive_their_containers(engine: &EngineUnderTest) {
+pub fn anonymous_volumes_outlive_their_containers(engine: &EngineUnderTest) {
     let agent = unix::agent(engine.socket(), DEADLINE);
     let base = run_to_exit(engine, &container("layer", &["true"]));
     let commit = format!(

@@ -53,7 +53,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
             ports: vec!["0.0.0.0:8080->80/tcp".into()],
             image: None,
             image_id: "sha256:abc".into(),
-            image_volumes: Vec::new(),
+            anonymous_volumes: Vec::new(),
             exit_code: None,
             exit_error: String::new(),
         },

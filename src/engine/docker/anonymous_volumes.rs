@@ -1,10 +1,11 @@
-//! Mounts a workload's image volumes on Docker and Podman. Both copy the image's files and their
-//! owner into a new volume, as they do for an anonymous one.
+//! Mounts a workload's anonymous volumes on Docker and Podman. Both copy the image's files and
+//! their owner into a new volume, as they do for one that they create themselves.
 //!
-//! A container that an older agent created has anonymous volumes instead, and a volume cannot be
-//! renamed. Such a volume stays in use under its random name. An *alias*, an empty volume with the
-//! image volume's name and a label that names the anonymous volume, records the connection on the
-//! engine, so that it outlives the container, the workload and the agent's database.
+//! A container that an older agent created has *legacy volumes* instead, which the engine created
+//! and named. A volume cannot be renamed, so such a volume stays in use under its random name. An
+//! *alias*, an empty volume with the anonymous volume's name and a label that names the legacy
+//! volume, records the connection on the engine, so that it outlives the container, the workload
+//! and the agent's database.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,24 +21,26 @@ use super::{Docker, url};
 use crate::domain::ids::ContainerId;
 use crate::domain::protocol::NewContainer;
 use crate::domain::runtime::EngineErrorKind::{ImageNotFound, InvalidSpec};
+use crate::domain::runtime::anonymous_volume::{
+    VolumeOrigin, VolumeOwner, normalize, uncovered_paths,
+};
 use crate::domain::runtime::container::label;
-use crate::domain::runtime::image_volume::{VolumeOrigin, VolumeOwner, normalize, uncovered_paths};
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineResult};
 use crate::domain::spec::{Mount, MountSource, image_ref};
 
-/// The anonymous volumes that container lists have shown. The maps are keyed by the name of the
-/// image volume that each one stands in for.
+/// The legacy volumes that container lists have shown. The maps are keyed by the name of the
+/// anonymous volume that each one stands in for.
 #[derive(Debug, Default)]
-pub(super) struct AnonymousVolumes {
+pub(super) struct LegacyVolumes {
     listed: Mutex<BTreeMap<String, String>>,
-    /// The anonymous volumes whose aliases have yet to be written.
+    /// The legacy volumes whose aliases have yet to be written.
     without_alias: Mutex<BTreeMap<String, String>>,
     /// The containers that were last listed one by one, because a damaged one broke the list.
     listed_singly: Mutex<Vec<ContainerId>>,
 }
 
-impl AnonymousVolumes {
-    /// Makes the next container list check the aliases of the anonymous volumes again.
+impl LegacyVolumes {
+    /// Makes the next container list check the aliases of the legacy volumes again.
     pub fn clear(&self) {
         // The container of a volume without an alias may be gone, so no list would show it again.
         let without_alias = self.without_alias.lock().clone();
@@ -56,7 +59,7 @@ pub(super) struct Volume {
 }
 
 impl Volume {
-    /// Returns the name of the anonymous volume that holds the data, if this volume is only an
+    /// Returns the name of the legacy volume that holds the data, if this volume is only an
     /// empty alias that points to it.
     pub fn alias_of(&self) -> Option<&str> {
         self.labels.as_ref()?.get(label::ALIAS_OF).map(String::as_str)
@@ -91,7 +94,7 @@ struct ListedMounts {
 
 impl Docker {
     /// Completes a create request with what depends on the image: which image to use, and the
-    /// mounts of its image volumes. The result names all volumes by their names on the engine.
+    /// mounts of its anonymous volumes. The result names all volumes by their names on the engine.
     pub(crate) fn resolve_image(&self, new: &NewContainer) -> EngineResult<NewContainer> {
         let (reference, image) = self.find_image(new)?;
         if let Some(tag) = &new.former_tag
@@ -155,31 +158,31 @@ impl Docker {
         reply.check(&request, &[200, 404], &[(400, InvalidSpec)])?.json_if_found(&request)
     }
 
-    /// Returns the name of the volume that holds the data of the image volume `name`.
+    /// Returns the name of the volume that holds the data of the anonymous volume `name`.
     fn volume_to_mount(&self, name: String) -> EngineResult<String> {
-        let listed = self.anonymous_volumes.listed.lock().get(&name).cloned();
-        if let Some(anonymous) = listed {
-            // Make sure that the empty alias volume which points to the anonymous volume still
+        let listed = self.legacy_volumes.listed.lock().get(&name).cloned();
+        if let Some(legacy) = listed {
+            // Make sure that the empty alias volume which points to the legacy volume still
             // exists, because `docker volume prune` removes it as unused.
-            self.write_alias(&name, &anonymous)?;
-            return Ok(anonymous);
+            self.write_alias(&name, &legacy)?;
+            return Ok(legacy);
         }
         let volume = self.inspect_volume(&name)?;
         Ok(volume.as_ref().and_then(Volume::alias_of).map_or(name, str::to_owned))
     }
 
-    /// Creates aliases for the anonymous volumes in `list`, the body of a container list response.
+    /// Creates aliases for the legacy volumes in `list`, the body of a container list response.
     /// Calls the engine only for a volume that has no alias yet.
-    pub(super) fn adopt_anonymous_volumes(&self, list: &[u8]) {
+    pub(super) fn adopt_legacy_volumes(&self, list: &[u8]) {
         self.adopt_volumes_of(serde_json::from_slice(list).unwrap_or_default());
     }
 
-    /// Creates aliases for the anonymous volumes of `containers`, which come from Podman's native
+    /// Creates aliases for the legacy volumes of `containers`, which come from Podman's native
     /// list and so lack the names of their volumes. A damaged container's volumes stay unknown.
     pub(super) fn adopt_despite_damage(&self, containers: &[ContainerSummary]) {
         let mut ids: Vec<_> = containers.iter().map(|container| container.id.clone()).collect();
         ids.sort();
-        if *self.anonymous_volumes.listed_singly.lock() == ids {
+        if *self.legacy_volumes.listed_singly.lock() == ids {
             return self.write_missing_aliases();
         }
         let mut intact = Vec::new();
@@ -190,15 +193,15 @@ impl Docker {
             match self.transport.get_json::<Vec<ListedMounts>>(&request) {
                 Ok(listed) => intact.extend(listed),
                 Err(error) if self.is_damage(&error) => {}
-                Err(error) => return log::warn!("failed to look for anonymous volumes: {error}"),
+                Err(error) => return log::warn!("failed to look for legacy volumes: {error}"),
             }
         }
         self.adopt_volumes_of(intact);
-        *self.anonymous_volumes.listed_singly.lock() = ids;
+        *self.legacy_volumes.listed_singly.lock() = ids;
     }
 
     fn adopt_volumes_of(&self, mut containers: Vec<ListedMounts>) {
-        // During an update, each container of a workload has its own anonymous volumes. Prefer
+        // During an update, each container of a workload has its own legacy volumes. Prefer
         // those of the running container, and then those of the newest one that has run.
         containers.sort_by_key(|one| (one.state == "running", one.state != "created", one.created));
         let mut found = BTreeMap::new();
@@ -209,14 +212,13 @@ impl Docker {
             let labels = labels.unwrap_or_default();
             let instance = labels.get(label::INSTANCE).map(String::as_str);
             if names.iter().flatten().any(|name| Some(name.trim_start_matches('/')) == instance) {
-                found.extend(anonymous_mounts(&labels, &mounts.unwrap_or_default()));
+                found.extend(legacy_mounts(&labels, &mounts.unwrap_or_default()));
             }
         }
-        for (name, anonymous) in found {
-            let known =
-                self.anonymous_volumes.listed.lock().insert(name.clone(), anonymous.clone());
-            if known.as_ref() != Some(&anonymous) {
-                self.anonymous_volumes.without_alias.lock().insert(name, anonymous);
+        for (name, legacy) in found {
+            let known = self.legacy_volumes.listed.lock().insert(name.clone(), legacy.clone());
+            if known.as_ref() != Some(&legacy) {
+                self.legacy_volumes.without_alias.lock().insert(name, legacy);
             }
         }
         self.write_missing_aliases();
@@ -225,14 +227,14 @@ impl Docker {
     /// Writes the aliases that are still missing. A failure is only logged, so that containers can
     /// be removed on a full disk. The next list, removal or create tries again.
     pub(super) fn write_missing_aliases(&self) {
-        let without_alias = &self.anonymous_volumes.without_alias;
+        let without_alias = &self.legacy_volumes.without_alias;
         let missing = without_alias.lock().clone();
-        for (name, anonymous) in missing {
-            match self.write_alias(&name, &anonymous) {
-                Ok(()) => without_alias.lock().retain(|_, other| *other != anonymous),
+        for (name, legacy) in missing {
+            match self.write_alias(&name, &legacy) {
+                Ok(()) => without_alias.lock().retain(|_, other| *other != legacy),
                 Err(error) => {
                     log::warn!(
-                        "failed to record that volume {anonymous} holds the data of {name}; \
+                        "failed to record that volume {legacy} holds the data of {name}; \
                          the data is kept, and the write is retried: {error}"
                     )
                 }
@@ -240,30 +242,30 @@ impl Docker {
         }
     }
 
-    /// Creates `name` as an empty volume whose label points to the volume `anonymous`. Never
+    /// Creates `name` as an empty volume whose label points to the volume `legacy`. Never
     /// replaces a volume that holds data.
-    fn write_alias(&self, name: &str, anonymous: &str) -> EngineResult<()> {
+    fn write_alias(&self, name: &str, legacy: &str) -> EngineResult<()> {
         if let Some(existing) = self.inspect_volume(name)? {
-            if existing.alias_of().is_none_or(|current| current == anonymous) {
+            if existing.alias_of().is_none_or(|current| current == legacy) {
                 return Ok(());
             }
             self.delete_volume(name)?;
         }
-        let body = json!({"Name": name, "Labels": {(label::ALIAS_OF): anonymous}});
+        let body = json!({"Name": name, "Labels": {(label::ALIAS_OF): legacy}});
         let request = ApiRequest::post("create volume", name, "/volumes/create").json(body);
         self.transport.call(&request)?.check(&request, &[200, 201], &[]).map(drop)
     }
 
-    /// Removes the anonymous volume that `name` is an alias of, if there is one.
+    /// Removes the legacy volume that `name` is an alias of, if there is one.
     pub(super) fn remove_aliased_volume(&self, name: &str) -> EngineResult<()> {
         if VolumeOrigin::parse(name).is_none() {
             return Ok(());
         }
-        if let Some(anonymous) = self.inspect_volume(name)?.as_ref().and_then(Volume::alias_of) {
-            self.delete_volume(anonymous)?;
+        if let Some(legacy) = self.inspect_volume(name)?.as_ref().and_then(Volume::alias_of) {
+            self.delete_volume(legacy)?;
         }
-        self.anonymous_volumes.listed.lock().remove(name);
-        self.anonymous_volumes.without_alias.lock().remove(name);
+        self.legacy_volumes.listed.lock().remove(name);
+        self.legacy_volumes.without_alias.lock().remove(name);
         Ok(())
     }
 
@@ -279,34 +281,34 @@ impl Docker {
     }
 }
 
-/// Returns the paths at which a container has an image volume or an anonymous volume.
+/// Returns the paths at which a container has an anonymous volume or a legacy volume.
 pub(super) fn paths(mounts: &[MountPoint]) -> Vec<String> {
-    let is_for_image = |name: &str| is_anonymous(name) || VolumeOrigin::parse(name).is_some();
+    let is_for_image = |name: &str| has_random_name(name) || VolumeOrigin::parse(name).is_some();
     let mounts = mounts.iter().filter(|mount| is_for_image(&mount.name));
     mounts.map(|mount| normalize(&mount.destination)).collect()
 }
 
-/// Returns the anonymous volumes of a container, by the name of the image volume that each one
+/// Returns the legacy volumes of a container, by the name of the anonymous volume that each one
 /// stands in for. The result is empty if the container is not bargee's.
-pub(super) fn anonymous_mounts(
+pub(super) fn legacy_mounts(
     labels: &BTreeMap<String, String>,
     mounts: &[MountPoint],
 ) -> BTreeMap<String, String> {
-    // Docker creates an anonymous volume for a relative `VOLUME` path even if another mount has the
+    // Docker creates a volume for a relative `VOLUME` path even if another mount has the
     // absolute form of that path and hides the volume.
     let is_hidden = |mount: &MountPoint| {
         let path = normalize(&mount.destination);
         path != mount.destination && mounts.iter().any(|other| other.destination == path)
     };
-    let anonymous = mounts.iter().filter(|mount| is_anonymous(&mount.name) && !is_hidden(mount));
+    let legacy = mounts.iter().filter(|mount| has_random_name(&mount.name) && !is_hidden(mount));
     let with_name = |mount: &MountPoint| {
         let name = VolumeOwner::from_labels(labels)?.volume_name(&mount.destination);
         Some((name, mount.name.clone()))
     };
-    anonymous.filter_map(with_name).collect()
+    legacy.filter_map(with_name).collect()
 }
 
 /// Returns true if a volume has a name that the engine generated.
-fn is_anonymous(name: &str) -> bool {
+fn has_random_name(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

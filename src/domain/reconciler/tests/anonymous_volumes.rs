@@ -1,13 +1,13 @@
-//! Tests which image volumes are deleted with a workload.
+//! Tests which anonymous volumes are deleted with a workload.
 
 use super::*;
 use crate::domain::record::OneOffRun;
 
-/// Returns a test world with the workload `db`, whose container has an image volume.
-fn world_with_image_volume() -> World {
+/// Returns a test world with the workload `db`, whose container has an anonymous volume.
+fn world_with_anonymous_volume() -> World {
     let mut world = World::new();
     world.apply(&[&workload("db", |_| {})]);
-    world.engine.all_mut().for_each(|container| container.image_volumes = vec!["/data".into()]);
+    world.engine.all_mut().for_each(|container| container.anonymous_volumes = vec!["/data".into()]);
     world.request_action("db", WorkloadAction::Restart);
     world
 }
@@ -18,7 +18,7 @@ fn volume_calls(world: &World) -> Vec<&str> {
 
 #[test]
 fn update_deletes_no_volume_and_removal_only_empty_ones() {
-    let mut world = world_with_image_volume();
+    let mut world = world_with_anonymous_volume();
     // The new image declares no volume, but the old image's volume still exists.
     world.apply(&[&workload("db", |spec| spec.image = "image:2".into())]);
     world.advance(60_000);
@@ -30,7 +30,7 @@ fn update_deletes_no_volume_and_removal_only_empty_ones() {
 
 #[test]
 fn request_to_delete_volumes_survives_agent_crash() {
-    let mut world = world_with_image_volume();
+    let mut world = world_with_anonymous_volume();
     world.fail_next(FaultPoint::Remove, &[EngineErrorKind::Transient]);
     world.request_action("db", WorkloadAction::RemoveWithVolumes { force: false });
     assert_eq!(volume_calls(&world), [""; 0], "the container still uses the volume");

@@ -1,9 +1,9 @@
 //! Names the volumes that back an image's `VOLUME` paths.
 //!
 //! For a `VOLUME` path that the manifest mounts nothing at, engines create an anonymous volume that
-//! belongs to one container. bargee mounts an *image volume* there instead. Its name is derived
-//! from the workload's name and the path, so every container of the workload gets the same volume
-//! and no data has to be carried over. The names are a stored format and must never change.
+//! belongs to one container. bargee mounts its own anonymous volume there instead. Its name is
+//! derived from the workload's name and the path, so every container of the workload gets the same
+//! volume and no data has to be carried over. The names are a stored format and must never change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,12 +15,12 @@ use super::inventory::{volume_parts, volume_prefix};
 use crate::domain::ids::{Uid, WorkloadKey};
 use crate::domain::spec::Spec;
 
-/// The longest name of an image volume. Engines use the name as a directory name.
+/// The longest name of an anonymous volume. Engines use the name as a directory name.
 const MAX_NAME_BYTES: usize = 240;
-/// The characters of a path that are escaped in the name of an image volume.
+/// The characters of a path that are escaped in the name of an anonymous volume.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-');
 
-/// The workload that a set of image volumes belongs to.
+/// The workload that a set of anonymous volumes belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VolumeOwner {
     /// The start of each volume's name on the engine: `bargee-APPLICATION._WORKLOAD`. A volume name
@@ -41,15 +41,15 @@ impl VolumeOwner {
         Self { prefix }
     }
 
-    /// Returns the owner of a container's image volumes, or `None` if the container is not
+    /// Returns the owner of a container's anonymous volumes, or `None` if the container is not
     /// bargee's.
     pub fn from_labels(labels: &BTreeMap<String, String>) -> Option<Self> {
         let owner = OwnerLabels::read(|name| labels.get(name).map(String::as_str))?;
         Some(Self::new(&owner.key, labels.contains_key(label::AUTO_REMOVE).then_some(&owner.uid)))
     }
 
-    /// Returns the engine's name for the image volume at `path`. In the name, `/` becomes `_`, and
-    /// other special bytes become `.` and two hex digits.
+    /// Returns the engine's name for the anonymous volume at `path`. In the name, `/` becomes `_`,
+    /// and other special bytes become `.` and two hex digits.
     pub fn volume_name(&self, path: &str) -> String {
         let path = normalize(path);
         let escaped = utf8_percent_encode(&path, ESCAPED).to_string();
@@ -63,13 +63,13 @@ impl VolumeOwner {
         name
     }
 
-    /// Returns true if the engine's volume `name` is one of this workload's image volumes.
+    /// Returns true if the engine's volume `name` is one of this workload's anonymous volumes.
     pub fn owns(&self, name: &str) -> bool {
         name.strip_prefix(&self.prefix).is_some_and(|path| path.starts_with('_'))
     }
 }
 
-/// The workload and path that an image volume was created for.
+/// The workload and path that an anonymous volume was created for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VolumeOrigin {
     /// The workload's name within its application.
@@ -79,7 +79,7 @@ pub struct VolumeOrigin {
 }
 
 impl VolumeOrigin {
-    /// Parses a volume's name on the engine. Returns `None` if it is not an image volume.
+    /// Parses a volume's name on the engine. Returns `None` if it is not an anonymous volume.
     pub fn parse(name: &str) -> Option<Self> {
         let (owner, path) = volume_parts(name)?.1.strip_prefix('_')?.split_once('_')?;
         let escaped = path.replace('_', "/").replace('.', "%");
@@ -90,12 +90,12 @@ impl VolumeOrigin {
     }
 }
 
-/// Which of a workload's image volumes are deleted along with the workload.
+/// Which of a workload's anonymous volumes are deleted along with the workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VolumeCleanup {
-    /// Only the image volumes that contain nothing are deleted.
+    /// Only the anonymous volumes that contain nothing are deleted.
     Empty,
-    /// All image volumes are deleted with their data.
+    /// All anonymous volumes are deleted with their data.
     All,
 }
 

@@ -27,7 +27,7 @@ fn next_container(agent: &Agent, old: &str) -> (String, String) {
     })
 }
 
-/// Returns the paths of the image volumes in `application`.
+/// Returns the paths of the anonymous volumes in `application`.
 fn volume_paths(agent: &Agent, application: &str) -> Vec<String> {
     let volumes: List<Volume> = agent.json(&["volume", "ls"]);
     let own = volumes.items.into_iter().filter(|volume| volume.application == application);

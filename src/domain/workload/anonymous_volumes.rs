@@ -1,8 +1,8 @@
-//! Tracks a workload's image volumes, and decides which of them are deleted with the workload.
+//! Tracks a workload's anonymous volumes, and decides which of them are deleted with the workload.
 
 use super::Workload;
 use crate::domain::runtime::ContainerDetails;
-use crate::domain::runtime::image_volume::{VolumeCleanup, VolumeOwner};
+use crate::domain::runtime::anonymous_volume::{VolumeCleanup, VolumeOwner};
 
 impl Workload {
     /// Returns true if the workload is a `bargee run --rm` job.
@@ -10,24 +10,24 @@ impl Workload {
         self.record.one_off.is_some_and(|one_off| one_off.auto_remove)
     }
 
-    /// Returns the value from which the names of the workload's image volumes are derived.
+    /// Returns the value from which the names of the workload's anonymous volumes are derived.
     pub fn volume_owner(&self) -> VolumeOwner {
         VolumeOwner::new(self.key(), self.is_auto_removed().then_some(self.uid()))
     }
 
     /// Records the image `VOLUME` paths at which an inspected container has a volume.
-    pub(super) fn record_image_volumes(&mut self, details: &ContainerDetails) {
-        for path in &details.image_volumes {
-            self.persist.dirty |= self.record.image_volumes.insert(path.clone());
+    pub(super) fn record_anonymous_volumes(&mut self, details: &ContainerDetails) {
+        for path in &details.anonymous_volumes {
+            self.persist.dirty |= self.record.anonymous_volumes.insert(path.clone());
         }
     }
 
-    /// Returns which image volumes must still be deleted to finish the workload's removal.
+    /// Returns which anonymous volumes must still be deleted to finish the workload's removal.
     pub fn pending_volume_cleanup(&self) -> Option<VolumeCleanup> {
         let wanted = if self.record.remove_volumes || self.is_auto_removed() {
             Some(VolumeCleanup::All)
         } else {
-            (!self.record.image_volumes.is_empty()).then_some(VolumeCleanup::Empty)
+            (!self.record.anonymous_volumes.is_empty()).then_some(VolumeCleanup::Empty)
         };
         wanted.filter(|_| wanted != self.cleanup.volumes_removed)
     }

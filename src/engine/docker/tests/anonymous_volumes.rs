@@ -56,7 +56,7 @@ fn mounted_volumes(docker: &Docker, new: &NewContainer) -> Vec<String> {
 }
 
 #[test]
-fn uncovered_volume_path_gets_an_image_volume() {
+fn uncovered_volume_path_gets_an_anonymous_volume() {
     let (_server, docker) = engine_with(json!([]));
     assert_eq!(
         mounted_volumes(&docker, &owned_container()),
@@ -65,7 +65,7 @@ fn uncovered_volume_path_gets_an_image_volume() {
 }
 
 #[test]
-fn anonymous_volume_of_older_agent_is_reused_after_its_container_is_gone() {
+fn legacy_volume_of_older_agent_is_reused_after_its_container_is_gone() {
     let container = |name: &str, state: &str, digit: &str| {
         let mount = json!({"Name": digit.repeat(64), "Destination": "/var/db"});
         let labels = owned_container().labels;

@@ -1,4 +1,4 @@
-//! Keeps a workload's image volumes on containerd.
+//! Keeps a workload's anonymous volumes on containerd.
 //!
 //! For a `VOLUME` path without a mount, the CRI creates a directory that belongs to the container,
 //! copies the image's files into it, and deletes it with the container. Before the container
@@ -21,7 +21,9 @@ use super::wire::cri;
 use super::{Containerd, runtime_spec};
 use crate::domain::protocol::NewContainer;
 use crate::domain::runtime::EngineErrorKind::{ContainerNotFound, InvalidSpec, Transient};
-use crate::domain::runtime::image_volume::{VolumeOrigin, VolumeOwner, normalize, uncovered_paths};
+use crate::domain::runtime::anonymous_volume::{
+    VolumeOrigin, VolumeOwner, normalize, uncovered_paths,
+};
 use crate::domain::runtime::{ContainerState, ContainerSummary, EngineResult};
 use crate::os::{atomic_file, sync};
 
@@ -51,7 +53,7 @@ struct OciMount {
 impl OciMounts {
     /// Returns the image `VOLUME` paths at which the container has a volume, whether its directory
     /// still belongs to the CRI or the agent has taken it over.
-    pub fn image_volume_paths(&self) -> Vec<String> {
+    pub fn anonymous_volume_paths(&self) -> Vec<String> {
         let is_adopted = |source: &str| source.rsplit('/').next().and_then(VolumeOrigin::parse);
         let mounts = self.mounts.iter();
         mounts
@@ -71,9 +73,9 @@ fn cri_owner(source: &str) -> Option<&str> {
 }
 
 impl Containerd {
-    /// Returns the directories of the image volumes, or `None` if the agent cannot see containerd's
-    /// data directory, for example because the agent runs in a container.
-    pub(super) fn image_volume_dirs(&self) -> EngineResult<Option<StateDirs>> {
+    /// Returns the directories of the anonymous volumes, or `None` if the agent cannot see
+    /// containerd's data directory, for example because the agent runs in a container.
+    pub(super) fn anonymous_volume_dirs(&self) -> EngineResult<Option<StateDirs>> {
         let root = self.client.settings()?.containerd_root_dir;
         let root = Path::new(&root);
         let is_visible =
@@ -81,9 +83,10 @@ impl Containerd {
         Ok(is_visible.then(|| StateDirs::new(&root.join("bargee"))))
     }
 
-    /// Returns the mounts for those image volumes of a new container that already exist. `declared`
-    /// are the image's `VOLUME` paths. The CRI creates directories for the remaining ones.
-    pub(super) fn existing_image_volumes(
+    /// Returns the mounts for those anonymous volumes of a new container that already exist.
+    /// `declared` are the image's `VOLUME` paths. The CRI creates directories for the remaining
+    /// ones.
+    pub(super) fn existing_anonymous_volumes(
         &self,
         rpc: &Rpc,
         new: &NewContainer,
@@ -92,7 +95,7 @@ impl Containerd {
         let paths = uncovered_paths(&new.manifest.spec, declared);
         let owner = VolumeOwner::from_labels(&new.labels);
         let Some((owner, first)) = owner.zip(paths.first()) else { return Ok(Vec::new()) };
-        let dirs = self.image_volume_dirs()?.ok_or_else(|| {
+        let dirs = self.anonymous_volume_dirs()?.ok_or_else(|| {
             let message = format!(
                 "the image declares the volume {first}, whose data cannot be kept without access \
                  to containerd's data directory; mount a volume or tmpfs there in the manifest"
@@ -130,7 +133,8 @@ impl Containerd {
     }
 
     /// Turns the volume directories that the CRI created for the container `id` into its workload's
-    /// image volumes, and points the container's OCI spec to them. Can be repeated after a crash.
+    /// anonymous volumes, and points the container's OCI spec to them. Can be repeated after a
+    /// crash.
     pub(super) fn adopt_volumes(&self, id: &str, content: VolumeContent) -> EngineResult<()> {
         let rpc = Rpc::write("keep the volumes of container", id, runtime_spec::GET);
         let (container, spec) = match runtime_spec::read(&self.client, &rpc) {
@@ -143,7 +147,7 @@ impl Containerd {
             if cri_owner(&source) != Some(id) {
                 continue;
             }
-            let Some(dirs) = self.image_volume_dirs()? else { return Ok(()) };
+            let Some(dirs) = self.anonymous_volume_dirs()? else { return Ok(()) };
             let mut target = dirs.volume_dir(&owner.volume_name(&destination));
             let source = Path::new(&source);
             if content == VolumeContent::UserData && source.exists() && target.exists() {
@@ -185,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_image_volumes_before_and_after_adoption() {
+    fn finds_anonymous_volumes_before_and_after_adoption() {
         let container = "/c/io.containerd.grpc.v1.cri/containers/c1";
         let spec = json!({"mounts": [
             {"destination": "/new/", "source": format!("{container}/volumes/0a")},
@@ -193,7 +197,10 @@ mod tests {
             {"destination": "/named", "source": "/d/volumes/bargee-shop.data"},
             {"destination": "/etc/hosts", "source": format!("{container}/hosts")},
         ]});
-        assert_eq!(OciMounts::deserialize(&spec).unwrap().image_volume_paths(), ["/new", "/kept"]);
+        assert_eq!(
+            OciMounts::deserialize(&spec).unwrap().anonymous_volume_paths(),
+            ["/new", "/kept"]
+        );
     }
 
     #[test]
