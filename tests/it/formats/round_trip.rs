@@ -134,6 +134,7 @@ const MANIFEST: &str = r#"{"apiVersion":"bargee/v1","kind":"Workload",
 
 /// A stored workload record that covers the JSON keys missing from the fixture database.
 const WORKLOAD_ROW: &str = r#"{"manifest":MANIFEST,"source":"local","desired":"running",
+    "imageVolumes":["/data"],
     "current":{"name":"bargee-literal-00000001","generation":1,"specHash":"2-0",
         "run":{"startedAtNs":1,"since":{"boot":"b","tickMs":2},"pid":3,"imageId":"sha256:1",
             "health":{"health":"starting","sinceMs":4,"proved":true}},
