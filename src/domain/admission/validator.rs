@@ -57,6 +57,14 @@ impl Validator<'_> {
             if record.source != apply.source {
                 return Err(self.source_conflict(record));
             }
+            // A regular workload's anonymous volumes have other names than those of a job that is
+            // removed automatically, so its next container would start without the data.
+            if workload.may_have_temporary_volumes() {
+                return Err(Rejection::Conflict(format!(
+                    "{key} is a `bargee run --rm` job, whose anonymous volumes cannot be made \
+                     permanent; remove it first or choose another name"
+                )));
+            }
             let uid = record.uid.clone();
             let (generation, mut change) = match classify_change(workload, &manifest) {
                 // Applying a manifest to a job created by `bargee run` turns it into a regular

@@ -1,6 +1,6 @@
 //! Tracks a workload's anonymous volumes, and decides which of them are deleted with the workload.
 
-use super::Workload;
+use super::{Slot, Workload};
 use crate::domain::runtime::ContainerDetails;
 use crate::domain::runtime::anonymous_volume::{VolumeCleanup, VolumeOwner};
 
@@ -8,6 +8,16 @@ impl Workload {
     /// Returns true if the workload is a `bargee run --rm` job.
     pub fn is_auto_removed(&self) -> bool {
         self.record.one_off.is_some_and(|one_off| one_off.auto_remove)
+    }
+
+    /// Returns true if the workload is a `bargee run --rm` job that has anonymous volumes, or a
+    /// container whose volumes are not known yet.
+    pub fn may_have_temporary_volumes(&self) -> bool {
+        let is_unknown = |slot| self.container(slot).is_some() && self.details(slot).is_none();
+        self.is_auto_removed()
+            && (!self.record.anonymous_volumes.is_empty()
+                || is_unknown(Slot::Current)
+                || is_unknown(Slot::Next))
     }
 
     /// Returns the value from which the names of the workload's anonymous volumes are derived.

@@ -1,6 +1,7 @@
 //! Tests which anonymous volumes are deleted with a workload.
 
 use super::*;
+use crate::domain::protocol::Rejection;
 use crate::domain::record::OneOffRun;
 
 /// Returns a test world with the workload `db`, whose container has an anonymous volume.
@@ -41,11 +42,16 @@ fn request_to_delete_volumes_survives_agent_crash() {
 }
 
 #[test]
-fn auto_removed_run_deletes_its_volumes() {
+fn volumes_of_auto_removed_run_cannot_be_made_permanent_and_are_deleted() {
     let mut world = World::new();
     let job = workload_with_policy("job", RestartPolicy::Never);
     let one_off = OneOffRun { auto_remove: true, ..OneOffRun::default() };
-    world.send_request(Request::Run(job, Uid::new("job"), one_off));
+    world.send_request(Request::Run(job.clone(), Uid::new("job"), one_off));
+    world.engine.all_mut().for_each(|container| container.anonymous_volumes = vec!["/data".into()]);
+    world.request_action("job", WorkloadAction::Restart);
+    let apply = world.build_apply(&[&job]);
+    let response = world.send_request(apply);
+    assert!(matches!(response, Response::Rejected(Rejection::Conflict(_))), "{response:?}");
     world.request_action("job", WorkloadAction::Remove);
     assert_eq!(volume_calls(&world), ["All"]);
 }
