@@ -72,6 +72,19 @@ fn cri_owner(source: &str) -> Option<&str> {
     Some(below.split_once("/volumes/")?.0)
 }
 
+/// Spells the paths of `mounts` as the image does in `declared`, its `VOLUME` paths. The CRI does
+/// not recognize that a mount at `/data` covers `VOLUME data`, and then fails to create the
+/// container.
+pub(super) fn match_declared_paths(mounts: &mut [cri::Mount], declared: &[String]) {
+    for path in declared.iter().filter(|path| !path.starts_with('/')) {
+        let is_at_path =
+            |mount: &&mut cri::Mount| normalize(&mount.container_path) == normalize(path);
+        if let Some(mount) = mounts.iter_mut().find(is_at_path) {
+            mount.container_path.clone_from(path);
+        }
+    }
+}
+
 impl Containerd {
     /// Returns the directories of the anonymous volumes, or `None` if the agent cannot see
     /// containerd's data directory, for example because the agent runs in a container.
@@ -201,6 +214,14 @@ mod tests {
             OciMounts::deserialize(&spec).unwrap().anonymous_volume_paths(),
             ["/new", "/kept"]
         );
+    }
+
+    #[test]
+    fn mount_at_a_relative_volume_path_is_spelled_as_in_the_image() {
+        let mount = |path: &str| cri::Mount { container_path: path.into(), ..Default::default() };
+        let mut mounts = ["/data", "/db", "/other"].map(mount);
+        match_declared_paths(&mut mounts, &["data".into(), "/db/".into(), "new".into()]);
+        assert_eq!(mounts, ["data", "/db", "/other"].map(mount));
     }
 
     #[test]

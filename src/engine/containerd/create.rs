@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::annotations::Annotations;
 use super::anonymous_volumes::VolumeContent;
+use super::anonymous_volumes::match_declared_paths;
 use super::client::{Client, Rpc};
 use super::config::{self, CreateInputs};
 use super::grpc::{Code, Status};
@@ -58,6 +59,7 @@ impl Containerd {
         })?;
         let (sandbox, mut container) = config::build_configs(new, inputs);
         container.mounts.extend(anonymous_volumes);
+        match_declared_paths(&mut container.mounts, &image.volumes);
         let created = self.create_gate.run(
             self.client.timeouts.read,
             || create_sandbox_and_container(&self.client, &rpc, sandbox.clone(), container.clone()),
