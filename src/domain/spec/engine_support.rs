@@ -10,6 +10,9 @@ use super::security::SecurityOpt;
 use super::workload::{MountSource, Network, Spec};
 use crate::domain::ids::EngineKind;
 
+/// The characters that Podman takes for CSV syntax in the path of a mount.
+pub const CSV_CHARACTERS: [char; 4] = [',', '"', '\n', '\r'];
+
 /// How a manifest field is supported on one engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Support {
@@ -163,7 +166,7 @@ pub const TABLE: &[FieldSupport] = &[
     for_values(("spec.volumes", "a path with a comma, quote or line break"), NOT_ON_PODMAN, |s| {
         let targets = s.mounts.iter().map(|mount| mount.target.as_str());
         let mut paths = s.host_paths().map(|(path, _)| path).chain(targets);
-        paths.any(|path| path.contains([',', '"', '\n', '\r']))
+        paths.any(|path| path.contains(CSV_CHARACTERS))
     }),
     native("spec.volumes[].source"),
     native("spec.volumes[].target"),

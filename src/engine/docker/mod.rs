@@ -231,6 +231,7 @@ impl Docker {
             let ports = ports::without_wildcards(&new.manifest.spec.ports);
             body["HostConfig"]["PortBindings"] = serde_json::json!(create::port_bindings(&ports));
             podman::resolve_device_paths(&mut body)?;
+            podman::move_special_mounts_to_binds(&mut body)?;
         }
         let request = ApiRequest::post("create container", name, target).json(body);
         let mut reply = self.transport.call(&request)?;

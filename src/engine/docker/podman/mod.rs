@@ -19,6 +19,7 @@ use super::{url, wire};
 use crate::domain::ids::{EngineId, EngineKind};
 use crate::domain::runtime::{ContainerState, EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::HealthCheck;
+use crate::domain::spec::engine_support::CSV_CHARACTERS;
 use crate::domain::spec::image_ref::{host_of, path_of};
 use crate::engine::LogRequest;
 use crate::engine::cancel_set::CancelSet;
@@ -137,6 +138,32 @@ pub(super) fn resolve_device_paths(body: &mut Value) -> EngineResult<()> {
             return Err(error(EngineErrorKind::InvalidSpec, text));
         }
         device["PathOnHost"] = real.into();
+    }
+    Ok(())
+}
+
+/// Moves each mount whose target has a comma, quote or line break from `Mounts` to `Binds` in the
+/// body of a create request. Podman parses an entry of `Mounts` as CSV, and splits one of `Binds`
+/// only at colons. Such a target is an image's `VOLUME` path, because a manifest with one is
+/// rejected.
+///
+/// # Errors
+/// `InvalidSpec` if the target has a colon too.
+pub(super) fn move_special_mounts_to_binds(body: &mut Value) -> EngineResult<()> {
+    let Some(mounts) = body["HostConfig"]["Mounts"].as_array_mut() else { return Ok(()) };
+    let text = |mount: &Value, field: &str| mount[field].as_str().unwrap_or_default().to_owned();
+    let mut binds = Vec::new();
+    for mount in mounts.extract_if(.., |mount| text(mount, "Target").contains(CSV_CHARACTERS)) {
+        let target = text(&mount, "Target");
+        if target.contains(':') {
+            let message = "Podman cannot mount a volume at this VOLUME path of the image, because \
+                           it has both a colon and a comma, quote or line break";
+            return Err(EngineError::new(EngineErrorKind::InvalidSpec, "volume", target, message));
+        }
+        binds.push(format!("{}:{target}", text(&mount, "Source")));
+    }
+    if !binds.is_empty() {
+        body["HostConfig"]["Binds"] = binds.into();
     }
     Ok(())
 }
@@ -265,6 +292,18 @@ pub(super) fn is_copying(stream: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn volume_path_of_an_image_cannot_add_mount_options() {
+        use serde_json::json;
+        let mount = |target: &str| json!({"Type": "volume", "Source": "v", "Target": target});
+        let mut body = json!({"HostConfig": {"Mounts": [mount("/a,ro"), mount("/b:c")]}});
+        move_special_mounts_to_binds(&mut body).unwrap();
+        assert_eq!(body["HostConfig"], json!({"Mounts": [mount("/b:c")], "Binds": ["v:/a,ro"]}));
+        let mut body = json!({"HostConfig": {"Mounts": [mount("/a,b:ro")]}});
+        let error = move_special_mounts_to_binds(&mut body).unwrap_err();
+        assert_eq!(error.kind, EngineErrorKind::InvalidSpec);
+    }
 
     #[test]
     fn b127_maps_podman_causes_to_docker_statuses() {
