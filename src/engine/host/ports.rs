@@ -13,7 +13,7 @@ use crate::os::sockets;
 /// Prefixes of the names of the processes that hold a published port for a container engine. Such a
 /// port belongs to a container, or the engine has failed to release it.
 const ENGINE_PROCESSES: &[&str] =
-    &["docker", "conmon", "podman", "rootless", "slirp4netns", "pasta", "passt"];
+    &["dockerd", "docker-proxy", "conmon", "podman", "rootless", "slirp4netns", "pasta", "passt"];
 
 /// Returns the processes, other than those of a container engine, that listen on one of `ports`.
 /// Leaves out a process that the agent may not inspect, because it could be the engine's.
