@@ -26,11 +26,8 @@ pub fn find_removable(
     let repository = |image: &str| (host_of(image).to_owned(), path_of(image));
     let mut digests = engine.repo_digests(&id)?.into_iter();
     let digest = digests.find(|digest| repository(digest) == repository(&swap.repository));
-    // An image without a tag is listed under its digests, of which it can have several.
-    let has_one_tag =
-        |image: &StoredImage| image.tags.iter().filter(|name| !name.contains('@')).count() <= 1;
-    let image = engine.images()?.into_iter().find(|image| image.id == id).filter(has_one_tag);
-    Ok(image.zip(digest))
+    let image = engine.images()?.into_iter().find(|image| image.id == id);
+    Ok(image.filter(|image| !image.has_several_tags()).zip(digest))
 }
 
 /// Removes the image that `swap` replaces in order to free disk space, unless the image must be

@@ -121,8 +121,9 @@ pub fn prunable(
     candidates: &[String],
     users: &[ResourceUser],
 ) -> Vec<StoredImage> {
-    let is_unused =
-        |image: &StoredImage| image.tags.len() <= 1 && users_of_image(&image.id, users).is_empty();
+    let is_unused = |image: &StoredImage| {
+        !image.has_several_tags() && users_of_image(&image.id, users).is_empty()
+    };
     let unused = images.into_iter().filter(is_unused);
     let mut unused: BTreeMap<_, _> = unused.map(|image| (id_prefix(&image.id), image)).collect();
     candidates.iter().filter_map(|prefix| unused.remove(prefix)).collect()
@@ -174,7 +175,7 @@ mod tests {
             assert!(managed.add(&id(digit)));
         }
         let images = vec![
-            image('1', &["web:1"]),
+            image('1', &["web:1", "web@sha256:1"]),
             image('2', &["web:2"]),
             image('3', &["web:3", "web:mine"]),
             image('4', &[]),

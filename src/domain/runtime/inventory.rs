@@ -20,6 +20,14 @@ pub struct StoredImage {
     pub created_ms: u64,
 }
 
+impl StoredImage {
+    /// Returns true if the image has more than one tag. References by digest do not count, although
+    /// Podman lists them as tags and an image without a tag is listed under them.
+    pub fn has_several_tags(&self) -> bool {
+        self.tags.iter().filter(|name| !name.contains('@')).count() > 1
+    }
+}
+
 /// The disk usage, in percent of the engine's image file system, that image garbage collection
 /// maintains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
