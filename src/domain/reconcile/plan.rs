@@ -223,10 +223,7 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
         if !workload.is_pulling() {
             return plan_update(workload, inputs.context);
         }
-        if workload.rebuild_pending()
-            && workload.rollout().stopped_until_rebuilt
-            && !workload.may_be_running(Slot::Current)
-        {
+        if workload.rollout().stopped_until_pulled && !workload.may_be_running(Slot::Current) {
             return Decision::Nothing;
         }
         // Keep the current container running while the new image is pulled, which may take hours.

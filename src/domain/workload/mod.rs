@@ -220,12 +220,15 @@ impl Workload {
     pub fn reset_for_new_spec(&mut self, action: Option<&WorkloadAction>) {
         match action {
             Some(WorkloadAction::Rebuild) => {
-                self.rollout.stopped_until_rebuilt = !self.may_be_running(Slot::Current)
+                self.rollout.stopped_until_pulled = !self.may_be_running(Slot::Current)
             }
-            // The user wants the workload running now, so do not wait for the rebuild's image pull,
-            // which may take hours.
+            // Do not run an outdated container again on the way to its update. If a rebuild or a
+            // pull is already under way, though, the user does not want to wait for the image.
             Some(WorkloadAction::Start | WorkloadAction::Restart) => {
-                self.rollout.stopped_until_rebuilt = false
+                self.rollout.stopped_until_pulled = self.needs_update()
+                    && !self.may_be_running(Slot::Current)
+                    && !self.rebuild_pending()
+                    && !self.is_pulling()
             }
             _ => {}
         }

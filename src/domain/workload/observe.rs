@@ -266,6 +266,7 @@ impl Workload {
             if slot == Slot::Current && self.record.runs.next_start == NextStart::Restart {
                 self.count_restart(context);
             }
+            self.rollout.stopped_until_pulled = false;
             self.record.runs.next_start = NextStart::Fresh;
             self.record.backoff =
                 Backoff { exponent: self.record.backoff.exponent, ..Backoff::default() };

@@ -180,6 +180,29 @@ fn stopped_workload_is_updated_at_next_start() {
 }
 
 #[test]
+fn start_after_deploy_does_not_run_the_old_version_during_the_pull() {
+    let mut world = World::new();
+    world.apply(&[&web_manifest(1)]);
+    world.request_action("web", WorkloadAction::Stop);
+    world.engine.missing_images.push("image:2".to_owned());
+    world.faults.hanging_calls.push("pull");
+    world.apply(&[&web_manifest(2)]);
+    world.request_action("web", WorkloadAction::Start);
+    assert_eq!(world.running_count(), 0);
+    assert_reason!(world.status_of("web"), StatusReason::Pulling(_));
+    world.release_responses();
+    assert_eq!((world.running_count(), world.status_of("web").observed_generation), (1, 2));
+
+    // The container is supervised as usual during the pull of a later update.
+    world.advance(30_000);
+    world.engine.missing_images.push("image:3".to_owned());
+    world.faults.hanging_calls.push("pull");
+    world.apply(&[&web_manifest(3)]);
+    world.exit("web", 1);
+    assert_eq!(world.running_count(), 1);
+}
+
+#[test]
 fn timed_out_create_is_inspected_before_retry() {
     let mut world = World::new();
     world.fail_next(FaultPoint::Create, &[EngineErrorKind::Timeout]);

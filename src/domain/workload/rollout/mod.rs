@@ -22,9 +22,9 @@ pub struct RolloutState {
     pub rebuild_failed: u64,
     /// The last `bargee rebuild` request whose image pull failed, and the pull's error.
     rebuild_pull_error: Option<RebuildPullError>,
-    /// True if the container was not running when a rebuild was requested. It then stays stopped
-    /// while the image is pulled.
-    pub stopped_until_rebuilt: bool,
+    /// True if the container was not running when the user requested a rebuild, or a start with a
+    /// new spec, and has not run since. The container then stays stopped while the image is pulled.
+    pub stopped_until_pulled: bool,
     /// The workload generation whose update has passed its preflight check, such as for free host
     /// ports.
     pub(super) preflight_generation: Option<u64>,
