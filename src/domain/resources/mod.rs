@@ -82,9 +82,9 @@ impl ResourceManager {
         let names: Vec<_> =
             requested.iter().map(|request| after[&request.key].key.to_string()).collect();
         Err(Rejection::Conflict(format!(
-            "workloads with cpuBind ({}) would take {total} of {available} CPUs exclusively; a \
-             CPU with a bound workload is closed to unbound ones, which need at least one CPU; \
-             lower their cpus, or use cpuBind on fewer workloads",
+            "workloads with cpuBind ({}) would take {total} of {available} CPUs exclusively, but \
+             one CPU must remain for other workloads; lower their cpus, or use cpuBind on fewer \
+             workloads",
             names.join(", ")
         )))
     }
