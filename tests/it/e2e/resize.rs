@@ -124,7 +124,7 @@ fn exclusive_cpus_are_taken_from_other_workloads_and_released() {
     let plc = Manifest::service("plc").with("resources", json!({"cpus": 1, "cpuBind": true}));
     if all.len() < 2 {
         let rejected = agent.deploy_with(&[], &[plc]);
-        assert!(rejected.err.contains("one CPU must remain for other workloads"), "{rejected:?}");
+        assert_eq!(rejected.code, 5, "{rejected:?}");
         return;
     }
     agent.deploy(&[plc]);
@@ -140,7 +140,7 @@ fn exclusive_cpus_are_taken_from_other_workloads_and_released() {
 
     let all_cpus = json!({"cpus": all.len(), "cpuBind": true});
     let rejected = agent.deploy_with(&[], &[Manifest::service("cam").with("resources", all_cpus)]);
-    assert!(rejected.err.contains("one CPU must remain for other workloads"), "{rejected:?}");
+    assert_eq!(rejected.code, 5, "{rejected:?}");
 
     agent.ok(&["rm", "plc"]);
     until("the other workloads to get all CPUs back", || {

@@ -124,10 +124,10 @@ fn assert_rolled_back(agent: &Agent, old: &Container, cause: &str) {
     assert!(failed.generation == 2 && failed.message.contains(cause), "{failed:?}");
     assert!(failed.will_retry);
     let next = web.next_attempt_at.saturating_sub(web.last_error_at);
-    assert!(
-        next.abs_diff(limits::UPDATE_RETRY_DELAYS_MS[0]) < 5_000,
-        "the next attempt is scheduled after {next} ms"
-    );
+    // The retry of a failed pull has jitter.
+    let delay = limits::UPDATE_RETRY_DELAYS_MS[0];
+    let earliest = delay - delay / 100 * limits::PULL_JITTER_PERCENT;
+    assert!((earliest - 5_000..delay + 5_000).contains(&next), "next attempt after {next} ms");
     let table = agent.ok(&["ps"]);
     assert!(table.contains(cause) && table.contains("; attempt 2 in "), "{table}");
     until("the new container to be removed", || (agent.containers().len() == 1).then_some(()));
