@@ -66,6 +66,17 @@ impl Reconciler {
             {
                 return workload.inspect_later(slot, context);
             }
+            // An engine that shuts down finishes a pending start and then stops the container, so
+            // wait for the container list that attributes the exit to the outage.
+            (
+                InFlightKind::Start(slot),
+                OperationResult::Started(details)
+                | OperationResult::StartedWithOldResources(details),
+            ) if (engine.is_outage_suspected() || engine.missed_events())
+                && !details.state.is_live() =>
+            {
+                return workload.inspect_later(slot, context);
+            }
             (InFlightKind::Inspect(slot), OperationResult::NotFound) => {
                 cx.workloads.unindex_container(uid, slot);
                 cx.update(uid, |workload, context| workload.observe_absent(slot, context));

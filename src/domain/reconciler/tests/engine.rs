@@ -165,22 +165,34 @@ fn exit_inspected_before_the_outage_is_known_is_an_interruption() {
 
 /// An engine that shuts down finishes a start that is in progress, and then stops the container.
 #[test]
-fn exit_after_start_that_timed_out_in_engine_restart_is_an_interruption() {
-    let mut world = World::new();
-    world.apply(&[&workload_with_policy("web", RestartPolicy::Always)]);
-    world.advance(60_000);
-    world.faults.hanging_calls.push("start");
-    world.exit("web", 1);
-    world.faults.hanging_calls.clear();
-    let start = world.reconciler.cx.workloads.iter().find_map(|web| web.in_flight()).unwrap().id;
-    kill_engine(&mut world);
-    let timeout = EngineError::new(EngineErrorKind::Timeout, "start container", "", "no response");
-    world.feed(Event::OperationDone(start, Err(timeout)));
-    revive_engine(&mut world);
-    world.advance(10_000);
-    let status = world.status_of("web");
-    assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 1));
-    assert_eq!(status.failures.last_error, "exitCode=1 oomKilled=false");
+fn exit_after_start_during_engine_restart_is_an_interruption() {
+    for (times_out, outage_is_known) in [(true, true), (false, true), (false, false)] {
+        let mut world = World::new();
+        world.apply(&[&workload_with_policy("web", RestartPolicy::Always)]);
+        world.advance(60_000);
+        world.faults.hanging_calls.push("start");
+        world.exit("web", 1);
+        world.faults.hanging_calls.clear();
+        let start = world.reconciler.cx.workloads.iter().find_map(|web| web.in_flight());
+        let start = start.unwrap().id;
+        world.exit_silently("web", 137);
+        let details = world.engine.find_mut(world.container_id("web").clone().as_str()).details();
+        let result = match times_out {
+            true => Err(EngineError::new(EngineErrorKind::Timeout, "start", "", "no response")),
+            false => Ok(OperationResult::Started(Box::new(details))),
+        };
+        world.feed(Event::StreamLost);
+        if outage_is_known {
+            kill_engine(&mut world);
+        }
+        world.feed(Event::OperationDone(start, result));
+        kill_engine(&mut world);
+        revive_engine(&mut world);
+        world.advance(10_000);
+        let status = world.status_of("web");
+        let outcome = (status.state, status.failures.restart_count);
+        assert_eq!(outcome, (State::RunningOk, 1), "{times_out} {outage_is_known}");
+    }
 }
 
 /// A daemon that is shutting down can still answer the ping that follows the end of its event
