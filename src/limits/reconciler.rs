@@ -61,6 +61,8 @@ pub const TOLERATED_CALL_FAILURES: u32 = 2;
 /// How long an update waits for a restart of the engine before its next failure rolls it back. The
 /// minimum interval of `engineRecovery.command` is added if that command is configured.
 pub const ENGINE_RESTART_WAIT_MS: u64 = 120_000;
+/// How long an engine may fail calls while it shuts down, before the agent notices the outage.
+pub const ENGINE_SHUTDOWN_MS: u64 = 60_000;
 /// Maximum number of attempts to start a `bargee run` job that fails with transient errors.
 pub const MAX_ONE_OFF_ATTEMPTS: u32 = 3;
 /// How long a finished `bargee run` job is kept before it is removed automatically, so that a slow

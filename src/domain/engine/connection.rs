@@ -102,9 +102,13 @@ impl EngineMonitor {
         cx.out.info(format!("connected to container engine {name} {version} (API {api_version})"));
         self.up = true;
         self.error.clear();
-        self.unreachable_since = None;
+        let noticed_at = self.unreachable_since.take().unwrap_or(cx.now());
         // The engine is back, so cancel the retry delays that its outage caused.
-        cx.workloads.iter_mut().for_each(Workload::on_engine_connected);
+        let context = cx.env.context();
+        for workload in cx.workloads.iter_mut() {
+            workload.on_engine_connected();
+            workload.retry_update_after_outage(noticed_at, context);
+        }
         cx.workloads.mark_all();
     }
 

@@ -71,6 +71,21 @@ fn failed_update_is_retried_when_its_rollback_needed_the_engine_restart() {
 }
 
 #[test]
+fn only_an_update_that_failed_just_before_an_engine_outage_is_retried_after_it() {
+    for (failed_ms_ago, expected) in
+        [(20_000, RolloutPhase::Verifying), (100_000, RolloutPhase::RolledBack)]
+    {
+        let mut world = running_world(None);
+        world.fail_next(FaultPoint::Start, &[Transient]);
+        update(&mut world);
+        world.advance(failed_ms_ago);
+        kill_engine(&mut world);
+        revive_engine(&mut world);
+        assert_eq!(world.status_of("web").rollout.phase, expected, "{failed_ms_ago}");
+    }
+}
+
+#[test]
 fn blocked_workload_starts_after_its_dependency() {
     let mut world = running_world(None);
     world.fail_next(FaultPoint::Start, &[RestartRequired; 2]);

@@ -12,6 +12,7 @@ use crate::domain::record::Desired;
 use crate::domain::spec::hash::is_comparable;
 use crate::domain::spec::{Network, Port};
 use crate::domain::status::RejectedResize;
+use crate::domain::time::BootInstant;
 use crate::domain::workload::{RemoveFirstStage, Slot, Workload};
 
 /// In-memory state of the current update or rebuild.
@@ -39,6 +40,8 @@ pub struct RolloutState {
     /// True while the update must stay reversible, because it took a host port from a workload
     /// whose own update can still fail.
     pub(super) is_verification_held: bool,
+    /// When the workload's update last failed, if that was since the agent started.
+    failed_at: Option<BootInstant>,
     /// The last change of the container's resource limits that the engine rejected since the agent
     /// started.
     pub rejected_resize: Option<RejectedResize>,

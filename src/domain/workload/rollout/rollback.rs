@@ -14,6 +14,7 @@ use crate::domain::timing::Context;
 use crate::domain::workload::restart::backoff;
 use crate::domain::workload::restart::exit::exit_from_details;
 use crate::domain::workload::{Slot, Workload};
+use crate::limits;
 
 /// Why an update failed, which decides whether it is retried.
 #[derive(Debug)]
@@ -201,6 +202,7 @@ impl Workload {
         // different image by then.
         self.pull.pulled_generation = 0;
         self.rollout.reset_checks();
+        self.rollout.failed_at = Some(context.now.instant);
         let failed = self.next_failed_update(failure, failed, context);
         self.record.errors.failed_update = None;
         // Schedule no retry if the existing container already matches the manifest, as after a
@@ -284,6 +286,16 @@ impl Workload {
         *at = BootScopedInstant::after(Millis(0), context);
         self.persist.dirty = true;
         true
+    }
+
+    /// Retries an update that failed during an engine outage, which the agent noticed at
+    /// `noticed_at`, or just before it. An engine that is shutting down fails calls and pulls, so
+    /// such a failure says nothing about the new version.
+    pub fn retry_update_after_outage(&mut self, noticed_at: BootInstant, context: Context) {
+        let shutdown = Millis(limits::ENGINE_SHUTDOWN_MS);
+        if self.rollout.failed_at.take().is_some_and(|at| at + shutdown >= noticed_at) {
+            self.retry_update_now(context);
+        }
     }
 
     /// Rolls back an update if its new container exited before becoming stable and `exit` counts as
