@@ -4,6 +4,7 @@
 //! of another workload (the *holder*) has one of its ports. Workloads that wait for each other, as
 //! in a swap, stop their old containers together once all the new ones are ready. If the holder's
 //! update fails, the update that needs its port is rolled back too, and both are retried together.
+//! A workload that took the port and has nothing to roll back to is stopped until that retry.
 //!
 //! These decisions depend only on the workloads' records and the observed containers, so a
 //! restarted agent continues moving a port without any additional stored state.
@@ -12,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::ids::Uid;
 use crate::domain::reconcile::decision::{self, Decision};
-use crate::domain::spec::Port;
+use crate::domain::spec::{Port, RestartPolicy};
 use crate::domain::state::Cx;
 use crate::domain::status::PortWait;
 use crate::domain::workload::{Slot, Workload};
@@ -47,8 +48,9 @@ enum Remedy {
     /// This workload was rolled back and needs its old port, so the workload that took the port is
     /// rolled back too.
     RollBackHolder,
-    /// The workload that has the port depends on this one and waits for it before updating. It must
-    /// stop first, or the two would deadlock.
+    /// The workload that has the port must stop. Either it depends on this one and waits for it
+    /// before updating, which would be a deadlock, or this one was rolled back and needs its old
+    /// port from a workload that cannot be rolled back.
     StopHolder,
     /// The workload that has the port will release it without intervention.
     Wait,
@@ -146,7 +148,7 @@ impl PortHandover {
     }
 }
 
-/// Returns the other workloads whose containers have one of `ports`, each with that port.
+/// Returns the other workloads that have one of `ports`, each with that port.
 fn holders<'a>(
     cx: &'a Cx,
     workload: &'a Workload,
@@ -154,8 +156,20 @@ fn holders<'a>(
 ) -> impl Iterator<Item = (&'a Workload, &'a Port)> {
     let others = cx.workloads.iter().filter(|other| other.uid() != workload.uid());
     others.flat_map(move |other| {
-        ports.iter().filter(|port| other.binds(port)).map(move |port| (other, port))
+        // Rolled-back workloads ignore each other's reservations, so that they cannot deadlock.
+        let has_port = move |port: &&Port| {
+            other.binds(port) || !workload.update_in_backoff() && reserves(cx, other, port)
+        };
+        ports.iter().filter(has_port).map(move |port| (other, port))
     })
+}
+
+/// Returns true if the workload was rolled back, and needs `port` to start its old revision again.
+fn reserves(cx: &Cx, workload: &Workload, port: &Port) -> bool {
+    workload.is_rolled_back_at(cx.now())
+        && port.overlaps_any(workload.current_ports())
+        && !workload.will_not_restart(cx.env.context())
+        && workload.dependencies().unmet.is_empty()
 }
 
 /// Returns the host port conflict that keeps the workload from executing `decision` now, if any.
@@ -198,8 +212,16 @@ fn choose_remedy(cx: &Cx, workload: &Workload, holder: &Workload, port: &Port) -
         if holder.is_busy() || holder.has_pending_commit() || holder.retired_may_be_running() {
             return Some(Remedy::Wait);
         }
-        let can_return = holder.can_roll_back() && !port.overlaps_any(holder.rollback_ports());
-        return can_return.then_some(Remedy::RollBackHolder);
+        if holder.can_roll_back() && !port.overlaps_any(holder.rollback_ports()) {
+            return Some(Remedy::RollBackHolder);
+        }
+        // Do not stop a workload that would start again at once, a job that must run only once, or
+        // a workload that this one may need in order to start.
+        let stays_stopped = reserves(cx, workload, port) && !holder.update_in_backoff();
+        let may_stop = stays_stopped
+            && holder.record().manifest.spec.restart.policy != RestartPolicy::Never
+            && (workload.is_admitted() || workload.record().manifest.spec.depends_on.is_empty());
+        return Some(if may_stop { Remedy::StopHolder } else { Remedy::Wait });
     }
     if holder.is_rolled_back_at(cx.now()) && (workload.needs_update() || workload.can_roll_back()) {
         return Some(Remedy::FailUpdate);

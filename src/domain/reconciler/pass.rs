@@ -96,9 +96,10 @@ impl Reconciler {
         let context = self.cx.env.context();
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         self.pass_stats.due += 1;
+        let waited_for_port = workload.awaited_port().is_some();
         workload.begin_pass(context);
         if !is_idle {
-            workload.retry_update(context);
+            workload.retry_update(waited_for_port, context);
         }
         for (level, message) in workload.take_log_lines(context) {
             self.cx.out.emit(Effect::Log(level, message));

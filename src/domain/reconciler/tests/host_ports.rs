@@ -106,6 +106,28 @@ fn rollback_of_one_workload_takes_back_all_rotated_ports() {
 }
 
 #[test]
+fn rollback_takes_back_the_port_from_a_new_workload_unless_it_runs_only_once() {
+    for (policy, running, waiting) in [
+        (RestartPolicy::Always, ["a:80", "b:81", "c:82"], "new"),
+        (RestartPolicy::Never, ["b:81", "c:82", "new:80"], "a"),
+    ] {
+        for mut world in worlds() {
+            let mut new = (*server("new", 80)).clone();
+            new.spec.restart.policy = policy;
+            world.engine.exiting_images.insert("a:90".to_owned(), (5_000, 1));
+            world.apply(&[&server("a", 90), &Arc::new(new)]);
+            world.advance(MINUTE);
+            assert_running(&world, &running);
+            assert_reason!(world.status_of(waiting), StatusReason::WaitingForHostPort(_));
+            world.engine.exiting_images.clear();
+            world.advance(5 * MINUTE);
+            assert_running(&world, &["a:90", "b:81", "c:82", "new:80"]);
+            assert_eq!(world.status_of("new").failures.restart_count, 0);
+        }
+    }
+}
+
+#[test]
 fn workload_hands_its_port_to_its_own_dependency() {
     for mut world in worlds() {
         let proxy = server("proxy", 80);

@@ -235,10 +235,11 @@ impl Workload {
         }
     }
 
-    /// Starts another attempt of a failed update once its backoff has expired.
-    pub fn retry_update(&mut self, context: Context) {
+    /// Starts another attempt of a failed update once its backoff has expired. `waited_for_port` is
+    /// true if the old revision could not start because another workload has its host port.
+    pub fn retry_update(&mut self, waited_for_port: bool, context: Context) {
         let in_backoff = self.update_retry_at().is_none_or(|at| at > context.now.instant);
-        if in_backoff || self.must_restore_before_retry() {
+        if in_backoff || self.must_restore_before_retry(waited_for_port) {
             return;
         }
         if let Some(failed) = &mut self.record.errors.failed_update {
@@ -254,13 +255,14 @@ impl Workload {
     /// Returns true if the container restored by a rollback must be inspected or started before the
     /// failed update is retried, so that the workload is not down in the meantime. A container that
     /// cannot start right away does not delay the retry.
-    fn must_restore_before_retry(&self) -> bool {
+    fn must_restore_before_retry(&self, waited_for_port: bool) -> bool {
         let record = &self.record;
         if record.desired != Desired::Running || self.needs_inspect(Slot::Current) {
             return true;
         }
         let interrupted = record.runs.last_exit.as_ref().is_some_and(Exit::forces_restart);
-        let cannot_start = record.backoff.failures > 0 || self.blocked_on.is_some();
+        let cannot_start =
+            record.backoff.failures > 0 || self.blocked_on.is_some() || waited_for_port;
         interrupted && !cannot_start && !self.may_be_running(Slot::Current)
     }
 
