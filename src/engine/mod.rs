@@ -227,6 +227,15 @@ impl Engine {
         }
     }
 
+    /// Returns the host ports of the running containers that bargee does not manage, each with the
+    /// container's name. Returns none on containerd, whose container list has no ports.
+    pub fn unmanaged_ports(&self) -> EngineResult<Vec<(Port, String)>> {
+        match self {
+            Self::Docker(docker) => docker.unmanaged_ports(),
+            Self::Containerd(_) => Ok(Vec::new()),
+        }
+    }
+
     /// Starts a container. Succeeds if it is already running. If the container's network is managed
     /// by bargee and has been removed, the network is recreated.
     ///

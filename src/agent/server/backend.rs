@@ -1,5 +1,6 @@
 //! Implements the API's backend traits on top of the running agent. `Inventory` has its own module.
 
+use std::cell::LazyCell;
 use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ use crate::api::backend::{
 use crate::api::wire::{Accepted, MessageResponse, Settings};
 use crate::config::Config;
 use crate::domain::ids::{ContainerId, Source, TaskId, Uid};
-use crate::domain::protocol::{Apply, Rejection, Request, Response};
+use crate::domain::protocol::{Apply, HostListener, Rejection, Request, Response};
 use crate::domain::record::{Entry, OneOffRun};
 use crate::domain::runtime::{Attach, EngineResult};
 use crate::domain::spec::WorkloadManifest;
@@ -64,6 +65,26 @@ impl AgentBackend {
             Err(RecvTimeoutError::Timeout) => Err(BackendError::Timeout),
             Err(RecvTimeoutError::Disconnected) => Err(stopping_error()),
         }
+    }
+
+    /// Returns the host processes and unmanaged containers that have a host port of `manifests`.
+    /// The engine is asked only about a port that is in use and that no running workload declares,
+    /// so that an ordinary deploy does not depend on the engine.
+    fn find_listeners(&self, manifests: &[WorkloadManifest]) -> Vec<HostListener> {
+        let cache = &self.context.status_cache;
+        let workloads = LazyCell::new(|| cache.workloads());
+        let unmanaged = LazyCell::new(|| {
+            let engine = self.context.engine.get().ok().filter(|_| cache.status().engine_up);
+            engine.and_then(|engine| engine.unmanaged_ports().ok()).unwrap_or_default()
+        });
+        let wanted = manifests.iter().flat_map(|manifest| &manifest.spec.ports);
+        ports::find_listeners(wanted, |port| {
+            let mut running = workloads.iter().filter(|status| status.container.pid != 0);
+            if running.any(|status| port.overlaps_any(&status.manifest.spec.ports)) {
+                return None;
+            }
+            unmanaged.iter().find(|(other, _)| other.overlaps(port)).map(|(_, name)| name.clone())
+        })
     }
 
     /// Parses and validates the manifest files.
@@ -165,8 +186,7 @@ impl Commands for AgentBackend {
     fn apply(&self, files: &[ManifestFile], options: ApplyOptions) -> BackendResult<Changes> {
         let Documents { workloads, registries } = self.parse(files)?;
         let uids = workloads.iter().map(|_| generate_uid()).collect::<Result<_, _>>()?;
-        let host_listeners =
-            ports::find_listeners(workloads.iter().flat_map(|workload| &workload.spec.ports));
+        let host_listeners = self.find_listeners(&workloads);
         let manifests = workloads.into_iter().map(Arc::new).collect();
         let ApplyOptions { dry_run, prune, start, overcommit } = options;
         let source = Source::Local;

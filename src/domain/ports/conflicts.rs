@@ -59,7 +59,8 @@ pub(crate) fn find_conflict<'a>(
     })
 }
 
-/// Rejects changes that newly publish a port on which a process of the host is listening.
+/// Rejects changes that newly publish a port on which a process of the host or an unmanaged
+/// container is listening.
 pub(crate) fn check_host_processes(
     cx: &Cx,
     claims: &[PortClaim<'_>],
@@ -76,12 +77,12 @@ pub(crate) fn check_host_processes(
     }
     for claim in claims {
         for port in claim.new_ports(cx) {
-            if let Some(HostListener { process, pid, .. }) =
+            if let Some(HostListener { owner, .. }) =
                 listeners.iter().find(|listener| listener.port == *port)
             {
                 let (key, port) = (claim.key, port.host_side());
                 return Err(Rejection::Conflict(format!(
-                    "{key}: host port {port} is in use by process {process} (PID {pid})"
+                    "{key}: host port {port} is in use by {owner}"
                 )));
             }
         }

@@ -69,20 +69,19 @@ pub struct Apply {
     /// If true, allow the workloads to reserve more memory in total than is available for
     /// workloads.
     pub overcommit: bool,
-    /// The host processes that were listening on host ports of the submitted manifests when the
-    /// request arrived.
+    /// The host processes and unmanaged containers that were listening on host ports of the
+    /// submitted manifests when the request arrived.
     pub host_listeners: Vec<HostListener>,
 }
 
-/// A process of the host that listens on a port which a manifest publishes.
+/// A process of the host, or a container that bargee does not manage, that listens on a port which
+/// a manifest publishes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HostListener {
-    /// The manifest's port mapping whose host port the process is listening on.
+    /// The manifest's port mapping whose host port is in use.
     pub port: Port,
-    /// The command name of the listening process.
-    pub process: String,
-    /// The ID of the listening process.
-    pub pid: u32,
+    /// The holder of the port, as in `process nginx (PID 612)` or `container proxy`.
+    pub owner: String,
 }
 
 /// An action that a user can request for one workload.

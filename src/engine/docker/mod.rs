@@ -13,6 +13,7 @@ mod lines;
 mod logs;
 mod networks;
 mod podman;
+mod published_ports;
 mod pull;
 mod resources;
 mod security;

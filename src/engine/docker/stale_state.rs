@@ -4,26 +4,10 @@
 //! including their host ports (moby issues 20486 and 25981). A firewall reload may delete the
 //! iptables chains that the daemon creates only at startup. Docker has no error codes for these.
 
-use serde::Deserialize;
-
 use super::Docker;
-use super::transport::ApiRequest;
 use crate::domain::runtime::{EngineError, EngineErrorKind};
 use crate::domain::spec::Port;
 use crate::os::process;
-
-/// The host ports in one entry of `GET /containers/json`.
-#[derive(Deserialize)]
-struct ListedPorts {
-    #[serde(rename = "Ports")]
-    ports: Option<Vec<ListedPort>>,
-}
-
-#[derive(Deserialize)]
-struct ListedPort {
-    #[serde(rename = "PublicPort")]
-    host_port: Option<u16>,
-}
 
 impl Docker {
     /// Reclassifies the error of a container create or start as `RestartRequired` if a leaked port
@@ -63,16 +47,13 @@ impl Docker {
         if held.is_empty() {
             return error;
         }
-        let request = ApiRequest::get("list containers", "", "/containers/json");
-        let containers = match self.transport.get_json::<Vec<ListedPorts>>(&request) {
-            Ok(containers) => containers,
+        let published = match self.published_ports() {
+            Ok(published) => published,
             // The daemon may already be restarting to release its leaked ports. Report the outage,
             // so that the agent repeats the call instead of rolling back an update.
             Err(outage) if outage.kind.is_result_unknown() => return outage,
             Err(_) => return error,
         };
-        let ports = containers.into_iter().filter_map(|listed| listed.ports).flatten();
-        let published: Vec<_> = ports.filter_map(|port| port.host_port).collect();
         let is_leaked = held.iter().any(|port| !published.contains(port));
         if is_leaked { restart_required(error) } else { error }
     }

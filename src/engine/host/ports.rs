@@ -15,9 +15,14 @@ use crate::os::sockets;
 const ENGINE_PROCESSES: &[&str] =
     &["dockerd", "docker-proxy", "conmon", "podman", "rootless", "slirp4netns", "pasta", "passt"];
 
-/// Returns the processes, other than those of a container engine, that listen on one of `ports`.
-/// Leaves out a process that the agent may not inspect, because it could be the engine's.
-pub fn find_listeners<'a>(ports: impl Iterator<Item = &'a Port>) -> Vec<HostListener> {
+/// Returns the processes and unmanaged containers that listen on one of `ports`.
+///
+/// If the listening process belongs to a container engine, or the agent may not inspect it, the
+/// port counts as in use only if `find_container` names an unmanaged container that publishes it.
+pub fn find_listeners<'a>(
+    ports: impl Iterator<Item = &'a Port>,
+    find_container: impl Fn(&Port) -> Option<String>,
+) -> Vec<HostListener> {
     let ports: Vec<&Port> = ports.filter(|port| port.host_port.is_some()).collect();
     if ports.is_empty() {
         return Vec::new();
@@ -45,10 +50,12 @@ pub fn find_listeners<'a>(ports: impl Iterator<Item = &'a Port>) -> Vec<HostList
     }
     let owners = sockets::owners(&blocked.iter().map(|(_, inode)| *inode).collect::<BTreeSet<_>>());
     let listeners = blocked.into_iter().filter_map(|(port, inode)| {
-        let owner = owners.get(&inode)?;
-        let is_engine = ENGINE_PROCESSES.iter().any(|prefix| owner.name.starts_with(prefix));
-        let (port, process) = (port.clone(), owner.name.clone());
-        (!is_engine).then_some(HostListener { port, process, pid: owner.pid })
+        let is_engine = |name: &str| ENGINE_PROCESSES.iter().any(|prefix| name.starts_with(prefix));
+        let owner = match owners.get(&inode).filter(|process| !is_engine(&process.name)) {
+            Some(process) => format!("process {} (PID {})", process.name, process.pid),
+            None => format!("container {}", find_container(port)?),
+        };
+        Some(HostListener { port: port.clone(), owner })
     });
     listeners.collect()
 }
@@ -146,9 +153,10 @@ mod tests {
             let same = port(protocol, address.unwrap().port());
             let all = Port { host_ip: None, ..same };
             let other = Port { host_ip: Some(Ipv4Addr::new(127, 0, 0, 2).into()), ..same };
-            let found = find_listeners([&same, &all, &other].into_iter());
-            let found: Vec<_> = found.into_iter().map(|found| (found.port, found.pid)).collect();
-            assert_eq!(found, [(same, std::process::id()), (all, std::process::id())]);
+            let found = find_listeners([&same, &all, &other].into_iter(), |_| None);
+            let pid = format!("(PID {})", std::process::id());
+            assert!(found.iter().all(|found| found.owner.ends_with(&pid)), "{found:?}");
+            assert_eq!(found.into_iter().map(|found| found.port).collect::<Vec<_>>(), [same, all]);
         }
     }
 

@@ -165,10 +165,10 @@ fn rejects_a_new_port_on_which_a_host_process_listens() {
     let mut apply_with_listener = |port| {
         let updated = workload("a", |spec| spec.ports = vec![tcp_port(port)]);
         let Request::Apply(apply) = world.build_apply(&[&updated]) else { unreachable!() };
-        let listener = HostListener { port: tcp_port(port), process: "nginx".to_owned(), pid: 7 };
+        let listener = HostListener { port: tcp_port(port), owner: "container web".to_owned() };
         world.send_request(Request::Apply(Apply { host_listeners: vec![listener], ..apply }))
     };
-    let text = "default/a: host port 90/tcp is in use by process nginx (PID 7)".to_owned();
+    let text = "default/a: host port 90/tcp is in use by container web".to_owned();
     assert_eq!(apply_with_listener(90), Response::Rejected(Rejection::Conflict(text)));
     assert!(matches!(apply_with_listener(80), Response::Applied(..)));
 }

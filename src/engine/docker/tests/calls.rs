@@ -400,6 +400,23 @@ fn port_conflict_has_unknown_result_if_the_daemon_goes_down() {
 }
 
 #[test]
+fn lists_the_ports_of_unmanaged_containers_only() {
+    let (_server, docker) = engine(LONG_TIMEOUTS, |_, stream| {
+        let list = r#"[
+            {"Names":["/proxy"],"Labels":null,"Ports":[{"PublicPort":80,"Type":"tcp"},
+                {"IP":"127.0.0.1","PublicPort":53,"Type":"udp"},{"PublicPort":9,"Type":"sctp"}]},
+            {"Names":["/web"],"Ports":[{"PublicPort":81,"Type":"tcp"}],"Labels":{
+                "bargee.uid":"u","bargee.application":"shop","bargee.name":"web",
+                "bargee.instance":"web","bargee.generation":"1","bargee.spec-hash":"1-a",
+                "bargee.store":"s","bargee.node":"n"}}]"#;
+        send_response(stream, 200, list)
+    });
+    let ports = docker.unmanaged_ports().unwrap().into_iter();
+    let ports: Vec<_> = ports.map(|(port, name)| format!("{name} {}", port.host_side())).collect();
+    assert_eq!(ports, ["proxy 80/tcp", "proxy 127.0.0.1:53/udp"]);
+}
+
+#[test]
 fn reports_the_start_time_of_the_responding_process() {
     let (_server, docker) = engine(LONG_TIMEOUTS, |_, _| AfterResponse::Close);
     let started_at_ms = crate::os::process::started_at_ms(std::process::id()).unwrap();
