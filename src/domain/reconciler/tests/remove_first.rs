@@ -67,6 +67,18 @@ fn old_container_keeps_running_if_its_image_cannot_be_pulled_again() {
 }
 
 #[test]
+fn old_container_keeps_running_if_the_new_image_may_not_be_pulled() {
+    for mut world in worlds() {
+        world.apply(&[&workload("web", |spec| {
+            (spec.image, spec.pull) = ("image:2".to_owned(), PullPolicy::Never);
+            spec.update_strategy = UpdateStrategy::RemoveFirst;
+        })]);
+        assert_eq!(take_steps(&mut world), [""; 0]);
+        assert_reason!(world.status_of("web"), StatusReason::RolledBack { .. });
+    }
+}
+
+#[test]
 fn strategy_can_be_added_after_the_update_has_failed() {
     for mut world in worlds() {
         world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient]);

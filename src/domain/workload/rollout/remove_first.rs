@@ -9,7 +9,7 @@
 //! Only the digest is persisted. The other steps are repeated after a crash.
 
 use crate::domain::protocol::ImageSwap;
-use crate::domain::spec::{Image, UpdateStrategy};
+use crate::domain::spec::{Image, PullPolicy, UpdateStrategy};
 use crate::domain::workload::Workload;
 
 /// The progress of the checks that an update makes before it removes the workload's old image.
@@ -31,7 +31,9 @@ impl Workload {
     /// Returns the progress of the checks before the old image is removed, or `None` if the pending
     /// update does not use the strategy `remove-first`.
     pub fn remove_first_stage(&self) -> Option<&RemoveFirstStage> {
-        let applies = self.record.manifest.spec.update_strategy == UpdateStrategy::RemoveFirst
+        let spec = &self.record.manifest.spec;
+        let applies = spec.update_strategy == UpdateStrategy::RemoveFirst
+            && spec.pull != PullPolicy::Never
             && self.old_image().is_some()
             && self.record.next.is_none()
             && !self.is_verifying_rollout();
