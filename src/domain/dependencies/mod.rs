@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::ids::{Uid, WorkloadKey};
+use crate::domain::ports;
 use crate::domain::reconcile::decision::{self, Decision};
 use crate::domain::reconcile::plan::DependencyGate;
 use crate::domain::record::Desired;
@@ -90,13 +91,14 @@ impl DependencyGraph {
     }
 
     /// Records whether the workload's old version should keep being restarted while its updated
-    /// version waits for dependencies.
+    /// version waits for dependencies. The old version cannot run once its host port has moved.
     pub fn update_old_revision_active(&self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
         if cx.workloads.get_mut(uid).is_some_and(|workload| workload.reconsider_old_revision(now))
             && let Some(workload) = cx.workloads.get(uid)
             && will_start(cx, workload)
             && self.gate(cx, workload) == DependencyGate::WaitingForDependency
+            && !ports::is_current_port_taken(cx, workload)
         {
             cx.update(uid, |workload, _| workload.keep_old_revision());
         }

@@ -164,6 +164,11 @@ fn holders<'a>(
     })
 }
 
+/// Returns true if another workload has a host port of this workload's current revision.
+pub(crate) fn is_current_port_taken(cx: &Cx, workload: &Workload) -> bool {
+    holders(cx, workload, workload.current_ports()).next().is_some()
+}
+
 /// Returns true if the workload was rolled back, and needs `port` to start its old revision again.
 fn reserves(cx: &Cx, workload: &Workload, port: &Port) -> bool {
     workload.is_rolled_back_at(cx.now())
@@ -203,11 +208,13 @@ fn find_obstacle(cx: &Cx, uid: &Uid, decision: &Decision) -> Option<Obstacle> {
 fn choose_remedy(cx: &Cx, workload: &Workload, holder: &Workload, port: &Port) -> Option<Remedy> {
     if port.overlaps_any(holder.claimed_ports()) {
         // The workload that has the port also declares it in its manifest. Two manifests cannot
-        // normally share a port, so check whether this workload needs it because of a rollback.
-        let is_rolled_back =
-            workload.update_in_backoff() && !port.overlaps_any(workload.claimed_ports());
-        if !is_rolled_back {
+        // normally share a port, so check whether only this workload's old revision needs it.
+        if port.overlaps_any(workload.claimed_ports()) {
             return None;
+        }
+        if !workload.update_in_backoff() {
+            // The old revision would only run until the update is ready, as during a pull.
+            return Some(Remedy::Wait);
         }
         if holder.is_busy() || holder.has_pending_commit() || holder.retired_may_be_running() {
             return Some(Remedy::Wait);

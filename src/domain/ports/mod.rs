@@ -6,4 +6,6 @@ mod conflicts;
 mod handover;
 
 pub(crate) use conflicts::{PortClaim, check_host_processes, find_conflict};
-pub(crate) use handover::{PortGate, PortHandover, ports_to_check, retry_related_updates};
+pub(crate) use handover::{
+    PortGate, PortHandover, is_current_port_taken, ports_to_check, retry_related_updates,
+};

@@ -128,6 +128,40 @@ fn rollback_takes_back_the_port_from_a_new_workload_unless_it_runs_only_once() {
 }
 
 #[test]
+fn old_revision_is_not_restarted_during_a_pull_if_its_port_has_moved() {
+    for mut world in worlds() {
+        world.engine.missing_images.push("a:90".to_owned());
+        world.faults.hanging_calls.push("pull");
+        world.apply(&[&server("a", 90), &server("new", 80)]);
+        crash_until_port_has_moved(&mut world);
+    }
+}
+
+#[test]
+fn update_that_has_lost_its_old_port_continues_once_its_dependency_runs() {
+    for mut world in worlds() {
+        let (mut updated, dependency) = ((*server("a", 90)).clone(), server("db", 91));
+        let edge = Dependency { condition: Condition::Running, on_update: OnUpdate::Restart };
+        updated.spec.depends_on.insert(dependency.key.clone(), edge);
+        world.apply(&[&Arc::new(updated), &server("new", 80)]);
+        crash_until_port_has_moved(&mut world);
+        world.apply(&[&dependency]);
+        world.advance(MINUTE);
+        assert_running(&world, &["a:90", "b:81", "c:82", "db:91", "new:80"]);
+    }
+}
+
+/// Makes the old revision of workload `a` crash repeatedly, so that workload `new` takes its port
+/// during the restart backoff.
+#[track_caller]
+fn crash_until_port_has_moved(world: &mut World) {
+    world.engine.exiting_images.insert("a:80".to_owned(), (1_000, 1));
+    world.exit("a", 1);
+    world.advance(20_000);
+    assert_running(world, &["b:81", "c:82", "new:80"]);
+}
+
+#[test]
 fn workload_hands_its_port_to_its_own_dependency() {
     for mut world in worlds() {
         let proxy = server("proxy", 80);
