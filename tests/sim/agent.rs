@@ -140,6 +140,7 @@ impl World {
     /// progress reaches the store.
     pub fn kill_agent(&mut self, durable: bool) {
         self.forget_unwritten_runs();
+        self.forget_unwritten_staging();
         let Some(agent) = self.agent.take() else { return };
         let agent_id = agent.id;
         self.trace_line(|| format!("agent {agent_id} dies"));
@@ -300,6 +301,11 @@ impl World {
                 Effect::Pull(pull, image) => agent.workers.pulls.push_back((pull, image.name)),
                 Effect::CancelPull(pull) => self.cancel_pull(pull),
                 Effect::List(id) => agent.workers.jobs.push_front(Job::List(id)),
+                Effect::RemoveUnusedImage(candidates) => {
+                    let step = SimEvent::ImageGcStep(agent.id, candidates);
+                    let latency = self.random_latency();
+                    self.schedule_after(latency, step);
+                }
                 Effect::Identify => agent.identity_requested = true,
                 Effect::ReopenStream => self.reopen_stream(),
                 Effect::Probe(uid, target) => self.set_probe_target(uid, target),

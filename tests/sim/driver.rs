@@ -7,6 +7,7 @@ use bargee::domain::ids::{ContainerId, ContainerName, Source, StoreId, Uid};
 use bargee::domain::protocol::{Apply, Event, Request, Scan, ScanResult, WorkloadAction};
 use bargee::domain::record::Desired;
 use bargee::domain::runtime::{ContainerState, EngineErrorKind, Health};
+use bargee::domain::spec::Image;
 use bargee::domain::time::Millis;
 use bargee::testkit::FakeContainer;
 
@@ -91,6 +92,11 @@ impl World {
                     images.remove(&image);
                 }
             }
+            Action::PullImage(n) => {
+                let name = workloads::all_images().swap_remove(usize::from(*n));
+                self.send_request(Request::Pull(Image { name, platform: None }));
+            }
+            Action::FillDisk(percent) => self.engine.disk_used_percent = Some(*percent),
             Action::MountDisk(mounted) => self.faults.disk_missing = !mounted,
             Action::KillEngine => self.kill_engine(),
             Action::SwapDataRoot => self.swap_data_root(),
@@ -363,6 +369,7 @@ impl World {
         if self.engine.on_other_data_root {
             self.swap_data_root();
         }
+        self.engine.disk_used_percent = None;
         self.engine.model.images.extend(workloads::all_images());
         let paused: Vec<ContainerId> = self
             .engine

@@ -2,18 +2,21 @@
 //! of container processes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use bargee::domain::ids::{ContainerId, Uid};
+use bargee::domain::ids::{ContainerId, Uid, WorkloadKey};
 use bargee::domain::protocol::{Event, NewContainer, Operation, OperationKind, OperationResult};
 use bargee::domain::record::WorkloadRecord;
-use bargee::domain::runtime::{ContainerDetails, EngineError, EngineErrorKind};
-use bargee::domain::spec::{RestartPolicy, WorkloadManifest};
+use bargee::domain::runtime::{EngineError, EngineErrorKind};
+use bargee::domain::spec::{Port, RestartPolicy, WorkloadManifest};
 use bargee::domain::status::ConditionType;
 use bargee::limits;
 use bargee::testkit::{EngineBehavior, FakeContainer, FakeEngine, StartOutcome};
 
 use super::faults::{call_kind_of, without_resource_update};
+use super::images::tag_of;
 use super::mutation::Mutation;
+use super::ports::port_in_use;
 use super::world::{Call, ExitCause, SimEvent, World};
 use crate::invariants::containers::is_ours;
 use crate::script::{CallFault, CallKind};
@@ -44,6 +47,12 @@ pub struct Engine {
     pub runs: BTreeMap<ContainerId, Run>,
     /// The workload of each container that has ever run, including removed containers.
     pub owners: BTreeMap<ContainerId, Uid>,
+    /// The manifest of each container that the agent has created, including removed containers.
+    pub manifests: BTreeMap<ContainerId, Arc<WorkloadManifest>>,
+    /// The workloads for which the agent has begun an update with the strategy `remove-first`.
+    removes_first: BTreeSet<WorkloadKey>,
+    /// The usage of the engine's disk, or `None` if the simulation script has not filled it.
+    pub disk_used_percent: Option<u8>,
     /// The number of mutating calls that reached the engine.
     pub changes: u64,
     pub lists: u64,
@@ -84,6 +93,10 @@ pub struct Run {
     /// True if the container was paused outside the agent since its last start. Paused time does
     /// not count toward the running time after which a container is considered stable.
     pub was_paused: bool,
+    /// True if the agent last reported that the container's update can still be rolled back, and
+    /// the container has a host port. Such a container may have to give the port back, however long
+    /// it has run.
+    pub may_return_port: bool,
     /// When the agent first reported the container as running after its last start.
     pub published_at: Option<u64>,
     /// When the agent asked the engine to stop the container. Cleared if the agent reports the
@@ -137,11 +150,24 @@ impl Engine {
             stream: None,
             runs: BTreeMap::new(),
             owners: BTreeMap::new(),
+            manifests: BTreeMap::new(),
+            removes_first: BTreeSet::new(),
+            disk_used_percent: None,
             changes: 0,
             lists: 0,
             omitted_from_list: BTreeSet::new(),
             missing_network: BTreeSet::new(),
         }
+    }
+
+    /// Returns true if the agent may remove the stopped container, and later create it again from
+    /// its manifest instead of restarting it.
+    pub fn may_recreate(&self, id: &ContainerId) -> bool {
+        self.model.behavior.recreate_on_restart
+            || self.manifests.get(id).is_some_and(|manifest| {
+                !manifest.spec.security_context.tmpfs.is_empty()
+                    || self.removes_first.contains(&manifest.key)
+            })
     }
 
     /// Returns true if the simulation has replaced the engine's data root directory at least once,
@@ -243,16 +269,24 @@ impl World {
         }
         match op {
             OperationKind::Inspect(target) => Ok(match self.engine.model.find(target.as_str()) {
-                Some(container) => OperationResult::Found(Box::new(container.details())),
+                Some(container) => OperationResult::Found(Box::new(self.engine.details(container))),
                 None => OperationResult::NotFound,
             }),
             OperationKind::CheckPaths(manifest) => {
                 self.check_paths(manifest).map(|()| OperationResult::HostPathsOk)
             }
-            OperationKind::FindRepoDigest(..) | OperationKind::EvictImage(_) => {
-                unreachable!("no simulated workload has the strategy remove-first")
+            OperationKind::FindRepoDigest(manifest, ports, swap) => {
+                self.check_paths(manifest).and(self.engine.check_ports(ports))?;
+                self.engine.removes_first.insert(manifest.key.clone());
+                Ok(OperationResult::RepoDigest(self.find_removable(swap)))
             }
-            OperationKind::Preflight(manifest, _) => self.check_update(manifest),
+            OperationKind::EvictImage(swap) => {
+                if let Some(image) = self.find_removable(swap) {
+                    self.remove_image(&image);
+                }
+                Ok(OperationResult::Removed)
+            }
+            OperationKind::Preflight(manifest, ports) => self.check_update(manifest, ports),
             OperationKind::Create(new) => self.create(new),
             OperationKind::Start(id, manifest, limits) => {
                 let model = &mut self.engine.model;
@@ -322,8 +356,12 @@ impl World {
         }
     }
 
-    fn check_update(&self, manifest: &WorkloadManifest) -> Result<OperationResult, EngineError> {
-        self.check_paths(manifest)?;
+    fn check_update(
+        &self,
+        manifest: &WorkloadManifest,
+        ports: &[Port],
+    ) -> Result<OperationResult, EngineError> {
+        self.check_paths(manifest).and(self.engine.check_ports(ports))?;
         self.engine.model.check_image(&manifest.spec.image).map(|()| OperationResult::PreflightOk)
     }
 
@@ -374,7 +412,7 @@ impl World {
     }
 
     fn create(&mut self, new: &NewContainer) -> Result<OperationResult, EngineError> {
-        self.check_paths(&new.manifest)?;
+        self.check_paths(&new.manifest).and(self.engine.check_ports(&new.ports_to_check))?;
         let image = new.manifest.spec.image.as_str();
         if workloads::is_create_rejected(image) {
             return Err(EngineError::new(
@@ -389,7 +427,11 @@ impl World {
             self.faults.name_conflicts -= 1;
             let _ = self.engine.model.add(new.name.as_str(), None, "foreign".into(), None);
         }
-        self.engine.model.create(new).map(OperationResult::Created)
+        let mut by_tag = new.clone();
+        tag_of(image).clone_into(&mut Arc::make_mut(&mut by_tag.manifest).spec.image);
+        let id = self.engine.model.create(&by_tag)?;
+        self.engine.manifests.insert(id.clone(), by_tag.manifest);
+        Ok(OperationResult::Created(id))
     }
 
     fn start(
@@ -402,7 +444,7 @@ impl World {
             self.check_paths(manifest)?;
         }
         self.start_run(id, awaited)?;
-        let container = self.engine.model.find(id.as_str()).map(|container| container.details());
+        let container = self.engine.model.find(id.as_str());
         let vanished = || {
             EngineError::new(
                 EngineErrorKind::ContainerNotFound,
@@ -412,7 +454,7 @@ impl World {
             )
         };
         container
-            .map(|reading: ContainerDetails| OperationResult::Started(Box::new(reading)))
+            .map(|container| OperationResult::Started(Box::new(self.engine.details(container))))
             .ok_or_else(vanished)
     }
 
@@ -428,6 +470,10 @@ impl World {
                 id.as_str(),
                 "no such file",
             ));
+        }
+        let holder = self.engine.port_holder(self.engine.ports_of(id));
+        if let Some(holder) = holder.filter(|holder| holder.id != *id) {
+            return Err(port_in_use(holder));
         }
         let wall_ns = self.wall_ms() * 1_000_000;
         match self.engine.model.start(id.as_str(), wall_ns) {
@@ -458,6 +504,7 @@ impl World {
             started_by_agent: awaited,
             stable,
             was_paused: false,
+            may_return_port: false,
             published_at: None,
             stop_requested_at: None,
             exit: None,
@@ -674,6 +721,7 @@ pub fn is_read_only(op: &OperationKind) -> bool {
         OperationKind::Inspect(_)
             | OperationKind::CheckPaths(_)
             | OperationKind::Preflight(..)
+            | OperationKind::FindRepoDigest(..)
             | OperationKind::ReadOutput(..)
     )
 }

@@ -213,6 +213,7 @@ pub fn script(seed: u64) -> Script {
             (failing_random.pick(&CALL_KINDS), failing_random.pick(&ERROR_KINDS));
         actions.insert(at, (0, Action::FailCalls(call_kind, error, failing_random.below(600_000))));
     }
+    crate::generate_features::add_features(seed, &mut actions);
     crate::generate_dependencies::add_dependencies(seed, &mut actions);
     Script { seed, engine, max_latency_ms, actions }
 }

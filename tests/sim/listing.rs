@@ -47,6 +47,7 @@ impl World {
             let name = if self.engine.on_other_data_root { "other" } else { "engine" };
             self.deliver_after(agent_id, latency, Event::Identity(Some(EngineId::new(name))));
         }
+        self.report_disk_usage(agent_id);
         let mut containers = self.engine.model.list();
         if self.faults.incomplete_lists > 0 && !containers.is_empty() {
             self.faults.incomplete_lists -= 1;

@@ -14,6 +14,7 @@ use bargee::testkit::FakeEngine;
 
 use super::{run, shrink};
 use crate::generate;
+use crate::images::image_id;
 use crate::invariants::containers::is_ours;
 use crate::script::Script;
 
@@ -93,6 +94,10 @@ pub enum PlantedBug {
     KeepsRemoved,
     /// Planted bug: every failed engine call is followed by an inspect at once.
     RetriesWithoutDelay,
+    /// Planted bug: garbage collection may remove an image that bargee did not pull.
+    CollectsAnyImage,
+    /// Planted bug: a workload's status omits the manifests that a rollback needs.
+    HidesRollbackManifests,
     /// Planted bug: the reconciler logs an internal `bug:` message.
     LogsBug,
 }
@@ -193,6 +198,10 @@ impl Mutation {
                     any.map(|container| OperationKind::Start(container.id.clone(), None, None));
                 mutated.extend(op.map(|op| self.extra_operation(op)));
             }
+            (PlantedBug::CollectsAnyImage, Effect::RemoveUnusedImage(_)) => {
+                let all = engine.images.iter().map(|image| image_id(image));
+                return mutated.push(Effect::RemoveUnusedImage(all.collect()));
+            }
             (PlantedBug::CountsDrained, Effect::Drained(_)) => self.drains += 1,
             (PlantedBug::DropsRollbackManifests, Effect::Persist(commit)) => {
                 let mut commit = commit.clone();
@@ -291,6 +300,7 @@ impl Mutation {
         };
         match self.bug {
             PlantedBug::CountsDrained => status.failures.restart_count += self.drains,
+            PlantedBug::HidesRollbackManifests => status.rollout.rollback_manifests.clear(),
             PlantedBug::CountsTwice => status.failures.restart_count *= 2,
             PlantedBug::WaitsForNothing if status.state == State::SucceededOk => {
                 status.state = State::PendingWaitingToStart;
@@ -392,6 +402,9 @@ detection_tests! {
     detects_dependency_cycle: AllowsCycles, "cycles";
     detects_wait_without_unmet_dependency: WaitsForNothing, "converge";
     detects_removal_that_never_completes: KeepsRemoved, "converge";
+    detects_start_while_port_is_in_use: StartsWaiting, "ports";
+    detects_removal_of_image_that_was_not_pulled: CollectsAnyImage, "image-gc";
+    detects_removal_of_rollback_image: HidesRollbackManifests, "image-in-use";
     detects_hot_loop: RetriesWithoutDelay, "call-rate";
     detects_logged_bug_message: LogsBug, "bug";
 }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use bargee::domain::ids::PullId;
+use bargee::domain::ids::{ImageId, PullId};
 use bargee::domain::protocol::Event;
-use bargee::domain::runtime::{EngineError, EngineErrorKind};
+use bargee::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
 use bargee::domain::status::PullProgress;
 use bargee::limits;
 
+use super::images::{IMAGE_SIZE_PERCENT, image_id, tag_of};
 use super::world::{SimEvent, World};
 use crate::script::{CallFault, CallKind};
 use crate::workloads;
@@ -44,18 +45,26 @@ impl World {
         &mut self,
         agent_id: u64,
         id: PullId,
-        image: Arc<str>,
+        image: &str,
         fault: Option<EngineErrorKind>,
     ) {
         let fault = if self.engine.up { fault } else { Some(EngineErrorKind::Unreachable) };
-        if let Some(kind) = fault {
-            let fault = EngineError::new(kind, "pull image", &*image, "injected fault");
+        let is_new = !self.engine.model.images.contains(tag_of(image));
+        let used_percent = self.engine.disk_used_percent.map(|used| used + IMAGE_SIZE_PERCENT);
+        let disk_full = EngineErrorKind::Pull(PullErrorReason::DiskFull);
+        if let Some(kind) = fault.or((is_new && used_percent > Some(100)).then_some(disk_full)) {
+            let fault = EngineError::new(kind, "pull image", image, "injected fault");
             return self.deliver_after(agent_id, 0, Event::PullDone(id, Err(fault)));
         }
-        if self.engine.model.images.insert(image) {
+        if is_new {
+            self.engine.model.images.insert(tag_of(image).into());
+            self.engine.disk_used_percent = used_percent;
+            self.checkers.image_gc.on_image_pulled(image);
             self.deliver_after(agent_id, 0, Event::PullSyncing(id));
         }
         let latency = self.random_latency();
+        let event = if is_new { Event::ImagePulled } else { Event::ImageUpToDate };
+        self.deliver_after(agent_id, latency, event(id, ImageId::new(image_id(image))));
         self.deliver_after(agent_id, latency, Event::PullDone(id, Ok(())));
     }
 

@@ -69,6 +69,7 @@ fn simulate(world: &mut World, script: &Script) {
         matches!(
             action,
             Action::InjectFault(_, _, CallFault::NotExecuted(EngineErrorKind::InvalidSpec))
+                | Action::FailCalls(_, EngineErrorKind::InvalidSpec, _)
         )
     };
     world.injects_rejection = script.actions.iter().any(|(_, action)| injects_rejection(action));
@@ -126,7 +127,8 @@ fn final_manifest_files(world: &World, script: &Script) -> Vec<(u8, ManifestFile
             let ManifestFile::Valid(contents) = file else { continue };
             for workload in contents.iter().filter(|workload| workload.key >= API_KEYS) {
                 if workloads.iter().all(|other| other.key != workload.key) {
-                    workloads.push(*workload);
+                    // Drop the host port, because another workload may have it by now.
+                    workloads.push(TestWorkload { port: 0, ..*workload });
                 }
             }
         }

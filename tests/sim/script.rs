@@ -69,6 +69,10 @@ pub enum Action {
     RemoveNetwork(u8),
     /// The n-th image is removed outside the agent.
     RemoveImage(u8),
+    /// The user pulls the n-th test image with `bargee image pull`.
+    PullImage(u8),
+    /// The usage of the engine's disk becomes this many percent.
+    FillDisk(u8),
     /// Mounts (`true`) or unmounts the host disk that some workloads need for a bind mount.
     MountDisk(bool),
 
@@ -188,6 +192,12 @@ pub struct TestWorkload {
     pub rerun: bool,
     pub check: CheckMode,
     pub depends_on: TestDependencies,
+    /// The host port that the workload publishes, or 0 for none.
+    pub port: u16,
+    /// If true, the workload has a tmpfs, so each restart needs a new container.
+    pub tmpfs: bool,
+    /// If true, the workload has the update strategy `remove-first`.
+    pub remove_first: bool,
 }
 
 /// The dependencies of a test workload; there are at most two.
@@ -220,6 +230,9 @@ pub const DEFAULTS: TestWorkload = TestWorkload {
     rerun: false,
     check: CheckMode::Disabled,
     depends_on: [None; 2],
+    port: 0,
+    tmpfs: false,
+    remove_first: false,
 };
 
 /// Prints a Rust expression that can be pasted into a test, with only the fields that differ from
@@ -256,6 +269,9 @@ impl fmt::Debug for TestWorkload {
         write_field(rerun != DEFAULTS.rerun, format!("rerun: {rerun}"))?;
         write_field(check != DEFAULTS.check, format!("check: CheckMode::{check:?}"))?;
         write_field(needs != DEFAULTS.depends_on, format!("depends_on: {needs:?}"))?;
+        write_field(self.port != DEFAULTS.port, format!("port: {}", self.port))?;
+        write_field(self.tmpfs, "tmpfs: true".to_owned())?;
+        write_field(self.remove_first, "remove_first: true".to_owned())?;
         f.write_str("..DEFAULTS }")
     }
 }

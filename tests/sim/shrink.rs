@@ -66,7 +66,7 @@ impl Shrinker<'_> {
     /// Resets each workload field in action `n` to its default, if the simulation script still
     /// fails that way.
     fn reset_workload_fields(&mut self, script: &mut Script, n: usize) {
-        let resets: [fn(&mut TestWorkload); 13] = [
+        let resets: [fn(&mut TestWorkload); 16] = [
             |workload| workload.version = DEFAULTS.version,
             |workload| workload.policy = DEFAULTS.policy,
             |workload| workload.give_up = DEFAULTS.give_up,
@@ -80,6 +80,9 @@ impl Shrinker<'_> {
             |workload| workload.depends_on = DEFAULTS.depends_on,
             |workload| workload.depends_on[0] = None,
             |workload| workload.depends_on[1] = None,
+            |workload| workload.port = DEFAULTS.port,
+            |workload| workload.tmpfs = DEFAULTS.tmpfs,
+            |workload| workload.remove_first = DEFAULTS.remove_first,
         ];
         for change in resets {
             let mut smaller = script.clone();

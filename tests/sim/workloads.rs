@@ -7,8 +7,8 @@ use bargee::domain::ids::{DnsLabel, WorkloadKey};
 use bargee::domain::protocol::{DirectoryListing, FileState, ScanResult};
 use bargee::domain::runtime::Health;
 use bargee::domain::spec::{
-    CrashLoopPolicy, Dependency, HealthCheck, Mount, MountSource, OnUnhealthy, RestartPolicy, Spec,
-    Test, WorkloadManifest, health_check, workload,
+    CrashLoopPolicy, Dependency, HealthCheck, Mount, MountSource, OnUnhealthy, Port, Protocol,
+    RestartPolicy, Spec, Test, Tmpfs, UpdateStrategy, WorkloadManifest, health_check, workload,
 };
 use bargee::domain::time::Millis;
 
@@ -53,6 +53,17 @@ pub fn build_manifest(workload: &TestWorkload) -> Arc<WorkloadManifest> {
     }
     if workload.rerun {
         spec.rerun = workload::Rerun::Boot;
+    }
+    if workload.port != 0 {
+        let (host_port, protocol) = (Some(workload.port), Protocol::Tcp);
+        spec.ports.push(Port { host_ip: None, host_port, container_port: 80, protocol });
+    }
+    if workload.tmpfs {
+        let tmpfs = Tmpfs { target: "/tmp".to_owned(), size_bytes: None, mode: None, exec: false };
+        spec.security_context.tmpfs.push(tmpfs);
+    }
+    if workload.remove_first {
+        spec.update_strategy = UpdateStrategy::RemoveFirst;
     }
     spec.schedule = u32::from(workload.schedule);
     // Derive the memory limit from the test workload's metadata label, so that changing the label

@@ -41,6 +41,8 @@ pub enum SimEvent {
     List(u64, ListId, Option<EngineErrorKind>),
     /// An image pull completes, or fails with this error.
     PullFinished(u64, PullId, Arc<str>, Option<EngineErrorKind>),
+    /// The agent removes the first unused image among those with these IDs.
+    ImageGcStep(u64, Vec<String>),
     /// The store writes the agent's pending commits.
     Write(u64),
     /// A container's process exits with the given code. Ignored if the container has exited or
@@ -260,8 +262,9 @@ impl World {
             SimEvent::Call(call) => self.execute_call(call),
             SimEvent::List(agent_id, id, fault) => self.execute_list(agent_id, id, fault),
             SimEvent::PullFinished(agent_id, id, image, fault) => {
-                self.finish_pull(agent_id, id, image, fault)
+                self.finish_pull(agent_id, id, &image, fault)
             }
+            SimEvent::ImageGcStep(agent_id, ids) => self.remove_unused_image(agent_id, &ids),
             SimEvent::Write(agent_id) => self.complete_commits(agent_id),
             SimEvent::ProcessExit(id, run, code, cause) => self.end_run(&id, run, code, cause),
             SimEvent::HealthResult(id, run, health) => self.set_run_health(&id, run, health),

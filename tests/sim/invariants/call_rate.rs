@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 
 /// The period over which engine calls are counted.
 const WINDOW_MS: u64 = 10_000;
-/// The number of engine calls that the agent may make in `WINDOW_MS` on its own.
-const MAX_CALLS: usize = 200;
+/// The number of engine calls that the agent may make in `WINDOW_MS` on its own. A crash loop with
+/// the shortest simulated backoff needs up to 300 if an old container cannot be removed.
+const MAX_CALLS: usize = 400;
 
 /// Tracks the times of the engine calls since the simulation script's last action.
 #[derive(Debug, Default)]

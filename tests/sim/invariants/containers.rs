@@ -96,25 +96,25 @@ impl World {
     /// If two containers are running, or were when they were listed, and one of them was started
     /// externally, the agent may remove either.
     ///
-    /// On engines that cannot restart an exited container, only its manifest can be kept for a
-    /// rollback; [`World::check_rollback_manifest_kept`] checks that.
+    /// If the agent may recreate an exited container instead of restarting it, only its manifest
+    /// has to be kept; [`World::check_rollback_manifest_kept`] checks that.
     pub fn check_removal_is_safe(&self, target: &str) -> CheckResult {
         let container = self.engine.model.find(target)?;
         let is_running = self.engine.runs.get(&container.id).is_some_and(|run| run.exit.is_none());
-        let applies = !self.engine.model.behavior.recreate_on_restart || is_running;
+        let applies = !self.engine.may_recreate(&container.id) || is_running;
         if applies { self.find_premature_removal(target) } else { None }
     }
 
-    /// On engines that cannot restart an exited container, reports a violation if the agent removes
-    /// a working container without storing the manifest needed to recreate it.
+    /// Reports a violation if the agent removes a working container that it may recreate, without
+    /// storing the manifest needed for that.
     pub fn check_rollback_manifest_kept(&self, op: &OperationKind) -> CheckResult {
         let OperationKind::Remove(target) = op else { return None };
         let target = target.as_str();
-        if !self.engine.model.behavior.recreate_on_restart {
+        let container = self.engine.model.find(target)?;
+        if !self.engine.may_recreate(&container.id) {
             return None;
         }
         let violation = self.find_premature_removal(target)?;
-        let container = self.engine.model.find(target)?;
         let (uid, labels) = (container.owner()?, container.labels.as_ref()?);
         let record = self.store.durable.records.get(uid)?;
         let previous = record.previous.iter().map(|previous| &previous.container);
@@ -197,6 +197,7 @@ impl World {
         if was_hidden
             || !works
             || run.was_paused
+            || run.may_return_port
             || !run.started_by_agent
             || !run.was_observed_stable(self.now)
             || replaced
@@ -218,8 +219,11 @@ impl World {
                     status.container.id.as_ref().and_then(|id| self.engine.model.find(id.as_str()));
                 let has_health_check =
                     container.is_some_and(|container| container.health.is_some());
+                let has_ports =
+                    container.is_some_and(|it| !self.engine.ports_of(&it.id).is_empty());
                 let run = status.container.id.as_ref().and_then(|id| self.engine.runs.get_mut(id));
                 if let Some(run) = run.filter(|run| run.exit.is_none()) {
+                    run.may_return_port = has_ports && status.rollout.is_verifying;
                     if run.stop_requested_at.take().is_some() {
                         // The container keeps running although it was signaled to stop, so the
                         // agent must again observe it long enough to count as stable.

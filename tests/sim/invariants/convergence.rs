@@ -8,7 +8,7 @@ use bargee::domain::protocol::{FileState, ScanResult};
 use bargee::domain::record::Desired;
 use bargee::domain::resources::cpuset;
 use bargee::domain::spec::{CrashLoopPolicy, RestartPolicy};
-use bargee::domain::status::{JournalCounts, RuntimeState, State, WorkloadStatus};
+use bargee::domain::status::{JournalCounts, RuntimeState, State, StatusReason, WorkloadStatus};
 use bargee::testkit::FakeContainer;
 
 use super::Violation;
@@ -73,6 +73,10 @@ impl World {
     fn check_not_running(&self, status: &WorkloadStatus) -> Option<String> {
         let spec = &status.manifest.spec;
         let image = &spec.image;
+        let waits_for_port = matches!(status.reason, StatusReason::WaitingForHostPort(_));
+        if self.port_is_blocked(status, 9) || waits_for_port && self.update_was_rejected(status) {
+            return None;
+        }
         if status.state == State::PendingWaitingToStart {
             return (!self.has_unmet_dependency(status))
                 .then(|| "is waiting although all its dependencies are met".to_owned());
@@ -108,14 +112,14 @@ impl World {
         // its current container. It considers all containers that the workload ever had in two
         // cases where the relevant one is gone:
         //
-        // - The workload was rolled back on an engine that cannot restart an exited container.
+        // - The workload was rolled back to a revision whose container had been removed.
         // - The simulation swapped the engine's data root directory.
         let runs = self.engine.runs.iter();
         let is_owned = |id: &ContainerId| self.engine.owners.get(id) == Some(&status.uid);
         let owned = runs.filter(|(id, _)| match &status.container.id {
             _ if self.engine.has_swapped_data_root() => is_owned(id),
             Some(container) => *id == container,
-            None => self.engine.model.behavior.recreate_on_restart && is_owned(id),
+            None => self.engine.may_recreate(id) && is_owned(id),
         });
         let effective_cause = |run: &Run, cause| match cause {
             ExitCause::Spontaneous | ExitCause::Engine if !run.started_by_agent => {
@@ -142,6 +146,13 @@ impl World {
             || self.injects_rejection
     }
 
+    /// Returns true if the workload's update failed, and may never be retried because the engine
+    /// rejected it as invalid.
+    pub fn update_was_rejected(&self, status: &WorkloadStatus) -> bool {
+        status.rollout.failed_update.as_ref().is_some_and(|(g, _)| *g == status.generation)
+            && self.may_have_been_rejected(&status.manifest.spec.image)
+    }
+
     /// Checks that a workload with one running container has converged. Test images stop crashing
     /// once fault injection ends, so the agent must have retried any failed update successfully.
     /// The exception is an update that the engine rejected as invalid, which the agent does not
@@ -151,12 +162,12 @@ impl World {
             return Some(format!("{} is running but not published as running", container.name));
         }
         let image = &status.manifest.spec.image;
-        if *container.image != **image {
-            let failed =
-                status.rollout.failed_update.as_ref().is_some_and(|(g, _)| *g == status.generation);
-            let is_explained =
-                failed && self.may_have_been_rejected(image) || self.update_is_blocked(status);
-            return (!is_explained).then(|| format!("runs {} instead of {image}", container.image));
+        let created_from = self.engine.manifests.get(&container.id);
+        let has_old_ports =
+            created_from.is_some_and(|old| old.spec.ports != status.manifest.spec.ports);
+        if *container.image != **image || has_old_ports {
+            let is_explained = self.update_was_rejected(status) || self.update_is_blocked(status);
+            return (!is_explained).then(|| format!("runs the outdated {}", container.name));
         }
         self.check_resources(status, container)
     }

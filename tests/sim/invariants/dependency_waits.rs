@@ -13,11 +13,21 @@ use super::dependency_order::has_pending_update;
 use crate::world::World;
 
 impl World {
-    /// Returns true if the workload is legitimately blocked by its dependencies or dependents.
+    /// Returns true if the workload is legitimately blocked by its dependencies, its dependents or
+    /// a workload that has its host port.
     pub fn is_legitimately_blocked(&self, status: &WorkloadStatus) -> bool {
+        self.is_blocked_within(status, 9)
+    }
+
+    /// Like [`Self::is_legitimately_blocked`], but follows at most `depth` other workloads.
+    pub fn is_blocked_within(&self, status: &WorkloadStatus, depth: u32) -> bool {
         match status.desired {
-            Desired::Running if self.has_live_container(status) => self.update_is_blocked(status),
-            Desired::Running => self.has_unmet_dependency(status),
+            Desired::Running if self.has_live_container(status) => {
+                self.update_is_blocked_within(status, depth)
+            }
+            Desired::Running => {
+                self.has_unmet_dependency(status) || self.port_is_blocked(status, depth)
+            }
             Desired::Stopped => false,
             Desired::Deleted => self.removal_is_blocked(status),
         }
@@ -28,8 +38,7 @@ impl World {
     /// or the workload was being kept only for dependents that have not restarted.
     pub fn is_blocked_after_restart(&self, uid: &Uid) -> bool {
         let status = self.agent.as_ref().and_then(|agent| agent.statuses.get(uid));
-        self.checkers.order.enabled
-            && status.is_none_or(|status| self.is_legitimately_blocked(status))
+        status.map_or(self.checkers.order.enabled, |status| self.is_legitimately_blocked(status))
     }
 
     /// Returns true if any dependency condition of the workload is unmet.
@@ -70,6 +79,7 @@ impl World {
     ///
     /// - an unmet dependency condition
     /// - a dependent that may not be stopped
+    /// - a workload that keeps its host port
     /// - the blocked update of a dependency that must be updated together with this workload
     pub fn update_is_blocked(&self, status: &WorkloadStatus) -> bool {
         self.update_is_blocked_within(status, 9)
@@ -84,6 +94,7 @@ impl World {
         let statuses = || self.agent.iter().flat_map(|agent| agent.statuses.values());
         self.has_unmet_dependency(status)
             || self.has_blocking_dependent(&status.manifest.key)
+            || self.port_is_blocked(status, depth)
             || coupled.any(|(key, _)| {
                 let mut others = statuses().filter(|v| v.manifest.key == *key);
                 let depth = depth.saturating_sub(1);

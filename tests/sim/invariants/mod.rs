@@ -17,6 +17,8 @@ mod dependency_waits;
 mod drain;
 mod durability;
 mod health_checks;
+mod host_ports;
+mod image_gc;
 mod published_status;
 mod quiesce;
 mod reboot;
@@ -46,6 +48,7 @@ pub struct Checkers {
     pub durability: durability::DurabilityChecker,
     published: published_status::StatusChecker,
     pub quiesce: quiesce::QuiesceChecker,
+    pub image_gc: image_gc::ImageGcChecker,
     pub order: dependency_order::OrderChecker,
     /// The number of store commits since the simulator began checking that the agent is idle. The
     /// `operations` and `lists` fields count engine operations and container lists in the same way.
@@ -106,7 +109,13 @@ impl World {
                 self.checkers.published.on_status(uid, status.as_deref())
             }
             Effect::Transition(change) => self.checkers.published.on_transition(change),
-            Effect::PublishTask(task) => self.checkers.published.on_task(task),
+            Effect::PublishTask(task) => {
+                self.checkers.image_gc.on_task(task, self.now);
+                self.checkers.published.on_task(task)
+            }
+            Effect::RemoveUnusedImage(ids) => {
+                self.checkers.image_gc.check_candidates(ids, self.now)
+            }
             Effect::DropTask(id) => self.checkers.published.on_task_dropped(*id),
             Effect::Persist(_) => {
                 self.checkers.commits += 1;
@@ -119,7 +128,9 @@ impl World {
             Effect::Run(operation) => {
                 self.checkers.operations += 1;
                 match &operation.kind {
-                    OperationKind::Start(id, ..) => self.check_start_is_desired(id),
+                    OperationKind::Start(id, ..) => {
+                        self.check_start_is_desired(id).or_else(|| self.check_ports_are_free(id))
+                    }
                     OperationKind::Remove(target) => self.check_removal_is_safe(target.as_str()),
                     _ => None,
                 }

@@ -63,7 +63,7 @@ impl QuiesceChecker {
             Effect::Run(operation) => {
                 !matches!(operation.kind, OperationKind::Inspect(_) | OperationKind::CheckPaths(_))
             }
-            Effect::Pull(..) => true,
+            Effect::Pull(..) | Effect::RemoveUnusedImage(_) => true,
             _ => false,
         };
         // A pause or resume request that has no response yet may already have taken effect.
