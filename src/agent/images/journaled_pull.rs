@@ -92,7 +92,10 @@ impl JournalFile {
         let read = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
         let mut journal: PullJournal = read.unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
-                log::warn!("failed to read the pull journal {}: {error}", path.display());
+                log::warn!(
+                    "failed to read unfinished image pulls from {}: {error}",
+                    path.display()
+                );
             }
             PullJournal::default()
         });
@@ -115,7 +118,10 @@ impl JournalFile {
             })
         };
         if let Some(error) = written.err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
-            log::warn!("failed to write the pull journal {}: {error}", self.path.display());
+            log::warn!(
+                "failed to record unfinished image pulls in {}: {error}",
+                self.path.display()
+            );
         }
     }
 }
@@ -129,9 +135,10 @@ impl<'a> Puller<'a> {
         Self { context, engine, file }
     }
 
-    /// Removes the images that a power cut may have damaged, and syncs those whose pull an earlier
-    /// agent process left unfinished. Makes no engine call if there are none, and needs no network.
-    /// A failure is logged, and the next call tries again unless the engine refused a removal.
+    /// Removes the images that a power cut may have damaged. If only the agent died during a pull,
+    /// flushes that image to disk instead. Needs no network, and makes no engine call if no pull
+    /// was interrupted. A failure is logged, and the next call tries again unless the engine
+    /// refused a removal.
     pub fn recover(&self) {
         let Some(mut recovery) = self.file.recovery.try_lock() else { return };
         if let Err(error) = self.recover_locked(&mut recovery, None) {

@@ -8,8 +8,8 @@ use crate::domain::runtime::{EngineResult, StoredImage};
 use crate::domain::spec::image_ref::{host_of, path_of};
 use crate::store::Requester;
 
-/// Returns the image that `swap` would remove to free disk space, and its reference by digest.
-/// Returns `None` if the image must not be removed.
+/// Returns the image that a `remove-first` update or its rollback would remove to make room for the
+/// next one, and that image's reference by digest. Returns `None` if the image must be kept.
 pub fn find_removable(
     context: &AgentContext,
     swap: &ImageSwap,
@@ -30,8 +30,8 @@ pub fn find_removable(
     Ok(image.filter(|image| !image.has_several_tags()).zip(digest))
 }
 
-/// Removes the image that `swap` replaces in order to free disk space, unless the image must be
-/// kept.
+/// Removes the image that a `remove-first` update or its rollback replaces, unless the image must
+/// be kept.
 pub fn evict(context: &AgentContext, swap: &ImageSwap) -> EngineResult<()> {
     find_removable(context, swap)?
         .map_or(Ok(()), |(image, _)| remove(context, &image, Requester::Agent))

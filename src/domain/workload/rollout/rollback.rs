@@ -290,9 +290,9 @@ impl Workload {
         true
     }
 
-    /// Retries an update that failed during an engine outage, which the agent noticed at
-    /// `noticed_at`, or just before it. An engine that is shutting down fails calls and pulls, so
-    /// such a failure says nothing about the new version.
+    /// Retries an update that failed during an engine outage or shortly before the outage. An
+    /// engine that is shutting down fails calls and pulls, so such a failure says nothing about the
+    /// new version. `noticed_at` is when the agent noticed the outage.
     pub fn retry_update_after_outage(&mut self, noticed_at: BootInstant, context: Context) {
         let shutdown = Millis(limits::ENGINE_SHUTDOWN_MS);
         if self.rollout.failed_at.take().is_some_and(|at| at + shutdown >= noticed_at) {
