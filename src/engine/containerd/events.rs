@@ -18,9 +18,9 @@ use crate::engine::cancel_set::EventSlot;
 use crate::limits::{ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS};
 use crate::os::clock;
 
-/// Maximum number of times an exit event is repeated while containerd's CRI has not registered the
-/// exit, which takes longer on a slow disk.
-const MAX_EXIT_EVENT_REPEATS: u32 = 10;
+/// Maximum number of times an exit event is held back because containerd's CRI has not registered
+/// the exit, which takes longer on a slow device. Other events are delivered in between.
+const MAX_EXIT_EVENT_DELAYS: u32 = 30;
 const SUBSCRIBE: &str = "/containerd.services.events.v1.Events/Subscribe";
 const PUBLISH: &str = "/containerd.services.events.v1.Events/Publish";
 /// A private event topic. The client publishes an event on it, and knows that its subscription is
@@ -43,8 +43,8 @@ pub(super) struct Events {
     /// containerd events that arrived while waiting for the subscription or an exit to be
     /// confirmed, and have not been processed yet.
     buffered: VecDeque<containerd::Envelope>,
-    /// Exit events that the CRI's container status did not reflect in time. Each is delivered
-    /// again, and is stored with its remaining number of repeats.
+    /// Exit events that the CRI's container status does not reflect yet, so that an inspect would
+    /// still find a running container. Each is stored with how often it may still be held back.
     unconfirmed_exits: VecDeque<(ContainerEvent, u32)>,
 }
 
@@ -132,21 +132,6 @@ impl Events {
         Ok(uid)
     }
 
-    /// Returns an exit event once the CRI's container status shows the exit, or after a short wait.
-    /// If the wait times out, an inspect may still report the container as running, so the event is
-    /// queued to be delivered again.
-    fn deliver_exit(
-        &mut self,
-        rpc: &Rpc,
-        event: ContainerEvent,
-        repeats_left: u32,
-    ) -> EngineResult<ContainerEvent> {
-        if !self.wait_for_cri_exit(rpc, event.id.as_str())? && repeats_left > 0 {
-            self.unconfirmed_exits.push_back((event.clone(), repeats_left - 1));
-        }
-        Ok(event)
-    }
-
     /// Waits briefly until the CRI's container status shows an exit. The CRI learns of the exit
     /// from the same event as this client, so it can lag. Returns false on timeout.
     fn wait_for_cri_exit(&mut self, rpc: &Rpc, id: &str) -> EngineResult<bool> {
@@ -172,9 +157,13 @@ impl EventStream for Events {
         let rpc = Rpc::read("read containerd events", "", SUBSCRIBE);
         loop {
             if self.buffered.is_empty()
-                && let Some((event, repeats_left)) = self.unconfirmed_exits.pop_front()
+                && let Some((event, delays_left)) = self.unconfirmed_exits.pop_front()
             {
-                return self.deliver_exit(&rpc, event, repeats_left);
+                if self.wait_for_cri_exit(&rpc, event.id.as_str())? || delays_left == 0 {
+                    return Ok(event);
+                }
+                self.unconfirmed_exits.push_back((event, delays_left - 1));
+                continue;
             }
             let Some(envelope) = self.buffered.pop_front() else {
                 let received = self.receive(&rpc, None)?;
@@ -188,10 +177,10 @@ impl EventStream for Events {
             }
             let Some(uid) = uid else { continue };
             let event = ContainerEvent { id: ContainerId::new(id), uid, action };
-            return match action {
-                ContainerAction::Died => self.deliver_exit(&rpc, event, MAX_EXIT_EVENT_REPEATS),
-                _ => Ok(event),
-            };
+            if action != ContainerAction::Died || self.wait_for_cri_exit(&rpc, event.id.as_str())? {
+                return Ok(event);
+            }
+            self.unconfirmed_exits.push_back((event, MAX_EXIT_EVENT_DELAYS));
         }
     }
 }
