@@ -181,6 +181,8 @@ fn handle_start_error(client: &Client, rpc: &Rpc, status: Status) -> EngineResul
         // The container's cpuset names CPUs that the device does not have. containerd's error then
         // mentions the kernel's cgroup file for the cpuset, so match that file name.
         _ if status.message.contains("cpuset.cpus: ") => InvalidSpec,
+        // With the systemd cgroup driver, systemd rejects a CPU number that no machine can have.
+        _ if status.message.contains("unit properties: Numerical result out of") => InvalidSpec,
         _ => Transient,
     };
     Err(rpc.status_error(kind, status))
