@@ -59,10 +59,10 @@ fn rows(status: &Status) -> Vec<(&'static str, String)> {
 }
 
 fn describe_engine(engine: &Engine) -> String {
-    let mut summary = match engine.name.as_str() {
-        "" => "not connected yet".to_owned(),
-        name => format!("{name} {} (API {})", engine.version, engine.api_version),
-    };
+    if engine.name.is_empty() {
+        return engine.error.clone();
+    }
+    let mut summary = format!("{} {} (API {})", engine.name, engine.version, engine.api_version);
     if !engine.up {
         summary += ", unreachable";
     }

@@ -82,8 +82,8 @@ impl ImageManager {
         }
         let high = self.gc.thresholds.high_percent;
         let text = format!(
-            "the disk with the engine's images is {used_percent}% full; unused images are removed \
-             from {high}% on"
+            "the disk with the engine's images is {used_percent}% full, counting blocks reserved \
+             for root; unused images are removed from {high}% on"
         );
         cx.warn_condition(DiskPressure, text);
         let is_stuck = self.gc.stuck.as_ref().is_some_and(|stuck| {
@@ -151,10 +151,10 @@ impl ImageManager {
     fn report_run(&mut self, cx: &mut Cx, run: &Run) {
         let text = match &run.error {
             Some(error) => format!("failed to remove unused images: {error}"),
-            None => "no more images can be removed: the rest are in use, were staged in the last \
-                     hour, or were not pulled by bargee; see `bargee image ls` and `bargee volume \
-                     ls`"
-            .to_owned(),
+            None => "no more images can be removed: the rest are in use, were pulled or loaded \
+                     on request in the last hour, or were not pulled by bargee; see `bargee image \
+                     ls` and `bargee volume ls`"
+                .to_owned(),
         };
         if self.gc.is_under_pressure() {
             cx.warn_condition(ImageGcFailed, text);

@@ -452,7 +452,7 @@ fn stopping(cause: &StopCause, killed: bool) -> Message {
     };
     // A process that is blocked on a missing disk or network server survives even SIGKILL.
     prefix.then(match killed {
-        true => "still running after SIGKILL, sending it again",
+        true => "SIGKILL sent, waiting for the exit",
         false => "stop signal sent, SIGKILL follows",
     })
 }

@@ -112,7 +112,7 @@ fn unkillable_containers_are_reported_and_block_nothing_else() {
         let output = device.cli(&[&[action, "--no-wait"], &as_strs(names)[..]].concat());
         assert_eq!(output.code, 0, "{}", output.err);
     }
-    let killed = "still running after SIGKILL";
+    let killed = "SIGKILL sent";
     for name in &unkillable {
         let stopping = device.until(name, |workload| workload.state_info.contains(killed));
         assert_eq!(
