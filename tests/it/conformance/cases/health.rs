@@ -1,4 +1,7 @@
 //! Conformance cases for health checks that the engine runs itself.
+//!
+//! Each case removes its container. The cases share one engine, and probes that keep running
+//! every 100 ms would overload a slow machine for the rest of the suite.
 
 use std::io::{BufRead, BufReader};
 
@@ -34,6 +37,7 @@ pub fn reports_healthy_status(engine: &EngineUnderTest) {
     watcher.wait_for(&good, Changed);
     assert_eq!(health(engine, &good), Some(Health::Healthy));
     assert_eq!(listed_health(engine, &good), Some(Health::Healthy));
+    engine.remove(good.as_str()).unwrap();
 }
 
 pub fn reports_unhealthy_status_with_probe_output(engine: &EngineUnderTest) {
@@ -44,6 +48,7 @@ pub fn reports_unhealthy_status_with_probe_output(engine: &EngineUnderTest) {
     assert_eq!(health_result.health, Health::Unhealthy);
     assert_eq!(health_result.last_failure.full(), "exitCode=5 output=broken");
     assert_eq!(listed_health(engine, &bad), Some(Health::Unhealthy));
+    engine.remove(bad.as_str()).unwrap();
 }
 
 pub fn restart_resets_health_status(engine: &EngineUnderTest) {
@@ -67,6 +72,7 @@ pub fn restart_resets_health_status(engine: &EngineUnderTest) {
     assert_eq!(second.state, ContainerState::Running);
     assert!(second.started_at_ns > first.started_at_ns);
     assert_eq!(second.health.unwrap().health, Health::Starting);
+    engine.remove(id.as_str()).unwrap();
 }
 
 pub fn disabled_health_check_reports_no_status(engine: &EngineUnderTest) {
@@ -86,6 +92,7 @@ pub fn timed_out_probe_counts_as_failure(engine: &EngineUnderTest) {
     let id = run(engine, &new);
     watcher.wait_for(&id, Changed);
     assert_eq!(health(engine, &id), Some(Health::Unhealthy));
+    engine.remove(id.as_str()).unwrap();
 }
 
 /// The container prints `seen` once its health check has failed more often than the retry limit
@@ -103,4 +110,5 @@ pub fn ignores_probe_failures_during_start_period(engine: &EngineUnderTest) {
     let mut output = BufReader::new(engine.logs(&id, options).unwrap()).lines();
     assert!(output.any(|line| line.unwrap() == "seen"));
     assert_eq!(health(engine, &id), Some(Health::Starting));
+    engine.remove(id.as_str()).unwrap();
 }
